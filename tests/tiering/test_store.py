@@ -207,6 +207,12 @@ class LastCopyOnFollower(TieringTest):
         self.site.resume()
         self.site.wait_for_state("orders", isr=[1, 2])
         self.assertTrue(self.has_stray())
+        # The removal of another stray shows that the broker has considered this one.
+        self.site.create("plain", [1, 2], {})
+        self.site.write("plain", b"record", until=None)
+        self.site.ottla("partitions", "reassign", "--topic", "plain", "--partition", 0, "--to", 2)
+        wait_for("the other removal", lambda: not any(self.site.home(1).glob("plain*")))
+        self.assertTrue(self.has_stray())
         directory.unlink()
         (self.folder / "unreachable").rename(directory)
         wait_for("the removal", lambda: not self.has_stray())

@@ -39,9 +39,9 @@ pub trait RemoteLogReader: Send + Sync {
     /// respond within a few seconds.
     fn may_lack_objects(&self, pointer: TierPointer, from: Offset) -> BoxFuture<'static, bool>;
 
-    /// Verifies the checksums of the records from `from` on for a few seconds, and returns the offset that it has reached.
+    /// Verifies the checksums of the records in `range` for a few seconds, and returns the offset that it has reached.
     /// It is `None` if an object is missing or damaged, or the store fails.
-    fn intact_below(&self, pointer: TierPointer, from: Offset) -> BoxFuture<'static, Option<Offset>>;
+    fn intact_below(&self, pointer: TierPointer, range: Range<Offset>) -> BoxFuture<'static, Option<Offset>>;
 
     /// Whether a few seconds of reading find an object with records in `range` that is missing or damaged. It is `None`
     /// if the store fails, or does not list the objects in that time.

@@ -576,19 +576,19 @@ impl RemoteLogReader for RemoteReader {
         })
     }
 
-    fn intact_below(&self, pointer: TierPointer, from: Offset) -> BoxFuture<'static, Option<Offset>> {
+    fn intact_below(&self, pointer: TierPointer, range: Range<Offset>) -> BoxFuture<'static, Option<Offset>> {
         let (reader, deadline) = (self.clone(), Instant::now() + SKIP_CHECK_TIMEOUT);
         let check = self.lookup(async move {
             let (Some(summary), Ok(_turn)) = (
                 &pointer.manifest,
                 timeout_at(deadline, reader.skip_checks.acquire()).await,
             ) else {
-                return Ok(Some(from));
+                return Ok(Some(range.start));
             };
             let check = check_records(
                 &*reader.bucket,
                 summary,
-                from.max(pointer.log_start)..pointer.end(),
+                range.start.max(pointer.log_start)..range.end,
                 deadline,
             );
             timeout(READ_BACK_TIMEOUT, check).await.ok().transpose()

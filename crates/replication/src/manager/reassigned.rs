@@ -187,14 +187,15 @@ async fn is_intact_in_store(
         return true;
     }
     let key = (stray.name.clone(), replacements);
-    let (known, end) = (read_back.lock().get(&key).copied(), pointer.end());
+    let known = read_back.lock().get(&key).copied();
+    let end = pointer.end().min(stray.log_end.unwrap_or(Offset(i64::MAX)));
     let (copy, start) = (stray.clone(), known.unwrap_or(pointer.log_start).min(end));
     let from = match tokio::task::spawn_blocking(move || copy.read(&(start..end), 1)).await {
         Ok(Ok(read)) if read.batches.is_empty() => read.next.max(start),
         _ => start,
     };
     let reached = match shared.tier.reader.get() {
-        Some(reader) if from < end => reader.intact_below(pointer, from).await.unwrap_or(from),
+        Some(reader) if from < end => reader.intact_below(pointer, from..end).await.unwrap_or(from),
         _ => from,
     };
     // The next call reads the last record again, and so notices a store that has been lost since.

@@ -229,7 +229,7 @@ impl Partition {
                 .get(&self.tp)
                 .map_or(start, |&(reached, _)| reached.max(start))
         };
-        match reader.intact_below(pointer.clone(), from).await {
+        match reader.intact_below(pointer.clone(), from..pointer.end()).await {
             Some(reached) if reached < pointer.end() => {
                 tier.skip_checks.lock().insert(self.tp, (reached, Instant::now()));
                 Err(PartitionReadError::NotAvailable)

@@ -129,8 +129,16 @@ impl Partition {
         };
         if since.elapsed() >= wait {
             let (logs, tp) = (Arc::clone(&self.shared.logs), self.tp);
-            if let Ok(Ok(path)) = tokio::task::spawn_blocking(move || logs.keep_uploaded(tp, range)).await {
-                tracing::warn!(topic = %self.topic, partition = %tp.partition, path = %path.display(), "cannot confirm that the object store has the records of this outdated replica; they are kept in a stray replica until they are verified there");
+            // After a proven loss this is the last copy, which only an operator removes.
+            let keep = move || {
+                if wait == REPAIR_WAIT {
+                    logs.save_diverged(tp, range)
+                } else {
+                    logs.keep_uploaded(tp, range)
+                }
+            };
+            if let Ok(Ok(path)) = tokio::task::spawn_blocking(keep).await {
+                tracing::warn!(topic = %self.topic, partition = %tp.partition, path = %path.display(), "cannot confirm that the object store has the records of this outdated replica; they are kept in a stray replica, which `ottla brokers describe` lists");
                 return false;
             }
             tier.last_copies.lock().insert(tp, (Instant::now(), checked));
