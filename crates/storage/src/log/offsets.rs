@@ -111,8 +111,8 @@ impl Log {
         Offset(self.offsets.recovery_point.load(Ordering::Acquire))
     }
 
-    /// Fails this log if a bug has put its offsets out of order, because it could then acknowledge records that it lacks. A
-    /// debug build panics. The caller holds the writer lock.
+    /// Fails the log as a failed sync does if a bug has put its offsets out of order, because it could then acknowledge
+    /// records that it lacks. A debug build panics. The caller holds the writer lock.
     pub(super) fn check_offsets(&self) -> Result<(), StorageError> {
         // The journal may still raise the durable offset and then the recovery point, so they are read in the opposite order.
         let (recovery_point, durable) = (self.recovery_point(), self.durable_offset());

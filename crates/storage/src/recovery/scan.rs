@@ -365,15 +365,22 @@ impl LogRecovery {
         damage: CorruptionKind,
     ) -> Result<(), StorageError> {
         let segment = Arc::clone(&segments[at]);
-        let tail = Tail {
+        let mut tail = Tail {
             start: next,
             has_invalid_bytes: valid < segment.size(),
-            // This reads the whole tail, so it is skipped where the verdict does not depend on it.
-            is_incomplete: !self.last_run.is_synced(next) && survey::is_torn(&segment, valid, next, &damage)?,
+            is_incomplete: false,
             lacks_a_sector: survey::lacks_a_sector(&segment, valid)?,
             later_segments: segments.len() - at - 1,
             later_bytes: segments[at + 1..].iter().map(|segment| segment.size()).sum(),
         };
+        // This reads the whole tail, so it is skipped unless the verdict depends on it.
+        let incomplete = Tail {
+            is_incomplete: true,
+            ..tail
+        };
+        if self.last_run.judge_tail(incomplete) != self.last_run.judge_tail(tail) {
+            tail.is_incomplete = survey::is_torn(&segment, valid, next, &damage)?;
+        }
         let torn = match self.last_run.judge_tail(tail) {
             TailVerdict::Corrupt => return Err(segment.corrupt(valid, damage)),
             verdict => verdict == TailVerdict::Torn,
