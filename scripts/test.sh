@@ -121,7 +121,11 @@ run_suite() {
   [ $? -eq 0 ] || outcome=FAILED
   set -e
   echo "$outcome in $((SECONDS - started)) s" >"$work/$1.result"
-  if [ -n "$recorded" ] && [ "$(results_folder)" = "$recorded" ]; then cp "$work/$1".{output,result} "$recorded"; fi
+  if [ -n "$recorded" ] && [ "$(results_folder)" = "$recorded" ]; then
+    cp "$work/$1".{output,result} "$recorded"
+  elif [ -n "$recorded" ]; then
+    echo "test: the result of $1 is not recorded, because the sources have changed" >&2
+  fi
 }
 
 # Many suites mostly wait, so a run of all suites compiles beside them at a low priority: first the Rust tests, then clippy.
