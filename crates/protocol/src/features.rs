@@ -20,6 +20,7 @@ use crate::grpc::v1::SupportedFeature;
 /// | 8 | client metrics subscriptions and delegation tokens |
 /// | 9 | the repair of damaged replicas, and the restoration of deleted topics |
 /// | 10 | the object store's owner, and restores to a consistent cut |
+/// | 11 | topics' delivery delays, and share groups' retry backoff |
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The level of `metadata.version` from which the active controller's log entries have sequence numbers, and the
@@ -71,8 +72,12 @@ pub const TOPIC_UNDELETE: i16 = 9;
 /// broker would delete objects without checking the owner, and would serve the transactions that a restore has aborted.
 pub const TIER_OWNERSHIP: i16 = 10;
 
+/// The level of `metadata.version` that adds delivery delays and the retry backoff of share groups. An older broker would
+/// deliver the records at once, and its retention could delete them before they are deliverable.
+pub const DELAYED_DELIVERY: i16 = 11;
+
 /// The level of `metadata.version` that new clusters start with.
-pub const NEWEST_METADATA_VERSION: i16 = TIER_OWNERSHIP;
+pub const NEWEST_METADATA_VERSION: i16 = DELAYED_DELIVERY;
 
 /// The level of `metadata.version` from which an ACL's host may be a name. An older node cannot apply such a record.
 pub const ACL_HOST_NAMES: i16 = 10;

@@ -33,7 +33,9 @@ pub use ids::{
     TopicPartition,
 };
 pub use protocol_grpc as grpc;
-pub use topic_name::{CONSUMER_OFFSETS, InvalidTopicName, TRANSACTION_STATE, TopicName};
+pub use topic_name::{
+    CONSUMER_OFFSETS, InvalidTopicName, REDRIVE_GROUP_PREFIX, TRANSACTION_STATE, TopicName,
+};
 pub use wall_clock::{wall_ms, wall_time};
 
 /// The lowest version of the internal gRPC protocol that this binary supports. Commit b4c8e7f supports only version 1,

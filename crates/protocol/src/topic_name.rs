@@ -5,6 +5,9 @@ use std::{fmt, sync::Arc};
 /// The longest topic name, in bytes; Kafka's limit, which keeps `name-partition` a valid file name.
 const MAX_LENGTH: usize = 249;
 
+/// With the name of a dead-letter topic, the id of the group whose offsets record which dead letters have been sent back.
+pub const REDRIVE_GROUP_PREFIX: &str = "ottla-redrive-";
+
 /// The internal topic that stores consumer groups' members and offsets.
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 

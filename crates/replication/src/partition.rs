@@ -18,6 +18,7 @@ mod append;
 mod cleanup;
 mod damage;
 mod delete;
+mod delivery_delay;
 mod disk_space;
 mod divergence;
 mod last_batch;
@@ -88,6 +89,7 @@ pub struct Partition {
     core: Mutex<PartitionMutableState>,
     listeners: Arc<ProgressListeners>,
     traffic: TrafficCounters,
+    withheld: Mutex<Option<delivery_delay::WithheldRecord>>,
     /// The last leader epoch in which this follower had no records below the leader's local log, or −1.
     aligned_epoch: AtomicI32,
     pub(crate) repair: RepairTracker,
@@ -331,6 +333,7 @@ impl Partition {
             }),
             listeners: Arc::default(),
             traffic: TrafficCounters::default(),
+            withheld: Mutex::default(),
             aligned_epoch: AtomicI32::new(-1),
             repair: RepairTracker::default(),
             me: Weak::clone(me),

@@ -23,6 +23,8 @@ pub struct LogConfig {
     pub retention_ms: Option<Duration>,
     /// `retention.bytes`: the oldest segments are deleted while the log is larger; `None` keeps them.
     pub retention_bytes: Option<u64>,
+    /// `ottla.delivery.delay.ms`: retention and compaction apply to a record only from this age on.
+    pub delivery_delay: Duration,
     /// `max.message.bytes`: the largest batch that clients may append, in bytes.
     pub max_message_bytes: u32,
     /// `flush.messages`. With 1 (Ottla's default), a record is synced with fdatasync before it is acknowledged. With
@@ -67,6 +69,7 @@ impl Default for LogConfig {
             segment_index_bytes: 10 << 20,
             retention_ms: Some(7 * DAY),
             retention_bytes: None,
+            delivery_delay: Duration::ZERO,
             max_message_bytes: 1_048_588,
             flush_messages: 1,
             flush_ms: None,
@@ -102,11 +105,11 @@ impl LogConfig {
     }
 
     pub(crate) fn min_compaction_lag_ms(&self) -> i64 {
-        millis(self.min_compaction_lag)
+        self.after_delay_ms(self.min_compaction_lag)
     }
 
     pub(crate) fn max_compaction_lag_ms(&self) -> Option<i64> {
-        self.max_compaction_lag.map(millis)
+        self.max_compaction_lag.map(|lag| self.after_delay_ms(lag))
     }
 
     pub(crate) fn delete_retention_ms(&self) -> i64 {
@@ -114,7 +117,12 @@ impl LogConfig {
     }
 
     pub(crate) fn retention_ms(&self) -> Option<i64> {
-        self.retention_ms.map(millis)
+        self.retention_ms.map(|age| self.after_delay_ms(age))
+    }
+
+    /// The age of a record that has been deliverable for `time`.
+    pub(crate) fn after_delay_ms(&self, time: Duration) -> i64 {
+        millis(time.saturating_add(self.delivery_delay))
     }
 }
 

@@ -465,6 +465,30 @@ fn retention_deletes_old_and_surplus_segments_below_the_high_watermark() {
 }
 
 #[test]
+fn retention_keeps_records_that_are_not_deliverable_yet() {
+    for (retention_ms, retention_bytes) in [(Some(std::time::Duration::ZERO), None), (None, Some(0))] {
+        let log = TestLog::new(LogConfig {
+            retention_ms,
+            retention_bytes,
+            delivery_delay: std::time::Duration::from_secs(1),
+            ..small()
+        });
+        for append_ms in 0..40 {
+            lead(&log, valued(&"x".repeat(100), append_ms), 1);
+        }
+        for (now_ms, start) in [
+            (None, 0..=0),
+            (Some(999), 0..=0),
+            (Some(1020), 10..=20),
+            (Some(1040), 40..=40),
+        ] {
+            log.delete_expired(now_ms, Offset(40)).expect("retain");
+            assert!(start.contains(&log.log_start_offset().0), "at {now_ms:?}");
+        }
+    }
+}
+
+#[test]
 fn deleted_files_wait_for_their_removal() {
     let log = TestLog::new(LogConfig {
         file_delete_delay: std::time::Duration::from_secs(3600),

@@ -12,6 +12,8 @@ use crate::leader_log::LeaderPosition;
 
 /// Expired records wait for the next upload for at most `retention.ms` divided by this.
 const EXPIRY_SLACK_DIVISOR: i64 = 16;
+/// How long consumers have to read delayed records before `retention.bytes` may delete them.
+const DELIVERY_MARGIN_MS: i64 = 60_000;
 
 /// The reasons to act before the topic's settings require it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -57,7 +59,18 @@ impl PartitionPlanner<'_> {
             .ms
             .zip(self.now_ms)
             .map(|(ms, now_ms)| now_ms.saturating_sub(ms));
-        Expiry::new(log_start, cutoff_ms, limits.bytes, bytes)
+        // Stricter local limits only move records to the store.
+        let kept_from_ms = self.kept_from_ms().filter(|_| limits == self.settings.total);
+        Expiry::new(log_start, cutoff_ms, limits.bytes, bytes).keeping_from(kept_from_ms)
+    }
+
+    /// The timestamp from which a delivery delay protects records from `retention.bytes`.
+    pub(crate) fn kept_from_ms(&self) -> Option<i64> {
+        let delay_ms = Some(self.settings.delivery_delay_ms).filter(|&ms| ms > 0)?;
+        Some(
+            self.now_ms
+                .map_or(i64::MIN, |now_ms| now_ms - delay_ms - DELIVERY_MARGIN_MS),
+        )
     }
 
     /// The segments that have records at or after `offset`.
@@ -251,6 +264,7 @@ mod tests {
                 local: RetentionLimits::default(),
                 uploads: UploadPolicy::Prompt,
                 compaction: None,
+                delivery_delay_ms: 0,
             },
             now_ms: Some(5000),
             urgency: Urgency::default(),
@@ -262,6 +276,19 @@ mod tests {
         planner
             .upload(limit)
             .map(|upload| upload.range.start.get()..upload.range.end.get())
+    }
+
+    #[test]
+    fn retention_keeps_records_until_their_delivery_delay_has_passed() {
+        let pointer = uploaded(0);
+        for (ms, bytes, now_ms) in [(Some(1), None, 5000), (None, Some(0), 5000 + DELIVERY_MARGIN_MS)] {
+            let mut planner = planner(&pointer);
+            planner.now_ms = Some(now_ms);
+            planner.settings.total = RetentionLimits { ms, bytes };
+            planner.settings.delivery_delay_ms = 2500;
+            planner.settings = planner.settings.after_delivery_delay();
+            assert_eq!(planner.expired_start(), Some(Offset(20)));
+        }
     }
 
     #[test]

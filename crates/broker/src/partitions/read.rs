@@ -405,6 +405,7 @@ async fn read_part(
         found: read,
         next,
         is_downloading,
+        is_delayed,
     } = match replica.try_fetch(request, wanted.transfer).await {
         Ok(read) => read,
         Err(error) => return failed(error.code()),
@@ -415,7 +416,10 @@ async fn read_part(
         next,
         // The end of the download wakes the fetch.
         is_downloading,
-        full: !is_downloading && read.diverging_epoch.is_none() && end.is_some_and(|end| next < end),
+        full: !is_downloading
+            && !is_delayed
+            && read.diverging_epoch.is_none()
+            && end.is_some_and(|end| next < end),
         found: Ok(read.map(|records| match records {
             Records::Memory(bytes) => Records::Memory(held.count(bytes)),
             Records::File(_) => records,

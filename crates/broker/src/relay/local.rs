@@ -91,6 +91,10 @@ pub async fn read(
     }
     let mut found = read::read(&wanted, limits, &broker.memory).await;
     if is_remote
+        && !wanted[0]
+            .replica
+            .as_ref()
+            .is_ok_and(|replica| replica.was_delayed_at(wanted[0].from))
         && found[0]
             .as_ref()
             .is_ok_and(|read| read.records.is_empty() && read.diverging_epoch.is_none())

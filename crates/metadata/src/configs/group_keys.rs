@@ -35,6 +35,15 @@ config_keys! {
     ERRORS_DEADLETTERQUEUE_TOPIC_NAME: String =
         string("errors.deadletterqueue.topic.name").default("").valid(DeadLetterTopic);
 
+    /// The wait at which `ottla.share.retry.backoff.ms` stops doubling. A value below that key keeps the wait constant.
+    OTTLA_SHARE_RETRY_BACKOFF_MAX_MS: i32 =
+        int("ottla.share.retry.backoff.max.ms").default("3600000").valid(Between(0, 604_800_000));
+
+    /// How long a share group waits before it delivers a released record again. The wait doubles with each further
+    /// delivery. With 0, the record is available at once, as in Kafka.
+    OTTLA_SHARE_RETRY_BACKOFF_MS: i32 =
+        int("ottla.share.retry.backoff.ms").default("0").valid(Between(0, 604_800_000));
+
     /// The minimum time between two computations of a share group's assignment. It must be between
     /// `group.share.min.assignment.interval.ms` and `group.share.max.assignment.interval.ms`.
     SHARE_ASSIGNMENT_INTERVAL_MS: i32 =

@@ -17,6 +17,7 @@ mod client_metrics;
 mod connection_limits;
 pub mod cordons;
 mod def;
+mod delays;
 mod describe;
 mod different_defaults;
 mod disk_reserve;
@@ -62,6 +63,7 @@ pub use client_metrics::{
 pub use connection_limits::{BrokerConnectionLimits, ListenerConnectionLimits, address_connection_rate};
 pub use def::list_items;
 pub use def::{BrokerSynonym, ConfigDef, ConfigError, ConfigType, HIDDEN, UpdateMode, ValidValues};
+pub use delays::delivery_delay;
 pub use describe::{ConfigSynonym, DescribedConfig, describe, describe_listeners, effective_value};
 pub use different_defaults::{DIFFERENT_DEFAULTS, KafkaDefaultDifference};
 pub use disk_reserve::disk_reserve;

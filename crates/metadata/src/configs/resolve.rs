@@ -6,8 +6,10 @@ use protocol::{BrokerId, TopicName};
 
 use super::{
     def::{BrokerSynonym, ConfigDef, list_items},
+    delays::{APPEND_TIME, delivery_delay},
     key::NodeKey,
     node_keys::{self, node_default},
+    topic_keys::MESSAGE_TIMESTAMP_TYPE,
 };
 use crate::{ClusterImage, ConfigResource};
 
@@ -108,8 +110,19 @@ pub(crate) fn topic_values<'a>(
     def: &'static ConfigDef,
     node: &'a NodeDefaults,
 ) -> impl Iterator<Item = SourcedValue> + use<'a> {
-    let topic = ConfigResource::Topic(topic.clone());
-    resource_values(image, &topic, ConfigSource::Topic, def, node)
+    let resource = ConfigResource::Topic(topic.clone());
+    // A delivery delay replaces the brokers' default timestamp type.
+    let is_implied = def.name == MESSAGE_TIMESTAMP_TYPE.name
+        && image.config(&resource, def.name).is_none()
+        && !delivery_delay(image, topic).is_zero();
+    let implied = is_implied.then(|| SourcedValue {
+        source: ConfigSource::Default,
+        key: def.name,
+        value: APPEND_TIME.to_owned(),
+    });
+    implied
+        .into_iter()
+        .chain(resource_values(image, &resource, ConfigSource::Topic, def, node))
 }
 
 /// All valid values that a resource's configuration key has across its sources, including the broker-level defaults, in

@@ -6,7 +6,7 @@ use protocol::TopicName;
 
 use super::{
     ConfigError, NodeDefaults, group_keys,
-    group_overrides::{SHARE, check_node_defaults, group_value},
+    group_overrides::{SHARE, check_node_defaults, group_value, node_value},
     node_keys,
     resolve::node_setting,
     topic_keys,
@@ -40,6 +40,10 @@ pub struct ShareGroupSettings {
     pub record_lock_duration_ms: i32,
     /// `share.delivery.count.limit`.
     pub delivery_count_limit: i32,
+    /// `ottla.share.retry.backoff.ms`.
+    pub retry_backoff_ms: i32,
+    /// `ottla.share.retry.backoff.max.ms`.
+    pub retry_backoff_max_ms: i32,
     /// `share.partition.max.record.locks`.
     pub partition_max_record_locks: i32,
     /// `share.session.timeout.ms`.
@@ -110,6 +114,13 @@ impl ShareBrokerSettings {
                     node,
                     node_keys::GROUP_SHARE_ASSIGNMENT_INTERVAL_MS,
                 ),
+                retry_backoff_ms: 0,
+                retry_backoff_max_ms: node_value(
+                    &image,
+                    group_keys::OTTLA_SHARE_RETRY_BACKOFF_MAX_MS.def,
+                    node,
+                )
+                .unwrap_or(0),
                 auto_offset_reset: ShareOffsetReset::Latest,
                 read_committed: false,
                 renew_acknowledge_enable: true,
@@ -128,6 +139,10 @@ impl ShareBrokerSettings {
                 .unwrap_or(defaults.record_lock_duration_ms),
             delivery_count_limit: group_value(image, group, group_keys::SHARE_DELIVERY_COUNT_LIMIT)
                 .unwrap_or(defaults.delivery_count_limit),
+            retry_backoff_ms: group_value(image, group, group_keys::OTTLA_SHARE_RETRY_BACKOFF_MS)
+                .unwrap_or(defaults.retry_backoff_ms),
+            retry_backoff_max_ms: group_value(image, group, group_keys::OTTLA_SHARE_RETRY_BACKOFF_MAX_MS)
+                .unwrap_or(defaults.retry_backoff_max_ms),
             partition_max_record_locks: group_value(
                 image,
                 group,

@@ -90,6 +90,8 @@ pub struct TopicTierSettings {
     pub uploads: UploadPolicy,
     /// How the remote records are compacted, if they are.
     pub compaction: Option<TopicCompaction>,
+    /// `ottla.delivery.delay.ms`.
+    pub delivery_delay_ms: i64,
 }
 
 /// The local and the total value of a retention key, such as `retention.ms`, with -2 resolved.
@@ -134,10 +136,24 @@ impl TopicTierSettings {
             },
             local: RetentionLimits::new(local_ms, local_bytes),
             uploads,
+            delivery_delay_ms: super::delivery_delay(image, topic).as_millis() as i64,
             compaction: policy
                 .contains(&"compact")
                 .then(|| TopicCompaction::of(&TopicSettings::resolve(image, topic, node))),
         }
+    }
+
+    /// Makes the total retention and the compaction lags count from the end of the delivery delay.
+    #[must_use]
+    pub fn after_delivery_delay(mut self) -> Self {
+        let delay_ms = self.delivery_delay_ms;
+        let extend = |ms: i64| ms.saturating_add(delay_ms);
+        self.total.ms = self.total.ms.map(extend);
+        if let Some(compaction) = &mut self.compaction {
+            compaction.min_lag_ms = extend(compaction.min_lag_ms);
+            compaction.max_lag_ms = compaction.max_lag_ms.map(extend);
+        }
+        self
     }
 
     /// How long records may wait for their upload. Local retention and compaction can apply only afterwards.

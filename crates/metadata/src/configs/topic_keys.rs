@@ -2,7 +2,7 @@
 //! says otherwise.
 
 use crate::configs::UpdateMode::ClusterWide;
-use crate::configs::ValidValues::{OneOf, Replicas};
+use crate::configs::ValidValues::{Between, OneOf, Replicas};
 use crate::configs::key::{NEVER, NoDefault, TopicKey, config_keys};
 use crate::configs::schema_settings::{DEFAULT_STRATEGY, STRATEGIES};
 use crate::configs::{BrokerSynonym, node_keys};
@@ -125,6 +125,10 @@ config_keys! {
 
     /// Whether requests to delete the topic are rejected. Retention and DeleteRecords still apply.
     OTTLA_DELETION_PROTECTION: bool = boolean("ottla.deletion.protection").default("false");
+
+    /// How long after its append a record becomes visible to consumers, up to a year. A delay implies
+    /// `message.timestamp.type=LogAppendTime`. Retention and compaction count from the end of the delay.
+    OTTLA_DELIVERY_DELAY_MS: i64 = long("ottla.delivery.delay.ms").default("0").valid(Between(0, 31_536_000_000));
 
     /// Whether Ottla's schema registry is the only writer of this topic, which must be `_schemas`. Otherwise the
     /// registry only reads the topic, and clients may write to it.

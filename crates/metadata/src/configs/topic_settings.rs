@@ -48,6 +48,8 @@ pub struct TopicSettings {
     pub compression_level: Option<i32>,
     /// `delete.retention.ms`.
     pub delete_retention: Duration,
+    /// `ottla.delivery.delay.ms`.
+    pub delivery_delay: Duration,
     /// `file.delete.delay.ms`.
     pub file_delete_delay: Duration,
     /// `flush.messages`. With 1, a record is durable only after fdatasync.
@@ -115,6 +117,7 @@ impl TopicSettings {
             compression,
             compression_level: lookup.compression_level(compression),
             delete_retention: lookup.duration(topic_keys::DELETE_RETENTION_MS),
+            delivery_delay: super::delivery_delay(image, topic),
             file_delete_delay: lookup.duration(topic_keys::FILE_DELETE_DELAY_MS),
             flush_messages: lookup.number(topic_keys::FLUSH_MESSAGES).unsigned_abs(),
             flush_interval: lookup.limit(topic_keys::FLUSH_MS),
@@ -153,6 +156,7 @@ impl TopicSettings {
     pub fn check(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> Result<(), ConfigError> {
         schema_settings::check(image, topic, node)?;
         super::topic_deletion::check(image, topic)?;
+        super::delays::check_topic(image, topic)?;
         let resource = ConfigResource::Topic(topic.clone());
         let keeps_all = image
             .config(&resource, CLEANUP_POLICY.name)

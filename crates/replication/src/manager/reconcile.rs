@@ -435,6 +435,7 @@ fn log_config(settings: &TopicSettings, image: &ClusterImage) -> LogConfig {
         segment_index_bytes: settings.segment_index_bytes,
         retention_ms: settings.retention,
         retention_bytes: settings.retention_bytes,
+        delivery_delay: settings.delivery_delay,
         max_message_bytes: settings.max_message_bytes,
         flush_messages: settings.flush_messages,
         flush_ms: settings.flush_interval,

@@ -95,6 +95,8 @@ pub struct FetchAttempt {
     /// Whether there are no records because they are still being downloaded. The listeners of
     /// [`Partition::subscribe_high_watermark`] are notified when the download ends.
     pub is_downloading: bool,
+    /// Whether the next record waits for the topic's delivery delay. The same listeners are notified when it may have passed.
+    pub is_delayed: bool,
 }
 
 /// A read that has passed validation, with a guard that detects whether the log is truncated before the read completes.
@@ -152,7 +154,7 @@ impl Partition {
     }
 
     /// Like [`Partition::read`], for consumers. Data in the page cache is read on the calling thread, so it never waits
-    /// behind cold reads. Also returns the next offset to fetch.
+    /// behind cold reads. It applies the topic's delivery delay, and also returns the next offset to fetch.
     pub async fn fetch(
         &self,
         request: ClientReadRequest,
@@ -164,6 +166,19 @@ impl Partition {
 
     /// Like [`Partition::fetch`], and also tells whether the records are being downloaded from tiered storage.
     pub async fn try_fetch(
+        &self,
+        request: ClientReadRequest,
+        transfer: TransferMode,
+    ) -> Result<FetchAttempt, PartitionReadError> {
+        let delay = self.log.load().config().delivery_delay;
+        if delay.is_zero() {
+            self.fetch_undelayed(request, transfer).await
+        } else {
+            Box::pin(self.fetch_delayed(request, delay)).await
+        }
+    }
+
+    pub(super) async fn fetch_undelayed(
         &self,
         request: ClientReadRequest,
         transfer: TransferMode,
@@ -187,6 +202,7 @@ impl Partition {
             found: found.map(Records::Memory),
             next: request.from,
             is_downloading: false,
+            is_delayed: false,
         };
         let Some(mut allowed) = allowed else {
             return Ok(attempt);

@@ -111,8 +111,8 @@ impl Log {
         let segments = self.segments.load_full();
         let active_size = segments.last().map_or(0, |active| active.size());
         let expired_by_time = self.count_expired(&segments, config.retention_ms(), now_ms, upper)?;
-        let surplus = config
-            .retention_bytes
+        let surplus = self
+            .size_limit(now_ms)?
             .map_or(0, |limit| self.size_bytes().saturating_sub(limit));
         let mut expired =
             expired_by_time.max(count_surplus(&segments, surplus, self.log_end_offset(), upper));
@@ -169,6 +169,23 @@ impl Log {
         Ok(())
     }
 
+    /// The size down to which the log may be deleted: `retention.bytes`, plus the records that are not deliverable yet.
+    fn size_limit(&self, now_ms: Option<i64>) -> Result<Option<u64>, StorageError> {
+        let config = self.config.load_full();
+        if config.delivery_delay.is_zero() {
+            return Ok(config.retention_bytes);
+        }
+        let Some((limit, now_ms)) = config.retention_bytes.zip(now_ms) else {
+            return Ok(None);
+        };
+        let cutoff_ms = now_ms.saturating_sub(config.after_delay_ms(Duration::ZERO));
+        let delayed = match self.offset_for_timestamp(cutoff_ms.max(0))? {
+            Some(first) => bytes_from(&self.segments.load_full(), first.offset)?,
+            None => 0,
+        };
+        Ok(Some(limit.saturating_add(delayed)))
+    }
+
     /// The highest offset, at most `upper`, below which retention has expired all records.
     fn expired_below(&self, now_ms: Option<i64>, upper: Offset) -> Result<Offset, StorageError> {
         let config = self.config.load_full();
@@ -191,7 +208,7 @@ impl Log {
             }
             expired = expired.max(end);
         }
-        if let Some(limit) = config.retention_bytes {
+        if let Some(limit) = self.size_limit(now_ms)? {
             // Binary search for the last offset from which the log still has `limit` bytes.
             let mut most = upper;
             while expired < most {

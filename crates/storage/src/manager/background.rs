@@ -187,6 +187,11 @@ impl LogManager {
         self.start_cleaners(bounds)
     }
 
+    /// The time according to the majority of the cluster, in ms since 1970.
+    pub fn cluster_ms(&self) -> i64 {
+        self.config.deletion_clock.cluster_ms()
+    }
+
     /// Advances the start offset of `log` to `offset` if retention has expired all records below it. `offset` must not
     /// exceed the high watermark. Blocks on the disk.
     pub fn delete_if_expired(&self, log: &Log, offset: Offset) -> Result<(), StorageError> {

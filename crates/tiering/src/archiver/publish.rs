@@ -256,7 +256,8 @@ impl<'a> ManifestDraft<'a> {
                 None,
                 planner.settings.total.bytes,
                 self.manifest.segment_bytes(),
-            );
+            )
+            .keeping_from(planner.kept_from_ms());
             self.expire(expiry).await?;
         }
         self.fill_pages().await

@@ -168,6 +168,7 @@ fn topic_backup(image: &ClusterImage, node: &NodeDefaults, topic: &Topic) -> Top
             uploads,
             total,
             compaction,
+            ..
         } = TopicTierSettings::resolve(image, &topic.name, node);
         let deletes = total != RetentionLimits::default();
         let policy = match (compaction.is_some(), deletes) {

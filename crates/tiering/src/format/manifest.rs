@@ -42,6 +42,8 @@ pub(crate) struct Expiry {
     cutoff_ms: Option<i64>,
     /// The number of bytes by which the partition exceeds its limit.
     surplus: Option<u64>,
+    /// The timestamp from which segments are kept in spite of a surplus.
+    kept_from_ms: Option<i64>,
 }
 
 impl Expiry {
@@ -51,13 +53,19 @@ impl Expiry {
             log_start,
             cutoff_ms,
             surplus: limit.and_then(|limit| bytes.checked_sub(limit)),
+            kept_from_ms: None,
         }
+    }
+
+    pub(crate) fn keeping_from(self, kept_from_ms: Option<i64>) -> Self {
+        Self { kept_from_ms, ..self }
     }
 
     /// Whether the next records have expired by age or size. As in Kafka, size never takes a partition below its limit.
     pub(crate) fn is_expired(&self, bytes: u64, timestamp: i64) -> bool {
         self.cutoff_ms.is_some_and(|cutoff| timestamp < cutoff)
             || self.surplus.is_some_and(|surplus| bytes <= surplus)
+                && self.kept_from_ms.is_none_or(|kept| timestamp < kept)
     }
 
     /// Passes the next records, which end at `end`, if they are deleted or have expired. Returns whether it did.
