@@ -30,6 +30,7 @@ mod safeguard;
 mod scheduler;
 mod search;
 mod store;
+mod upload_requests;
 
 pub use archiver::RemoteTruncation;
 pub use context::{CommitError, TierController};

@@ -16,7 +16,7 @@ use protocol::{Backoff, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex
 use replication::{FetchIsolation, Partition, PartitionReadError, RemoteLogReader, ReplicaManager};
 use storage::{LogManager, RetentionClock};
 use tokio::runtime::{Handle, Runtime};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -27,6 +27,7 @@ use crate::housekeeping::{Purger, StoreCheck, owned_clusters, unknown_directorie
 use crate::ownership::{Renewal, await_first_listing, housekeeper, identify_disk, watch_sources};
 use crate::scheduler::{Scheduler, TrackedPartition};
 use crate::store::{StoreClient, StoreSettings};
+use crate::upload_requests::GroupBackupRequests;
 use crate::{backup, format};
 
 /// The nice value of the store's threads. Checksums, signatures and TLS for cold data yield to producers.
@@ -95,6 +96,7 @@ pub struct TieredStorage {
     pub(crate) partitions: Mutex<HashMap<TopicPartition, TrackedPartition>>,
     /// Makes the broker check the store now.
     pub(crate) store_failed: Notify,
+    pub(crate) group_backups: watch::Sender<GroupBackupRequests>,
     /// The last error of each task that does not belong to a partition, while it fails.
     pub(crate) task_errors: Mutex<BTreeMap<&'static str, String>>,
     pub(crate) unknown_directories: Mutex<Vec<String>>,
@@ -173,6 +175,7 @@ impl TieredStorage {
             foreground,
             partitions: Mutex::default(),
             store_failed: Notify::new(),
+            group_backups: watch::Sender::default(),
             task_errors: Mutex::default(),
             unknown_directories: Mutex::default(),
             unpurged_bytes: AtomicU64::new(0),

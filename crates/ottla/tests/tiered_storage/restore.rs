@@ -131,3 +131,34 @@ fn a_group_resumes_on_the_same_bytes_after_every_disk_is_deleted() {
     cluster.run("topics delete --purge undeleted");
     wait_until("all segments are deleted", || store.objects("segment").is_empty());
 }
+
+#[test]
+fn verify_names_the_records_that_are_not_uploaded_and_an_upload_makes_them_restorable() {
+    let (store, nodes) = (FolderStore::new(), [1, 2, 101]);
+    let mut cluster = store.cluster(&nodes);
+    cluster.run("configs alter --cluster --set ottla.tier.upload.interval.ms=3600000");
+    create_topic(
+        &cluster,
+        2,
+        "--config remote.storage.enable=true --config retention.ms=-1",
+    );
+    cluster.run("tier upload");
+    produce(&cluster, 0, &batch(&[b"a", b"b"])).unwrap();
+    let (succeeded, report) = attempt(&mut cluster.command("tier verify"));
+    assert!(
+        succeeded && report.contains("2 records that are not uploaded") && !report.contains("intact"),
+        "{report}"
+    );
+    assert!(fails(&cluster, "tier upload missing").contains("missing does not exist"));
+    produce_transactions(&cluster);
+    commit(&cluster, "billing", 1);
+    cluster.run("tier upload");
+    cluster.kill(&nodes);
+    cluster.wipe(&nodes);
+
+    let cluster = cluster.started();
+    wait_for_store(&cluster);
+    cluster.run("tier restore");
+    assert_eq!(consume(&cluster, TOPIC), format!("a\nb\n{VISIBLE}"));
+    assert_eq!(committed(&cluster, "billing"), Some(1));
+}

@@ -123,6 +123,7 @@ impl Backups<'_> {
         let mut response = VerifyTierBackupResponse::default();
         for partition in from.partition.max(0)..topic.partitions {
             let mut stored = source.inspect(partition).await?;
+            response.aborts_transactions |= stored.rolls_back;
             // A running cluster compacts up to its newer cuts, which a restore would use.
             if let (Some(problem), Some((version, _))) = (stored.overtaken.take(), &cut)
                 && self.has_cut(&request.source, *version).await?

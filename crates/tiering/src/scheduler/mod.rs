@@ -46,6 +46,8 @@ pub(crate) struct TrackedPartition {
     archiver: Option<PartitionArchiver>,
     is_queued: bool,
     urgency: Urgency,
+    /// The offset below which an operator has asked for the records to be uploaded.
+    pub(crate) requested_end: Offset,
     next_check: Instant,
     lag: UploadLag,
     failure: Option<TaskFailure>,
@@ -201,6 +203,7 @@ impl Scheduler {
                     tracked.urgency.flush = view.stable > from
                         && longest_wait(of_topic, settings, from >= sealed)
                             .is_some_and(|wait| tracked.lag.age(now) >= wait);
+                    tracked.urgency.flush |= from < tracked.requested_end.min(view.stable);
                     tracked.urgency.low_space = is_due
                         && registration
                             .directory_of(storage.node_id)
@@ -352,6 +355,7 @@ impl TrackedPartition {
             archiver: Some(PartitionArchiver::new(tp)),
             is_queued: false,
             urgency: Urgency::default(),
+            requested_end: Offset::ZERO,
             next_check,
             lag: UploadLag::default(),
             failure: None,

@@ -5,7 +5,8 @@ use protocol::grpc::v1::{
     DescribeTieringRequest, DescribeTieringResponse, ListTierBackupsRequest, ListTierBackupsResponse,
     RestoreAccessRulesRequest, RestoreAccessRulesResponse, RestoreClusterStateRequest,
     RestoreClusterStateResponse, RestoreGroupOffsetsRequest, RestoreGroupOffsetsResponse,
-    RestoreTopicRequest, RestoreTopicResponse, VerifyTierBackupRequest, VerifyTierBackupResponse,
+    RestoreTopicRequest, RestoreTopicResponse, UploadTierBackupRequest, UploadTierBackupResponse,
+    VerifyTierBackupRequest, VerifyTierBackupResponse,
 };
 use security::acl::Operation;
 use tonic::{Request, Response, Status};
@@ -112,4 +113,16 @@ pub(super) async fn adopt_tiered_objects(
         stopped_restores,
         more_topics: wanted.more_topics.len() as u32,
     }))
+}
+
+pub(super) async fn upload_tier_backup(
+    admin: &AdminService,
+    request: Request<UploadTierBackupRequest>,
+) -> Result<Response<UploadTierBackupResponse>, Status> {
+    let (service, forwarding) = (admin.service(&request), admin.forwarding(&request));
+    service.known_view()?;
+    let response = service
+        .upload_tier_backup(request.into_inner(), forwarding)
+        .await?;
+    Ok(Response::new(response))
 }

@@ -28,7 +28,7 @@ const POLL: Duration = Duration::from_secs(1);
 /// The size of a read from the log.
 const READ_BYTES: usize = 1 << 20;
 
-/// Writes each `__consumer_offsets` partition's offsets once per task interval, if they have changed.
+/// Writes each `__consumer_offsets` partition's offsets once per task interval and on request, if they have changed.
 pub async fn back_up_groups(broker: Arc<BrokerContext>) {
     // Each partition's last backup, and the leader epoch in which its log was compared with the store.
     let (mut written, mut compared) = (HashMap::new(), HashMap::new());
@@ -40,14 +40,18 @@ pub async fn back_up_groups(broker: Arc<BrokerContext>) {
     loop {
         let settings = BrokerTierSettings::resolve(&broker.images.current(), &broker.config.node_defaults);
         sleep(settings.task_interval.clamp(Duration::from_millis(10), POLL)).await;
+        // A partition that is not written leaves the request to the next round.
+        let mut request = broker.tiering.requested_group_backup();
         let image = broker.images.current();
         let Some(topic) = image
             .topic(CONSUMER_OFFSETS)
             .filter(|_| !image.tiering.topics.is_empty())
         else {
+            broker.tiering.finish_group_backup(request);
             continue;
         };
-        let (is_due, mut restorable) = (last_round.elapsed() >= settings.task_interval, None);
+        let is_due = request.is_some() || last_round.elapsed() >= settings.task_interval;
+        let mut restorable = None;
         if is_due {
             last_round = Instant::now();
         }
@@ -71,6 +75,7 @@ pub async fn back_up_groups(broker: Arc<BrokerContext>) {
                 let since = *uncompared.entry(index).or_insert(epoch);
                 if let Err(error) = catch_up(&broker, index, &view, since, &mut restorable).await {
                     tracing::debug!(partition = %index, %error, "cannot compare the group offsets with their backup; will retry");
+                    request = None;
                     continue;
                 }
                 compared.insert(index, epoch);
@@ -80,6 +85,7 @@ pub async fn back_up_groups(broker: Arc<BrokerContext>) {
                 continue;
             }
             let Some(mut backup) = snapshot_groups(&broker.groups, &broker.replicas, &image, tp).await else {
+                request = None;
                 continue;
             };
             let owner = image.tiering.state.owner.as_ref();
@@ -96,6 +102,7 @@ pub async fn back_up_groups(broker: Arc<BrokerContext>) {
                 .and_then(|replica| replica.leader_log());
             // A later epoch's high watermark would look like lost commits.
             let Some(after) = after.filter(|after| after.leader_epoch == epoch) else {
+                request = None;
                 continue;
             };
             (backup.leader_epoch, backup.high_watermark) = (epoch.get(), after.high_watermark.get());
@@ -107,11 +114,13 @@ pub async fn back_up_groups(broker: Arc<BrokerContext>) {
             let has_advanced = unconfirmed
                 .get(&index)
                 .is_some_and(|&known| known < backup.high_watermark);
-            if (is_changed || has_advanced)
-                && broker
-                    .tiering
-                    .back_up_groups((index, epoch), &backup, is_first)
-                    .await
+            if !is_changed && !has_advanced {
+                continue;
+            }
+            if broker
+                .tiering
+                .back_up_groups((index, epoch), &backup, is_first)
+                .await
             {
                 written.insert(index, version);
                 if is_changed {
@@ -119,8 +128,11 @@ pub async fn back_up_groups(broker: Arc<BrokerContext>) {
                 } else {
                     unconfirmed.remove(&index);
                 }
+            } else {
+                request = None;
             }
         }
+        broker.tiering.finish_group_backup(request);
     }
 }
 

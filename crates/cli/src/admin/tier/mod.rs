@@ -1,9 +1,11 @@
 //! `ottla tier`: shows the state of tiered storage, and restores topics and clusters from the object store.
 
 mod adopt;
+mod backlog;
 mod claim;
 mod restore;
 mod status;
+mod upload;
 mod verify;
 
 use std::process::ExitCode;
@@ -40,9 +42,12 @@ enum TierCommand {
         #[arg(long)]
         topics: bool,
     },
-    /// Check that a backup is complete and intact, and show how recent it is. Nothing is changed.
+    /// Check that a backup is intact, and show what a restore would lose now. Nothing is changed.
     #[command(after_help = "Example:\n  ottla tier verify --quick")]
     Verify(verify::VerifyArgs),
+    /// Bring the backup up to date now, and wait until the store has all records that were committed before.
+    #[command(after_help = "Example:\n  ottla tier upload orders")]
+    Upload(upload::UploadArgs),
     /// Restore a topic, or all topics with the schemas, ACLs, quotas and groups, from the object store.
     ///
     /// No records are downloaded, and nothing in the store is changed. Repeating the command continues a restore that
@@ -82,6 +87,7 @@ impl TierArgs {
             TierCommand::Restore(arguments) => arguments.run(&mut client, format).await,
             TierCommand::Adopt(arguments) => arguments.run(&mut client, format).await,
             TierCommand::Verify(arguments) => arguments.run(&mut client, format).await,
+            TierCommand::Upload(arguments) => arguments.run(&mut client, format).await,
             TierCommand::Claim { discard_uploads, yes } => {
                 let mode = if discard_uploads {
                     TierClaimMode::DiscardUploads

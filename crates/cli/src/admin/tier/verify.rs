@@ -1,17 +1,22 @@
 //! `ottla tier verify`.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::{bail, ensure};
-use protocol::grpc::v1::{TierBackup, VerifyTierBackupRequest, VerifyTierBackupResponse};
+use protocol::grpc::v1::{TierBackup, TierBackupTopic, VerifyTierBackupRequest, VerifyTierBackupResponse};
 use protocol::wall_ms;
 use serde_json::Value;
 
+use super::backlog::{Backlog, backlogs};
 use super::restore::backups;
 use crate::admin::output::OutputTable;
 use crate::admin::output::size;
 use crate::admin::{AuthenticatedAdminClient, OutputFormat, response_of, timestamp, units};
 use crate::printable::eprint_line;
+
+/// The number of untiered topics that the report names.
+const NAMED_TOPICS: usize = 10;
 
 /// Arguments of `ottla tier verify`.
 #[derive(Debug, clap::Args)]
@@ -40,7 +45,9 @@ fn select<'a>(backups: &'a [TierBackup], from: Option<&str>) -> anyhow::Result<&
     match (named, from, backups) {
         (Some(backup), ..) | (None, None, [backup]) => Ok(backup),
         (None, None, []) => {
-            bail!("the object store has no backup; a cluster writes one once it has a tiered topic")
+            bail!(
+                "the object store has no backup; a cluster writes one once it has a tiered topic, and `ottla tier upload` does so now"
+            )
         }
         _ => bail!("pass one of the backups that `ottla tier backups` lists to --from"),
     }
@@ -55,12 +62,89 @@ async fn check(
     loop {
         let part = response_of(client.verify_tier_backup(request.clone()).await)?;
         total.problems.extend(part.problems);
+        total.aborts_transactions |= part.aborts_transactions;
         total.remote_bytes = total.remote_bytes.saturating_add(part.remote_bytes);
         total.uploaded_ms = total.uploaded_ms.max(part.uploaded_ms);
         if part.next.is_none() {
             return Ok(total);
         }
         request.from = part.next;
+    }
+}
+
+/// What a restore of a topic would lose even if its objects are intact.
+fn losses_of(
+    topic: &TierBackupTopic,
+    found: &VerifyTierBackupResponse,
+    backlog: Option<&Backlog>,
+) -> Vec<String> {
+    let is_unknown = backlog.is_some_and(|backlog| backlog.partitions < topic.partitions as usize);
+    let losses = [
+        backlog.and_then(Backlog::describe),
+        is_unknown.then(|| "an unknown number of records, because not all leaders responded".to_owned()),
+        found
+            .aborts_transactions
+            .then(|| "the transactions that had not ended at the cut".to_owned()),
+    ];
+    losses
+        .into_iter()
+        .flatten()
+        .map(|loss| format!("topic {}: {loss}", topic.name))
+        .collect()
+}
+
+/// `unlisted` has the cluster's tiered topics that the backup lacks.
+fn print_losses(backup: &TierBackup, mut losses: Vec<String>, unlisted: &BTreeMap<String, Backlog>) {
+    losses.extend(
+        unlisted
+            .keys()
+            .map(|name| format!("topic {name}: all records, because the topic is not uploaded yet")),
+    );
+    if !backup.is_this_cluster {
+        losses
+            .push("whatever the backup's cluster has not uploaded, which only that cluster knows".to_owned());
+    }
+    if losses.is_empty() {
+        eprint_line!("a restore now would lose no record of the tiered topics above");
+        return;
+    }
+    eprint_line!("a restore now would lose:");
+    for loss in losses {
+        eprint_line!("  {loss}");
+    }
+    if backup.is_this_cluster {
+        eprint_line!("`ottla tier upload` brings the backup up to date");
+    }
+}
+
+/// Prints when the backup was written, and the kinds of data that it never has.
+fn print_scope(backup: &TierBackup, cluster: VerifyTierBackupResponse, untiered: &[&str]) {
+    eprint_line!(
+        "backup {}: its topics and settings last changed at {}",
+        backup.source,
+        moment(backup.written_ms)
+    );
+    if cluster.alive_ms > 0 {
+        eprint_line!(
+            "its cluster last renewed its ownership of the store at {}",
+            moment(cluster.alive_ms)
+        );
+    }
+    let mut omitted = cluster.omitted;
+    if !untiered.is_empty() {
+        let names = untiered[..untiered.len().min(NAMED_TOPICS)].join(", ");
+        let more = if untiered.len() > NAMED_TOPICS {
+            ", …"
+        } else {
+            ""
+        };
+        omitted.push(format!(
+            "the records of {} topics that are not tiered ({names}{more})",
+            untiered.len()
+        ));
+    }
+    if !omitted.is_empty() {
+        eprint_line!("not backed up: {}", omitted.join(", "));
     }
 }
 
@@ -94,8 +178,22 @@ impl VerifyArgs {
             OutputFormat::Table => moment(ms).into(),
             OutputFormat::Json => timestamp::format(ms).into(),
         };
-        let mut rows = OutputTable::new(["topic", "id", "deleted", "remote", "last upload", "cut", "result"]);
-        let mut problems = cluster.problems;
+        let mut rows = OutputTable::new([
+            "topic",
+            "id",
+            "deleted",
+            "remote",
+            "last upload",
+            "cut",
+            "records behind",
+            "result",
+        ]);
+        let (mut problems, mut losses) = (cluster.problems.clone(), Vec::new());
+        let mut backlogs = if backup.is_this_cluster {
+            backlogs(client, self.topic.as_deref()).await?
+        } else {
+            BTreeMap::new()
+        };
         for topic in topics {
             let request = VerifyTierBackupRequest {
                 topic_id: topic.id.clone(),
@@ -108,6 +206,19 @@ impl VerifyArgs {
                     problems: vec![error.to_string()],
                     ..VerifyTierBackupResponse::default()
                 });
+            let backlog = if topic.deleted || topic.lost {
+                None
+            } else {
+                backlogs.remove(&topic.name)
+            };
+            let lost = losses_of(topic, &found, backlog.as_ref());
+            let result = match format {
+                _ if !found.problems.is_empty() => "incomplete",
+                // In JSON, the result is only about the stored objects.
+                OutputFormat::Table if !lost.is_empty() => "behind",
+                _ => "intact",
+            };
+            losses.extend(lost);
             rows.push([
                 topic.name.as_str().into(),
                 topic.id.as_str().into(),
@@ -115,12 +226,8 @@ impl VerifyArgs {
                 size(found.remote_bytes, format),
                 time(found.uploaded_ms),
                 time(cluster.cut_ms),
-                if found.problems.is_empty() {
-                    "intact"
-                } else {
-                    "incomplete"
-                }
-                .into(),
+                backlog.map(|backlog| backlog.records).into(),
+                result.into(),
             ]);
             // A deleted topic may be half purged.
             if !topic.deleted || self.topic.is_some() {
@@ -133,27 +240,12 @@ impl VerifyArgs {
             }
         }
         rows.print(format);
-        eprint_line!(
-            "backup {}: its topics and settings last changed at {}",
-            backup.source,
-            moment(backup.written_ms)
-        );
-        if cluster.alive_ms > 0 {
-            eprint_line!(
-                "its cluster last wrote to the store at {}",
-                moment(cluster.alive_ms)
-            );
-        }
-        let mut omitted = cluster.omitted;
-        let untiered = untiered
-            .iter()
-            .filter(|topic| topic.name != super::restore::SCHEMAS_TOPIC)
-            .count();
-        omitted
-            .extend((untiered > 0).then(|| format!("the records of {untiered} topics that are not tiered")));
-        if !omitted.is_empty() {
-            eprint_line!("not backed up: {}", omitted.join(", "));
-        }
+        let untiered = untiered.iter().map(|topic| topic.name.as_str());
+        let untiered: Vec<_> = untiered
+            .filter(|&name| name != super::restore::SCHEMAS_TOPIC)
+            .collect();
+        print_scope(backup, cluster, &untiered);
+        print_losses(backup, losses, &backlogs);
         for problem in &problems {
             eprint_line!("ottla: {problem}");
         }
