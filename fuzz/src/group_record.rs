@@ -269,6 +269,7 @@ fn share_group() -> Vec<Vec<u8>> {
         last_offset: 500,
         state: ShareRecordState::Acknowledged.into(),
         delivery_count: 2,
+        retry_at_ms: 0,
     };
     let window = ShareWindowRecord {
         topic: "topic".into(),

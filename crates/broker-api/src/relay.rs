@@ -16,7 +16,8 @@ use protocol::grpc::v1::{
     RelayWriteMarkersReply, RelayWriteMarkersRequest,
 };
 use protocol::grpc::v1::{
-    RelayCutReply, RelayCutRequest, RelayTieredFollowerReply, RelayTieredFollowerRequest,
+    RelayCutReply, RelayCutRequest, RelaySkipShareRecordRequest, RelayTieredFollowerReply,
+    RelayTieredFollowerRequest, SkipRecordResponse,
 };
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicId};
 use tokio::time::Instant;
@@ -166,6 +167,16 @@ impl Relay for InterBrokerForwardingService {
         self.check_hello(request.hello.as_ref())?;
         let windows = self.broker.share.inspect(&request.group_id);
         Ok(Response::new(RelayInspectShareWindowsReply { windows }))
+    }
+
+    async fn skip_share_record(
+        &self,
+        request: Request<RelaySkipShareRecordRequest>,
+    ) -> Result<Response<SkipRecordResponse>, Status> {
+        let relayed = request.into_inner();
+        self.check_hello(relayed.hello.as_ref())?;
+        let request = relayed.request.unwrap_or_default();
+        Ok(Response::new(share::skip_locally(&self.broker, &request).await))
     }
 
     async fn change_schemas(

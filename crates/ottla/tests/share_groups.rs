@@ -1,12 +1,14 @@
-//! Share consumption on real processes: sessions, failover, transactions and dead letters.
+//! Share consumption on real processes: sessions, failover, transactions, dead letters, delays and skips.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use harness::{Cluster, batch, http_get, wait_until};
+use harness::{Cluster, attempt, batch, http_get, records_of, wait_until};
 use protocol::ErrorCode;
 
-use harness::kafka_requests::{Producer, TOPIC, delete_records, leader, produce};
+use harness::kafka_requests::{Producer, TOPIC, commit, committed, delete_records, fetch, leader, produce};
 use harness::share_member::{ACCEPT, GROUP, Member, REJECT, configure_group, heartbeat};
+
+const RELEASE: i8 = 2;
 
 fn start(ids: &[i32]) -> Cluster {
     let replicas = (ids.len() - 1).to_string();
@@ -157,4 +159,93 @@ fn aborted_records_are_skipped_and_rejected_ones_wait_for_their_dead_letter_topi
         assert!(letter.contains(text), "{letter}");
     }
     assert_eq!(member.poll(10), []);
+}
+
+#[test]
+fn a_backoff_survives_a_restart_and_a_skipped_record_can_be_sent_back_once() {
+    let mut cluster = start(&[1, 101]);
+    cluster.run("topics create dlq.jobs -p 1 -r 1 --config errors.deadletterqueue.group.enable=true");
+    configure_group(
+        &cluster,
+        &[
+            "share.auto.offset.reset=earliest",
+            "errors.deadletterqueue.topic.name=dlq.jobs",
+            "ottla.share.retry.backoff.ms=3600000",
+        ],
+    );
+    produce(&cluster, 0, &batch(&[b"a", b"b", b"c", b"d"])).unwrap();
+    let mut member = Member::join(&cluster, "a");
+    assert_eq!(member.fetch(3), [(0, 2, 1)]);
+    assert_eq!(member.acknowledge(&[(0, 2, RELEASE)]), ErrorCode::None);
+    cluster.kill(&[1]);
+    cluster.start(&[1]);
+    cluster.wait_until_ready(&[1]);
+    let mut member = Member::join(&cluster, "a");
+    assert_eq!(member.fetch(9), [(3, 3, 1)]);
+    assert_eq!(
+        cluster.rows(&format!("groups in-flight {GROUP}"))[0]["waiting"],
+        3
+    );
+
+    let skip = format!("groups skip {GROUP} --topic {TOPIC} --partition 0");
+    assert_eq!(cluster.rows(&skip)[0]["offset"], 0);
+    for offset in 0..3 {
+        assert_eq!(cluster.rows(&format!("{skip} --execute"))[0]["offset"], offset);
+    }
+    let letters = cluster.run("consume dlq.jobs --from-beginning -c 3 --output json");
+    assert!(letters.contains("skipped by an operator"), "{letters}");
+    delete_records(&cluster, 0, 1).unwrap();
+    cluster.run("groups redrive dlq.jobs --partition 0 --offset 2 --execute");
+    // A record that the topic refuses stays for the next redrive.
+    cluster.run(&format!(
+        "configs alter --topic {TOPIC} --set cleanup.policy=compact"
+    ));
+    let (_, output) =
+        attempt(&mut cluster.command("groups redrive dlq.jobs --partition 0 --offset 1 --execute"));
+    assert!(output.contains("tries it again"), "{output}");
+    cluster.run(&format!("configs alter --topic {TOPIC} --delete cleanup.policy"));
+    for options in ["--all", "--all --execute"] {
+        let (succeeded, output) =
+            attempt(&mut cluster.command(&format!("groups redrive dlq.jobs {options}")));
+        assert!(
+            !succeeded && output.contains("offset 0 cannot be sent back"),
+            "{output}"
+        );
+    }
+    assert!(cluster.rows("groups redrive dlq.jobs --all --execute").is_empty());
+    assert_eq!(
+        cluster.run(&format!("consume {TOPIC} --from-beginning --exit")),
+        "b\nc\nd\nc\nb\n"
+    );
+}
+
+#[test]
+fn a_skip_passes_markers_and_a_delay_applies_to_both_kinds_of_consumer() {
+    let cluster = start(&[1, 101]);
+    let mut producer = Producer::new(&cluster, true);
+    producer.send_in_transaction(&cluster, b"read").unwrap();
+    producer.end_transaction(&cluster, true);
+    wait_until("the marker is written", || {
+        fetch(&cluster, 0, 0).high_watermark == 2
+    });
+    produce(&cluster, 0, &batch(&[b"poison"])).unwrap();
+    commit(&cluster, "billing", 1);
+    cluster.run(&format!(
+        "groups skip billing --topic {TOPIC} --partition 0 --execute"
+    ));
+    assert_eq!(committed(&cluster, "billing"), Some(3));
+
+    let set_delay = |ms: i32| {
+        cluster.run(&format!(
+            "configs alter --topic {TOPIC} --set ottla.delivery.delay.ms={ms}"
+        ))
+    };
+    let batches = || records_of(&fetch(&cluster, 0, 2).records.unwrap_or_default()).len();
+    configure_group(&cluster, &["share.auto.offset.reset=earliest"]);
+    set_delay(3_600_000);
+    produce_ten(&cluster);
+    let mut member = Member::join(&cluster, "a");
+    assert_eq!((member.fetch(20), batches()), (vec![(0, 0, 1), (2, 2, 1)], 1));
+    set_delay(1);
+    assert_eq!((member.fetch(20), batches()), (vec![(3, 12, 1)], 2));
 }

@@ -1,25 +1,40 @@
 //! Copies one record to the end of a topic, byte for byte.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use protocol::batch::{BatchBuilder, BatchIterator, put_record};
 use protocol::grpc::v1::{ResendRequest, ResendResponse};
 use protocol::{ErrorCode, Offset, PartitionIndex, TopicPartition};
 use replication::FetchIsolation;
+use tokio::time::Instant;
 use tonic::{Request, Status};
 
 use super::batches::IdempotentSequence;
-use super::fetch::{BatchDecodeError, confirmed_view, open_walk, topic_to_read};
+use super::fetch::{BatchDecodeError, confirmed_view, open_walk, timestamp, topic_to_read};
 use super::partitioner::Partitioner;
 use super::write::{append_once, topic_to_write};
 use super::{RecordsService, deadline, leaders, status, within_quota};
 use broker::service::{AuthorizationGrant, CallerScopedBrokerService};
 
+/// [`read_records`] stops after this many records, or once they have this size in memory.
+const MAX_RECORDS: usize = 100;
+const MAX_BYTES: usize = 1 << 20;
+
 /// A record as stored in the log, where header names need not be valid UTF-8.
 #[derive(Debug, PartialEq, Eq)]
-struct StoredRecord {
-    key: Option<Bytes>,
-    value: Option<Bytes>,
-    headers: Vec<(Bytes, Option<Bytes>)>,
+pub(super) struct StoredRecord {
+    pub(super) key: Option<Bytes>,
+    pub(super) value: Option<Bytes>,
+    pub(super) headers: Vec<(Bytes, Option<Bytes>)>,
+}
+
+/// A record with the offset and the timestamp that its copy does not keep.
+#[derive(Debug)]
+pub(super) struct LogRecord {
+    pub(super) offset: i64,
+    pub(super) timestamp_ms: i64,
+    pub(super) record: StoredRecord,
 }
 
 impl RecordsService {
@@ -40,8 +55,21 @@ impl RecordsService {
         } else {
             &request.to_topic
         };
-        let (topic, grant) = topic_to_write(&service, to, request.to_partition).await?;
-        let partition = match (request.to_partition, &record.key) {
+        self.append_copy(&service, &record, to, request.to_partition, deadline)
+            .await
+    }
+
+    /// Appends a record with the current timestamp. Without a partition, its key selects one.
+    pub(super) async fn append_copy(
+        &self,
+        service: &CallerScopedBrokerService,
+        record: &StoredRecord,
+        to: &str,
+        partition: Option<i32>,
+        deadline: Instant,
+    ) -> Result<ResendResponse, Status> {
+        let (topic, grant) = topic_to_write(service, to, partition).await?;
+        let partition = match (partition, &record.key) {
             (Some(partition), _) => PartitionIndex(partition),
             (None, Some(key)) => Partitioner::of_key(&topic, key),
             (None, None) => self.partitioner.next(&topic),
@@ -56,9 +84,9 @@ impl RecordsService {
             producer.map_err(|error| status::refused(error, "no producer id is available; retry later"))?;
         let (sequence, now_ms) = (producer.sequence(tp), service.stamp_ms());
         let batch = record.batch(sequence, now_ms);
-        within_quota(&service, batch.len(), deadline).await?;
+        within_quota(service, batch.len(), deadline).await?;
         let _room = self.room(batch.len(), deadline).await?;
-        let appended = append_once(&service, grant, tp, batch, deadline).await?;
+        let appended = append_once(service, grant, tp, batch, deadline).await?;
         producer.reached(tp, sequence.after(1));
         self.producers.return_to_pool(producer);
         Ok(ResendResponse {
@@ -70,52 +98,83 @@ impl RecordsService {
 }
 
 async fn find(service: &CallerScopedBrokerService, request: &ResendRequest) -> Result<StoredRecord, Status> {
-    let view = confirmed_view(service, &request.topic, Some(request.partition)).await?;
-    let topic = topic_to_read(&view, &request.topic)?;
+    let (topic, partition, offset) = (&request.topic, request.partition, request.offset);
+    let (mut found, _) = read_records(service, topic, partition, offset..offset.saturating_add(1), 1).await?;
+    let missing = || {
+        Status::not_found(format!(
+            "there is no record at {topic}-{partition} at offset {offset}"
+        ))
+    };
+    Ok(found.pop().ok_or_else(missing)?.record)
+}
+
+/// Reads the first records in `offsets`, and returns them with the offset at which to continue.
+pub(super) async fn read_records(
+    service: &CallerScopedBrokerService,
+    name: &str,
+    partition: i32,
+    offsets: Range<i64>,
+    max_bytes: usize,
+) -> Result<(Vec<LogRecord>, i64), Status> {
+    let view = confirmed_view(service, name, Some(partition)).await?;
+    let topic = topic_to_read(&view, name)?;
     let grant: AuthorizationGrant = topic.grant;
     let there = leaders::ReadFromLeaderParams {
-        tp: TopicPartition::new(topic.id, PartitionIndex(request.partition)),
-        from: Offset(request.offset),
+        tp: TopicPartition::new(topic.id, PartitionIndex(partition)),
+        from: Offset(offsets.start),
         isolation: FetchIsolation::ReadUncommitted,
-        max_bytes: 1,
+        max_bytes,
     };
-    let place = format!(
-        "{}-{} at offset {}",
-        request.topic, request.partition, request.offset
-    );
+    let place = format!("{name}-{partition} at offset {}", offsets.start);
     let read = leaders::read(service, grant, there).await;
     let read =
         read.map_err(|error| status::refused(error, format!("the record of {place} cannot be read")))?;
-    let (beside, offset) = (service.validator().clone(), request.offset);
-    let found = beside.beside(move || pick(read.records, offset)).await;
-    let found =
-        found.map_err(|error| status::refused(ErrorCode::CorruptMessage, format!("{place}: {error}")))?;
-    found.ok_or_else(|| Status::not_found(format!("there is no record at {place}")))
+    if read.records.is_empty() && read.high_watermark.is_none_or(|end| there.from < end) {
+        let why =
+            format!("the record of {place} is not available yet, because of a delivery delay or an election");
+        return Err(status::refused(ErrorCode::OffsetNotAvailable, why));
+    }
+    let found = service
+        .validator()
+        .beside(move || pick(read.records, offsets))
+        .await;
+    found.map_err(|error| status::refused(ErrorCode::CorruptMessage, format!("{place}: {error}")))
 }
 
-/// Finds the record at `offset`.
-fn pick(batches: Bytes, offset: i64) -> Result<Option<StoredRecord>, BatchDecodeError> {
+fn pick(batches: Bytes, offsets: Range<i64>) -> Result<(Vec<LogRecord>, i64), BatchDecodeError> {
+    let (mut found, mut size, mut next) = (Vec::new(), 0, offsets.start);
     for batch in BatchIterator::new(batches) {
         let (header, batch) = batch?;
+        next = header.next_offset().get().min(offsets.end);
         let (_, Some(mut walk)) = open_walk(&batch)? else {
             continue;
         };
         while let Some(view) = walk.next_record()? {
-            if header.base_offset.get() + i64::from(view.offset_delta) == offset {
+            let offset = header.base_offset.get() + i64::from(view.offset_delta);
+            if offsets.contains(&offset) {
                 let bytes = walk.record();
                 let copy = |part: &[u8]| Bytes::copy_from_slice(part);
                 let headers = view.headers(bytes).into_iter();
-                return Ok(Some(StoredRecord {
+                let record = StoredRecord {
                     key: view.key.map(|key| copy(key.of(bytes))),
                     value: view.value.map(|value| copy(value.of(bytes))),
                     headers: headers
                         .map(|(name, value)| (copy(name), value.map(copy)))
                         .collect(),
-                }));
+                };
+                size += bytes.len() + size_of_val(&record.headers[..]);
+                found.push(LogRecord {
+                    offset,
+                    timestamp_ms: timestamp(&header, &view),
+                    record,
+                });
+            }
+            if offset + 1 >= offsets.end || found.len() == MAX_RECORDS || size >= MAX_BYTES {
+                return Ok((found, offsets.end.min(offset + 1)));
             }
         }
     }
-    Ok(None)
+    Ok((found, next))
 }
 
 impl StoredRecord {
@@ -166,7 +225,7 @@ mod tests {
             next: 3,
         };
         let batch = record.batch(sequence, 1000);
-        assert_eq!(pick(batch.clone(), 0).expect("sound"), Some(record));
-        assert_eq!(pick(batch, 1).expect("sound"), None);
+        assert_eq!(pick(batch.clone(), 0..1).expect("sound").0[0].record, record);
+        assert!(pick(batch, 1..2).expect("sound").0.is_empty());
     }
 }

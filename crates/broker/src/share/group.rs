@@ -29,11 +29,12 @@ impl ResolvedShareSettings {
     pub(crate) fn new(config: &BrokerConfig, image: &ClusterImage, group: &str) -> Self {
         let configured = config.groups.share.for_group(image, group);
         let level = image.features.get(SHARE_VERSION).copied().unwrap_or(0);
+        let millis = |ms: i32| Duration::from_millis(ms.unsigned_abs().into());
         Self {
             rules: DeliveryRules {
-                lock_duration: Duration::from_millis(
-                    configured.record_lock_duration_ms.unsigned_abs().into(),
-                ),
+                lock_duration: millis(configured.record_lock_duration_ms),
+                retry_backoff: millis(configured.retry_backoff_ms),
+                max_retry_backoff: millis(configured.retry_backoff_max_ms),
                 delivery_limit: configured.delivery_count_limit.clamp(1, 1000) as i16,
                 max_locks: configured.partition_max_record_locks.max(1).into(),
                 has_dead_letters: level >= DEAD_LETTER_QUEUES && configured.dead_letter_topic.is_some(),

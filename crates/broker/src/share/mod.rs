@@ -37,6 +37,7 @@ use self::group::ShareSettingsCache;
 pub(crate) use self::partition::SharePartition;
 use self::session::ShareSessions;
 pub use self::session::{ConnectionShareSessions, FINAL_EPOCH, INITIAL_EPOCH, ShareSession};
+pub(crate) use self::window::DeadLetterCause;
 pub use self::window::{DeadLetterRange, FetchBudget};
 use crate::config::BrokerConfig;
 use crate::control_plane::session::MetadataImageStore;

@@ -14,7 +14,7 @@ use super::acknowledgements::{AcknowledgeType, Acknowledgement, ShareError};
 use super::delivery::CachedRead;
 use super::group::ShareGroup;
 use super::waiters::WaiterQueue;
-use super::window::{DeadLetterRange, DeliveryRules, ShareWindow};
+use super::window::{ClockReading, DeadLetterRange, DeliveryRules, ShareWindow};
 use crate::metric_names;
 
 /// How long a window that nobody uses is kept while it loads, so that the start offset of a consumer that has already
@@ -178,7 +178,7 @@ impl SharePartition {
 
     /// Installs the window after a load. Nothing is delivered until it has been stored, so a start offset that was just
     /// chosen is never chosen again.
-    pub(crate) fn loaded(&self, state_epoch: i64, stored: &StoredShareWindow) {
+    pub(crate) fn loaded(&self, state_epoch: i64, stored: &StoredShareWindow, wall_ms: i64) {
         let (rules, log_end) = (
             self.group.settings.current().rules,
             self.replica.offsets().log_end,
@@ -187,7 +187,11 @@ impl SharePartition {
         let is_leader = self.check_open().is_ok();
         let mut state = self.state.lock();
         if is_leader && self.stored_version().is_ok() {
-            state.window = Some(ShareWindow::restore(stored, log_end.get(), rules));
+            let now = ClockReading {
+                instant: Instant::now(),
+                wall_ms,
+            };
+            state.window = Some(ShareWindow::restore(stored, log_end.get(), rules, now));
             state.state_epoch = state_epoch;
             self.queue_locked(&mut state);
             self.group.dead_letters_due.notify_one();
@@ -209,7 +213,7 @@ impl SharePartition {
 
     /// Returns the version that must be committed before a session that adds this partition gets records. The write is
     /// rejected if the group's offsets have been reset or deleted since the window was loaded.
-    pub(super) fn revalidate(&self) -> u64 {
+    pub(crate) fn revalidate(&self) -> u64 {
         let version = self.update(|window, _| window.touch()).unwrap_or(1);
         let mut state = self.state.lock();
         state.awaited_version = state.awaited_version.max(version);
@@ -232,6 +236,26 @@ impl SharePartition {
         applied.unwrap_or_else(|| Err(no_locks()))
     }
 
+    /// The first offset that is locked or may still be delivered.
+    pub(crate) fn first_skippable(&self) -> Result<i64, ErrorCode> {
+        let first = self.update(|window, _| window.first_skippable());
+        first.ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// Skips a record, or only checks that it can be skipped. Returns the version that must be committed.
+    pub(crate) fn skip(&self, offset: i64, execute: bool) -> Result<u64, ShareError> {
+        let skipped = self.update(|window, rules| {
+            if execute {
+                window.skip(offset, rules).map(|()| window.version())
+            } else {
+                window.check_skip(offset, rules).map(|_| 0)
+            }
+        });
+        skipped
+            .ok_or(ErrorCode::NotLeaderOrFollower)?
+            .map_err(ShareError::invalid_request)
+    }
+
     /// Waits until the coordinator has committed `version` or a later one.
     pub(crate) async fn until_committed(&self, version: u64) -> Result<(), ErrorCode> {
         let mut stored = self.stored.subscribe();
@@ -242,7 +266,7 @@ impl SharePartition {
     }
 
     pub(super) fn release_member(&self, member: &str) {
-        self.update(|window, rules| window.release_member(member, rules));
+        self.update(|window, rules| window.release_member(member, rules, Instant::now()));
     }
 
     pub(super) fn has_locks_of(&self, member: &str) -> bool {
@@ -253,8 +277,9 @@ impl SharePartition {
             .is_some_and(|window| window.has_locks_of(member))
     }
 
-    /// Expires locks, and frees a cached read that is not in use.
+    /// Expires locks and backoffs, and frees a cached read that is not in use.
     pub(super) fn sweep(&self, now: Instant) {
+        self.update(|window, rules| window.end_backoffs(rules, Instant::now()));
         if let Some(expired @ 1..) = self.update(|window, rules| window.expire_locks(rules, now)) {
             metrics::counter!(metric_names::SHARE_EXPIRED_LOCKS).increment(expired as u64);
         }

@@ -94,6 +94,11 @@ fn check_topic_entry(
             findings.add(Warning, "tiered-storage", topics, problem, next_step);
             return;
         }
+        ("ottla.delivery.delay.ms", delay) if delay != "0" => {
+            let problem = "These topics have a delivery delay. A link copies only deliverable records, so a failover loses the waiting ones.";
+            let next_step = "Stop the producers one delay before a promotion. Use tiered storage to back up waiting records.";
+            findings.add(Warning, "topic-config", topics, problem, next_step);
+        }
         ("unclean.leader.election.enable", "true") => {
             let problem = "An unclean leader election may truncate these topics after they have been copied.";
             let next_step = "Set unclean.leader.election.enable=false until the move is complete.";

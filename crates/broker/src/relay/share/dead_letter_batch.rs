@@ -4,7 +4,7 @@ use bytes::Bytes;
 use protocol::batch::{BatchBuilder, BatchIterator, HEADER_LEN, KeyValue, put_record};
 use protocol::records::{self, DecompressionLimits, RecordIterator, RequiredOffsetDeltaOrder};
 
-use crate::share::DeadLetterRange;
+use crate::share::{DeadLetterCause, DeadLetterRange};
 
 /// The largest batch of dead letters, if the topic allows it. One larger record is written alone.
 const BATCH_BYTES: usize = 1 << 20;
@@ -46,10 +46,10 @@ impl DeadLetterBatch<'_> {
         let (Some(offset), Some(&range)) = (self.next, self.pending.first()) else {
             return;
         };
-        let message = if range.was_rejected {
-            "Offset rejected by client."
-        } else {
-            "Offset delivery count exceeded the threshold."
+        let message = match range.cause {
+            DeadLetterCause::Rejected => "Offset rejected by client.",
+            DeadLetterCause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
+            DeadLetterCause::Skipped => "Offset skipped by an operator.",
         };
         let numbers =
             [self.source.partition.into(), offset, range.delivery_count.into()].map(|n: i64| n.to_string());
@@ -197,7 +197,7 @@ mod tests {
             first,
             last,
             delivery_count: 1,
-            was_rejected: true,
+            cause: DeadLetterCause::Rejected,
         };
         let (batch, written) = source.build(&[range], records).unwrap();
         assert!(batch.len() <= 2000);

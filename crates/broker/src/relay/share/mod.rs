@@ -2,6 +2,7 @@
 
 mod dead_letter_batch;
 mod dead_letters;
+mod skip;
 mod store;
 
 use std::collections::BTreeSet;
@@ -12,6 +13,8 @@ use protocol::grpc::v1::{RelayInspectShareWindowsRequest, ShareWindowStatus};
 use protocol::{BrokerId, ErrorCode, TopicPartition};
 use tokio::time::{sleep, timeout};
 
+pub(crate) use self::skip::skip_at;
+pub use self::skip::skip_locally;
 pub use self::store::sync_locally;
 use super::LeaderAndCoordinatorRouter;
 use crate::context::BrokerContext;

@@ -14,6 +14,7 @@ use protocol::grpc::v1::{
     RelaySyncShareWindowsRequest, ShareWindowOperation, ShareWindowResult, StoredShareWindow,
 };
 use replication::{FetchIsolation, PartitionReadError};
+use storage::RetentionClock;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::context::BrokerContext;
@@ -90,7 +91,9 @@ fn apply_result(
         result.window,
     ) {
         (Some(ErrorCode::None), Some(version), _) => partition.committed(version),
-        (Some(ErrorCode::None), None, Some(window)) => partition.loaded(result.state_epoch, &window),
+        (Some(ErrorCode::None), None, Some(window)) => {
+            partition.loaded(result.state_epoch, &window, broker.clock.cluster_ms())
+        }
         (Some(ErrorCode::None), None, None) => {
             let starting = start_window(Arc::clone(broker), Arc::clone(partition), result.state_epoch);
             tokio::spawn(broker.share.stop.clone().run_until_cancelled_owned(starting));
@@ -164,7 +167,11 @@ async fn start_window(broker: Arc<BrokerContext>, partition: Arc<SharePartition>
     while partition.check_open().is_ok() {
         if let Ok(start_offset) = initial_offset(&broker, &partition).await {
             let ranges = Vec::new();
-            return partition.loaded(state_epoch, &StoredShareWindow { start_offset, ranges });
+            return partition.loaded(
+                state_epoch,
+                &StoredShareWindow { start_offset, ranges },
+                broker.clock.cluster_ms(),
+            );
         }
         sleep(RETRY_DELAY).await;
         // Only the manager and this task are left, so nobody needs the window.

@@ -8,6 +8,7 @@ use crate::peers::admin::PeerAdminClient;
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
     AdminGroupResult, DescribeGroupLagResponse, DescribeGroupResponse, KafkaError, ResetGroupOffsetsResponse,
+    SkipRecordResponse,
 };
 use security::acl::Operation;
 use tokio::time::Instant;
@@ -49,6 +50,7 @@ group_responses!(
     DescribeGroupResponse,
     DescribeGroupLagResponse,
     ResetGroupOffsetsResponse,
+    SkipRecordResponse,
     AdminGroupResult
 );
 
@@ -105,7 +107,7 @@ impl CallerScopedBrokerService {
         let group = call.group().to_owned();
         // Authorize before forwarding, because the coordinator trusts the forwarding broker.
         if let Err(rejected) = self.authorize_group(call.required_permission(), &group) {
-            return C::Response::failed(kafka_error(rejected, "not authorized"));
+            return C::Response::failed(kafka_error(rejected, self.denial()));
         }
         let administering = RetryableGroupAdminCall {
             service: self,

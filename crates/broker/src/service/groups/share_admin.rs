@@ -67,6 +67,7 @@ fn partition_of(status: &ShareWindowStatus) -> Option<TopicPartition> {
 fn delivery(status: ShareWindowStatus) -> Option<ShareDelivery> {
     let oldest = status.oldest?;
     let state = match oldest.state() {
+        ShareRecordState::Available if oldest.retry_in_ms > 0 => "waiting",
         ShareRecordState::Available => "available",
         ShareRecordState::Acquired => "acquired",
         ShareRecordState::Archiving => "archiving",
@@ -76,6 +77,8 @@ fn delivery(status: ShareWindowStatus) -> Option<ShareDelivery> {
         acquired: status.acquired,
         available: status.available,
         archiving: status.archiving,
+        waiting: status.waiting,
+        oldest_retry_in_ms: oldest.retry_in_ms,
         full: status.full,
         oldest_offset: status.start_offset,
         oldest_state: state.to_owned(),

@@ -105,7 +105,7 @@ impl ShareWindow {
         else {
             return outcome;
         };
-        let (end, limit) = (self.end(), self.start.saturating_add(rules.max_locks));
+        let (end, limit) = (self.end(), self.limit(rules));
         self.extend_to(extent.until, RecordState::NEVER_DELIVERED);
         let (mut changes, mut must_store) = (Vec::new(), false);
         let mut spans = self.spans_from(next);

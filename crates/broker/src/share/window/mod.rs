@@ -5,9 +5,12 @@
 //! records.
 
 mod acquire;
+mod retry;
+mod skip;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,6 +22,7 @@ use protocol::grpc::v1::{
 pub(crate) use self::acquire::AcquiredRange;
 pub use self::acquire::FetchBudget;
 pub(super) use self::acquire::{LogBatch, LogExtent};
+pub(crate) use self::retry::ClockReading;
 use super::acknowledgements::{AcknowledgeType, Acknowledgement, ShareError};
 
 /// The group's settings that the window applies.
@@ -26,7 +30,10 @@ use super::acknowledgements::{AcknowledgeType, Acknowledgement, ShareError};
 pub(crate) struct DeliveryRules {
     pub(crate) lock_duration: Duration,
     pub(crate) delivery_limit: i16,
-    /// The width of the window from which no new record is delivered.
+    /// The wait before a record's second delivery, and the wait at which it stops doubling.
+    pub(crate) retry_backoff: Duration,
+    pub(crate) max_retry_backoff: Duration,
+    /// The size of the window from which no new record is delivered.
     pub(crate) max_locks: i64,
     /// Whether the group has a dead-letter topic.
     pub(crate) has_dead_letters: bool,
@@ -38,6 +45,11 @@ enum RecordState {
     Available {
         count: i16,
     },
+    /// Released, and not available until its retry backoff ends.
+    Waiting {
+        count: i16,
+        until: Instant,
+    },
     Acquired {
         count: i16,
         member: Arc<str>,
@@ -46,7 +58,7 @@ enum RecordState {
     /// Waiting to be written to the dead-letter topic.
     Archiving {
         count: i16,
-        was_rejected: bool,
+        cause: DeadLetterCause,
     },
     Acknowledged,
     Archived,
@@ -64,26 +76,26 @@ impl RecordState {
     }
 
     /// The state of a record that will not be delivered again although nobody accepted it.
-    fn abandoned(count: i16, was_rejected: bool, rules: DeliveryRules) -> Self {
+    fn abandoned(count: i16, cause: DeadLetterCause, rules: DeliveryRules) -> Self {
         if rules.has_dead_letters {
-            Self::Archiving { count, was_rejected }
+            Self::Archiving { count, cause }
         } else {
             Self::Archived
         }
     }
 
     /// The state of a record whose lock ends without a verdict.
-    fn released(count: i16, rules: DeliveryRules) -> Self {
+    fn released(count: i16, rules: DeliveryRules, now: Instant) -> Self {
         if count >= rules.delivery_limit {
-            Self::abandoned(count, false, rules)
+            Self::abandoned(count, DeadLetterCause::DeliveryLimit, rules)
         } else {
-            Self::Available { count }
+            Self::available_after(count, rules.backoff(count), now)
         }
     }
 
     fn to_wire(&self) -> (ShareRecordState, i16) {
         match *self {
-            Self::Available { count } => (ShareRecordState::Available, count),
+            Self::Available { count } | Self::Waiting { count, .. } => (ShareRecordState::Available, count),
             Self::Acquired { count, .. } => (ShareRecordState::Acquired, count),
             Self::Archiving { count, .. } => (ShareRecordState::Archiving, count),
             Self::Acknowledged => (ShareRecordState::Acknowledged, 0),
@@ -106,8 +118,15 @@ pub struct DeadLetterRange {
     pub(crate) first: i64,
     pub(crate) last: i64,
     pub(crate) delivery_count: i16,
-    /// Whether a consumer rejected them. Otherwise they reached the delivery limit.
-    pub(crate) was_rejected: bool,
+    pub(crate) cause: DeadLetterCause,
+}
+
+/// Why a record is given up. It is not stored, so a new leader infers it from the delivery count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DeadLetterCause {
+    Rejected,
+    DeliveryLimit,
+    Skipped,
 }
 
 /// One share group's window in one partition.
@@ -118,16 +137,26 @@ pub(super) struct ShareWindow {
     spans: Vec<Span>,
     /// Rises with every change that must be stored. Locks are not stored.
     version: u64,
+    loaded: ClockReading,
+    /// The offsets that an operator has skipped. Acknowledging one succeeds, so that its holder's other acknowledgements do.
+    skipped: BTreeSet<i64>,
 }
 
 impl ShareWindow {
     /// Restores a window. Offsets from `log_end` on are forgotten: an unclean election has removed those records, and
     /// the new ones at their offsets must be delivered.
-    pub(super) fn restore(stored: &StoredShareWindow, log_end: i64, rules: DeliveryRules) -> Self {
+    pub(super) fn restore(
+        stored: &StoredShareWindow,
+        log_end: i64,
+        rules: DeliveryRules,
+        now: ClockReading,
+    ) -> Self {
         let mut window = Self {
             start: stored.start_offset.clamp(0, log_end),
             spans: Vec::new(),
             version: 1,
+            loaded: now,
+            skipped: BTreeSet::new(),
         };
         for range in &stored.ranges {
             let (first, last) = (
@@ -136,10 +165,18 @@ impl ShareWindow {
             );
             let count = range.delivery_count.clamp(0, i16::MAX.into()) as i16;
             let state = match range.state() {
-                ShareRecordState::Available | ShareRecordState::Acquired => RecordState::Available { count },
+                ShareRecordState::Available | ShareRecordState::Acquired => {
+                    // The limit protects against a previous leader's wrong clock.
+                    let wait = now.time_until(range.retry_at_ms).min(rules.backoff(count));
+                    RecordState::available_after(count, wait, now.instant)
+                }
                 ShareRecordState::Archiving => RecordState::Archiving {
                     count,
-                    was_rejected: count < rules.delivery_limit,
+                    cause: if count < rules.delivery_limit {
+                        DeadLetterCause::Rejected
+                    } else {
+                        DeadLetterCause::DeliveryLimit
+                    },
                 },
                 ShareRecordState::Acknowledged => RecordState::Acknowledged,
                 ShareRecordState::Archived => RecordState::Archived,
@@ -161,10 +198,21 @@ impl ShareWindow {
                 (ShareRecordState::Acquired, count) => (ShareRecordState::Available, count - 1),
                 other => other,
             };
-            let key = (span.first, i32::from(state), i32::from(count));
+            let retry_at_ms = match span.state {
+                RecordState::Waiting { until, .. } => self.loaded.wall_ms_at(until),
+                _ => 0,
+            };
+            let key = (span.first, i32::from(state), i32::from(count), retry_at_ms);
             match ranges.last_mut() {
                 _ if state == ShareRecordState::Available && count == 0 => {}
-                Some(last) if (last.last_offset + 1, last.state, last.delivery_count) == key => {
+                Some(last)
+                    if (
+                        last.last_offset + 1,
+                        last.state,
+                        last.delivery_count,
+                        last.retry_at_ms,
+                    ) == key =>
+                {
                     last.last_offset = span.last;
                 }
                 _ => ranges.push(ShareRange {
@@ -172,6 +220,7 @@ impl ShareWindow {
                     last_offset: span.last,
                     state: key.1,
                     delivery_count: key.2,
+                    retry_at_ms,
                 }),
             }
         }
@@ -199,8 +248,24 @@ impl ShareWindow {
         self.spans.last().map_or(self.start, |span| span.last + 1)
     }
 
+    fn count(&self, selects: impl Fn(&RecordState) -> bool) -> i64 {
+        let spans = self.spans.iter().filter(|span| selects(&span.state));
+        spans.map(|span| span.last - span.first + 1).sum()
+    }
+
+    /// The offset from which no new record is delivered. With a retry backoff, finished records do not count, because one
+    /// waiting record would otherwise stop the partition.
+    fn limit(&self, rules: DeliveryRules) -> i64 {
+        let uncounted = if rules.retry_backoff.is_zero() {
+            0
+        } else {
+            self.count(RecordState::is_finished)
+        };
+        (self.start + uncounted).saturating_add(rules.max_locks)
+    }
+
     fn is_full(&self, rules: DeliveryRules) -> bool {
-        self.end() - self.start >= rules.max_locks
+        self.end() >= self.limit(rules)
     }
 
     /// The first offset at or above `floor` that may be delivered, if the log has it.
@@ -243,6 +308,9 @@ impl ShareWindow {
             {
                 let (first, last) = (span.first.max(first), span.last.min(last));
                 if !span.state.is_held_by(member) {
+                    if (first..=last).all(|offset| self.skipped.contains(&offset)) {
+                        continue;
+                    }
                     return Err(ShareError::new(
                         ErrorCode::InvalidRecordState,
                         format!(
@@ -255,8 +323,10 @@ impl ShareWindow {
                 let mut state = match kind {
                     AcknowledgeType::Gap => RecordState::Archived,
                     AcknowledgeType::Accept => RecordState::Acknowledged,
-                    AcknowledgeType::Release => RecordState::released(count, rules),
-                    AcknowledgeType::Reject => RecordState::abandoned(count, true, rules),
+                    AcknowledgeType::Release => RecordState::released(count, rules, now),
+                    AcknowledgeType::Reject => {
+                        RecordState::abandoned(count, DeadLetterCause::Rejected, rules)
+                    }
                     AcknowledgeType::Renew => span.state.clone(),
                 };
                 match &mut state {
@@ -272,22 +342,23 @@ impl ShareWindow {
     }
 
     /// Releases the records of a member whose session has ended.
-    pub(super) fn release_member(&mut self, member: &str, rules: DeliveryRules) {
-        self.release(rules, |state| state.is_held_by(member));
+    pub(super) fn release_member(&mut self, member: &str, rules: DeliveryRules, now: Instant) {
+        self.release(rules, now, |state| state.is_held_by(member));
     }
 
     /// Releases the records whose locks have expired, and returns their number.
     pub(super) fn expire_locks(&mut self, rules: DeliveryRules, now: Instant) -> i64 {
         self.release(
             rules,
+            now,
             |state| matches!(state, RecordState::Acquired { expires, .. } if *expires <= now),
         )
     }
 
-    fn release(&mut self, rules: DeliveryRules, selects: impl Fn(&RecordState) -> bool) -> i64 {
+    fn release(&mut self, rules: DeliveryRules, now: Instant, selects: impl Fn(&RecordState) -> bool) -> i64 {
         let mut released = 0;
         for span in self.spans.iter_mut().filter(|span| selects(&span.state)) {
-            span.state = RecordState::released(span.state.to_wire().1, rules);
+            span.state = RecordState::released(span.state.to_wire().1, rules, now);
             released += span.last - span.first + 1;
         }
         if released > 0 {
@@ -305,7 +376,12 @@ impl ShareWindow {
         }
         let deleted = self.spans.iter().take_while(|span| span.first < log_start);
         let changes: Vec<Span> = deleted
-            .filter(|span| matches!(span.state, RecordState::Available { .. }))
+            .filter(|span| {
+                matches!(
+                    span.state,
+                    RecordState::Available { .. } | RecordState::Waiting { .. }
+                )
+            })
             .map(|span| Span {
                 first: span.first,
                 last: span.last.min(log_start - 1),
@@ -322,11 +398,11 @@ impl ShareWindow {
     /// The records that wait for the dead-letter topic, in order.
     pub(super) fn dead_letters(&self) -> impl Iterator<Item = DeadLetterRange> {
         self.spans.iter().filter_map(|span| match span.state {
-            RecordState::Archiving { count, was_rejected } => Some(DeadLetterRange {
+            RecordState::Archiving { count, cause } => Some(DeadLetterRange {
                 first: span.first,
                 last: span.last,
                 delivery_count: count,
-                was_rejected,
+                cause,
             }),
             _ => None,
         })
@@ -359,10 +435,8 @@ impl ShareWindow {
 
     /// Describes the window. The caller adds the partition and the dead-letter error.
     pub(super) fn status(&self, rules: DeliveryRules, now: Instant) -> ShareWindowStatus {
-        let count = |wanted| {
-            let spans = self.spans.iter().filter(|span| span.state.to_wire().0 == wanted);
-            spans.map(|span| span.last - span.first + 1).sum()
-        };
+        let count = |wanted| self.count(|state| state.to_wire().0 == wanted);
+        let waiting = self.count(|state| matches!(state, RecordState::Waiting { .. }));
         let oldest = self.spans.first().map(|span| {
             let (state, count) = span.state.to_wire();
             let mut oldest = OldestShareRecord {
@@ -374,13 +448,17 @@ impl ShareWindow {
                 oldest.member_id = member.to_string();
                 oldest.lock_remaining_ms = expires.saturating_duration_since(now).as_millis() as i64;
             }
+            if let RecordState::Waiting { until, .. } = span.state {
+                oldest.retry_in_ms = until.saturating_duration_since(now).as_millis() as i64;
+            }
             oldest
         });
         ShareWindowStatus {
             start_offset: self.start,
             end_offset: self.end(),
             acquired: count(ShareRecordState::Acquired),
-            available: count(ShareRecordState::Available),
+            available: count(ShareRecordState::Available) - waiting,
+            waiting,
             archiving: count(ShareRecordState::Archiving),
             full: self.is_full(rules),
             oldest,
@@ -428,7 +506,9 @@ impl ShareWindow {
     /// Merges equal neighbours, and trims both ends of the window.
     fn normalize(&mut self) {
         self.spans.dedup_by(|later, earlier| {
-            let is_equal = later.state == earlier.state;
+            // Accepted records and transaction markers can alternate without limit after a waiting record.
+            let is_equal =
+                later.state == earlier.state || later.state.is_finished() && earlier.state.is_finished();
             if is_equal {
                 earlier.last = later.last;
             }

@@ -12,6 +12,7 @@ pub(super) fn in_flight(groups: &[DescribeGroupResponse]) -> OutputTable {
         "partition",
         "acquired",
         "available",
+        "waiting",
         "archiving",
         "full",
         "oldest offset",
@@ -19,6 +20,7 @@ pub(super) fn in_flight(groups: &[DescribeGroupResponse]) -> OutputTable {
         "deliveries",
         "member",
         "lock remaining ms",
+        "retry in ms",
         "dead letter error",
     ]);
     for group in groups {
@@ -33,6 +35,7 @@ pub(super) fn in_flight(groups: &[DescribeGroupResponse]) -> OutputTable {
                 offset.partition.into(),
                 delivery.acquired.into(),
                 delivery.available.into(),
+                delivery.waiting.into(),
                 delivery.archiving.into(),
                 delivery.full.into(),
                 delivery.oldest_offset.into(),
@@ -40,6 +43,7 @@ pub(super) fn in_flight(groups: &[DescribeGroupResponse]) -> OutputTable {
                 delivery.oldest_delivery_count.into(),
                 or_none(delivery.oldest_member_id),
                 is_locked.then_some(delivery.oldest_lock_remaining_ms).into(),
+                Some(delivery.oldest_retry_in_ms).filter(|&ms| ms > 0).into(),
                 or_none(delivery.dead_letter_error),
             ]);
         }

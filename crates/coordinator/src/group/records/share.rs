@@ -23,6 +23,8 @@ use crate::{
 const GROUP_KEY: i16 = 1000;
 const MEMBER_KEY: i16 = 1001;
 const WINDOW_KEY: i16 = 1002;
+/// The tagged field of a window that has each range's `retry_at_ms`. It is absent if they are all 0.
+const RETRY_TIMES_TAG: u32 = 10_001;
 
 /// A change to one key of a share group. `None` is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,7 +100,10 @@ impl ShareWindowRecord {
                     && range.first_offset <= range.last_offset
                     && range.last_offset < i64::MAX;
                 next = range.last_offset.saturating_add(1);
-                is_ordered && range.delivery_count >= 0 && ShareRecordState::try_from(range.state).is_ok()
+                is_ordered
+                    && range.retry_at_ms >= 0
+                    && range.delivery_count >= 0
+                    && ShareRecordState::try_from(range.state).is_ok()
             })
     }
 
@@ -114,6 +119,26 @@ impl ShareWindowRecord {
             })
             .map(|range| range.last_offset - range.first_offset + 1)
             .sum()
+    }
+
+    /// Returns the first offset and the retry time of each leading range that waits for a retry, and then the first other
+    /// unfinished offset with the time 0.
+    pub fn due_times(&self) -> Vec<(i64, i64)> {
+        let Some(window) = &self.window else {
+            return Vec::new();
+        };
+        let (mut due, mut next) = (Vec::new(), window.start_offset);
+        for range in &window.ranges {
+            match range.state() {
+                _ if range.first_offset > next => break,
+                ShareRecordState::Acknowledged | ShareRecordState::Archived => {}
+                _ if range.retry_at_ms == 0 => break,
+                _ => due.push((range.first_offset, range.retry_at_ms)),
+            }
+            next = range.last_offset.saturating_add(1);
+        }
+        due.push((next, 0));
+        due
     }
 
     /// Ranges are stored as distances, so that most take four bytes.
@@ -152,6 +177,35 @@ impl ShareWindowRecord {
             origin: None,
         })
     }
+
+    fn write_tagged_fields(&self, writer: &mut WireWriter) {
+        let ranges = self.window.iter().flat_map(|window| &window.ranges);
+        let has_retries = ranges.clone().any(|range| range.retry_at_ms != 0);
+        writer.tagged_fields(u32::from(self.origin.is_some()) + u32::from(has_retries));
+        if let Some(origin) = &self.origin {
+            writer.next_tagged_field(PositionOrigin::TAG, |field| origin.write(field));
+        }
+        if has_retries {
+            writer.next_tagged_field(RETRY_TIMES_TAG, |field| {
+                for range in ranges {
+                    field.varlong(range.retry_at_ms);
+                }
+            });
+        }
+    }
+
+    fn read_tagged_field(&mut self, tag: u32, field: &mut WireReader<'_>) -> Result<(), WireError> {
+        match (tag, &mut self.window) {
+            (PositionOrigin::TAG, _) => self.origin = Some(PositionOrigin::read(field)?),
+            (RETRY_TIMES_TAG, Some(window)) => {
+                for range in &mut window.ranges {
+                    range.retry_at_ms = field.varlong()?.max(0);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
 }
 
 fn read_window(reader: &mut WireReader<'_>, ranges: usize) -> Result<StoredShareWindow, RecordError> {
@@ -171,6 +225,7 @@ fn read_window(reader: &mut WireReader<'_>, ranges: usize) -> Result<StoredShare
             last_offset,
             state: small(reader.varlong()?)?,
             delivery_count: small(reader.varlong()?)?,
+            retry_at_ms: 0,
         });
     }
     let is_valid = ShareWindowRecord::is_valid(&window);
@@ -254,14 +309,15 @@ fn read_value<'a, T>(
     value: Option<&'a [u8]>,
     body: impl FnOnce(&mut WireReader<'a>) -> Result<T, RecordError>,
 ) -> Result<Option<T>, RecordError> {
-    Ok(read_value_with_origin(key, value, body)?.map(|(read, _)| read))
+    read_value_with_tags(key, value, body, |_, _, _| Ok(()))
 }
 
-fn read_value_with_origin<'a, T>(
+fn read_value_with_tags<'a, T>(
     key: i16,
     value: Option<&'a [u8]>,
     body: impl FnOnce(&mut WireReader<'a>) -> Result<T, RecordError>,
-) -> Result<Option<(T, Option<PositionOrigin>)>, RecordError> {
+    tagged: impl Fn(&mut T, u32, &mut WireReader<'_>) -> Result<(), WireError>,
+) -> Result<Option<T>, RecordError> {
     let Some(value) = value else {
         return Ok(None);
     };
@@ -271,16 +327,10 @@ fn read_value_with_origin<'a, T>(
         return Err(RecordError::UnsupportedValue { key, version });
     }
     reader.flexible = true;
-    let read = body(&mut reader)?;
-    let mut origin = None;
-    reader.known_tagged_fields(|tag, mut field| {
-        if tag == PositionOrigin::TAG {
-            origin = Some(PositionOrigin::read(&mut field)?);
-        }
-        Ok::<_, WireError>(())
-    })?;
+    let mut read = body(&mut reader)?;
+    reader.known_tagged_fields(|tag, mut field| tagged(&mut read, tag, &mut field))?;
     reader.end()?;
-    Ok(Some((read, origin)))
+    Ok(Some(read))
 }
 
 impl ShareGroupChange {
@@ -303,8 +353,13 @@ impl ShareGroupChange {
             ),
             WINDOW_KEY => Self::Window(
                 TopicPartition::new(TopicId(key.uuid()?), read_partition(&mut key)?),
-                read_value_with_origin(version, value, ShareWindowRecord::read)?
-                    .map(|(record, origin)| Arc::new(ShareWindowRecord { origin, ..record })),
+                read_value_with_tags(
+                    version,
+                    value,
+                    ShareWindowRecord::read,
+                    ShareWindowRecord::read_tagged_field,
+                )?
+                .map(Arc::new),
             ),
             _ => return Err(RecordError::UnsupportedKey(version)),
         };
@@ -337,10 +392,8 @@ impl ShareGroupChange {
                 key.i32(partition.partition.0);
                 let record = value.as_ref()?;
                 record.write(&mut writer);
-                if let Some(origin) = &record.origin {
-                    writer.tagged_field(PositionOrigin::TAG, |field| origin.write(field));
-                    return Some(writer.finish());
-                }
+                record.write_tagged_fields(&mut writer);
+                return Some(writer.finish());
             }
         }
         writer.no_tagged_fields();

@@ -91,6 +91,7 @@ fn window(start_offset: i64) -> StoredShareWindow {
         last_offset: start_offset + 10,
         state: ShareRecordState::Acknowledged.into(),
         delivery_count: 1,
+        retry_at_ms: 0,
     }];
     StoredShareWindow { start_offset, ranges }
 }

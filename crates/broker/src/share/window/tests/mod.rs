@@ -8,6 +8,8 @@ const LOCK: Duration = Duration::from_secs(30);
 const RULES: DeliveryRules = DeliveryRules {
     lock_duration: LOCK,
     delivery_limit: 5,
+    retry_backoff: Duration::ZERO,
+    max_retry_backoff: Duration::from_secs(25),
     max_locks: 100,
     has_dead_letters: false,
 };
@@ -33,12 +35,17 @@ struct Fixture {
 impl Fixture {
     fn new(batches: &[(i64, i64)], rules: DeliveryRules) -> Self {
         let log_end = batches.last().map_or(0, |batch| batch.1 + 1);
+        let now = Instant::now();
+        let clock = ClockReading {
+            instant: now,
+            wall_ms: 1,
+        };
         Self {
-            window: ShareWindow::restore(&StoredShareWindow::default(), log_end, rules),
+            window: ShareWindow::restore(&StoredShareWindow::default(), log_end, rules, clock),
             batches: batches.to_vec(),
             log_end,
             rules,
-            now: Instant::now(),
+            now,
         }
     }
 
@@ -108,10 +115,19 @@ impl Fixture {
     fn wait(&mut self, time: Duration) {
         self.now += time;
         self.window.expire_locks(self.rules, self.now);
+        self.window.end_backoffs(self.rules, self.now);
     }
 
     fn reload(&mut self) {
-        self.window = ShareWindow::restore(&self.window.stored(), self.log_end, self.rules);
+        self.load(&self.window.stored());
+    }
+
+    fn load(&mut self, stored: &StoredShareWindow) {
+        let clock = ClockReading {
+            instant: self.now,
+            wall_ms: self.window.loaded.wall_ms_at(self.now),
+        };
+        self.window = ShareWindow::restore(stored, self.log_end, self.rules, clock);
     }
 }
 
@@ -200,7 +216,7 @@ fn a_full_window_redelivers_without_growing_and_names_the_oldest_record() {
         (status.full, status.oldest.unwrap().member_id.as_str()),
         (true, "a")
     );
-    log.window.release_member("a", RULES);
+    log.window.release_member("a", RULES, log.now);
     assert_eq!(log.fetch("b", 500, true), [(0, 0, 2)]);
 }
 
@@ -250,7 +266,11 @@ fn a_new_leader_resumes_dead_letters_and_repeats_the_interrupted_delivery() {
     assert_eq!(log.fetch("b", 9, false), [(2, 2, 1), (4, 4, 2), (5, 9, 1)]);
     let pending: Vec<_> = log.window.dead_letters().collect();
     assert_eq!(
-        (log.window.start, pending[0].last, pending[0].was_rejected),
+        (
+            log.window.start,
+            pending[0].last,
+            pending[0].cause == DeadLetterCause::Rejected
+        ),
         (0, 1, true)
     );
     log.window.archive(&pending);
@@ -320,4 +340,58 @@ fn a_release_between_two_reads_does_not_repeat_a_batch() {
             .acquire(&"b".into(), &extent, &mut budget, &mut acquired, RULES, log.now);
         assert_eq!((outcome.batches.len(), acquired[0].last), (batches, offset));
     }
+}
+
+const BACKOFF: DeliveryRules = DeliveryRules {
+    retry_backoff: Duration::from_secs(10),
+    ..RULES
+};
+
+#[test]
+fn the_backoff_doubles_up_to_its_limit_and_survives_a_new_leader() {
+    let mut log = Fixture::new(&[(0, 0)], BACKOFF);
+    assert_eq!(log.fetch("a", 1, true), [(0, 0, 1)]);
+    for (seconds, count) in [(10, 2), (20, 3), (25, 4)] {
+        log.ack("a", &[(0, 0, Release)]).unwrap();
+        log.wait(Duration::from_secs(seconds - 1));
+        log.reload();
+        assert_eq!(log.fetch("a", 1, true), []);
+        log.wait(Duration::from_secs(1));
+        assert_eq!(log.fetch("a", 1, true), [(0, 0, count)]);
+    }
+    log.wait(LOCK);
+    assert_eq!(log.fetch("a", 1, true), []);
+    log.rules = RULES;
+    log.wait(Duration::ZERO);
+    assert_eq!(log.fetch("a", 1, true), [(0, 0, 5)]);
+}
+
+#[test]
+fn a_waiting_record_does_not_stop_the_partition_or_grow_the_window() {
+    let batches: Vec<_> = (0..500).map(|index| (2 * index, 2 * index)).collect();
+    let mut log = Fixture::new(&batches, BACKOFF);
+    for (offset, _) in batches {
+        assert_eq!(log.fetch("a", 1, true), [(offset, offset, 1)]);
+        let kind = if offset == 0 { Release } else { Accept };
+        log.ack("a", &[(offset, offset, kind)]).unwrap();
+    }
+    assert_eq!(log.window.stored().ranges.len(), 2);
+}
+
+#[test]
+fn a_skip_affects_no_other_record() {
+    let rules = DeliveryRules {
+        has_dead_letters: true,
+        ..RULES
+    };
+    let mut log = Fixture::new(&[(0, 5)], rules);
+    assert_eq!(log.fetch("a", 3, true), [(0, 2, 1)]);
+    let skipped = [1, 1, 4, -1, 100].map(|offset| log.window.skip(offset, rules).is_ok());
+    assert_eq!(skipped, [true, false, true, false, false]);
+    log.ack("a", &[(0, 2, Release)]).unwrap();
+    assert_eq!(
+        log.fetch("a", 9, true),
+        [(0, 0, 2), (2, 2, 2), (3, 3, 1), (5, 5, 1)]
+    );
+    assert!(log.window.dead_letters().map(|range| range.first).eq([1, 4]));
 }

@@ -138,7 +138,7 @@ impl World {
             Event::CloseSession(member) => {
                 self.log
                     .window
-                    .release_member(&member.to_string(), self.log.rules);
+                    .release_member(&member.to_string(), self.log.rules, self.log.now);
                 self.locks.retain(|_, lock| lock.0 != member);
                 self.believed[member].clear();
             }
@@ -166,7 +166,7 @@ impl World {
                 self.log.window.archive(&ranges);
             }
             Event::LeaderCrash => {
-                self.log.window = ShareWindow::restore(&self.stored, self.log.log_end, self.log.rules);
+                self.log.load(&self.stored);
                 self.in_flight = None;
                 self.locks.clear();
                 self.unconfirmed.clear();
@@ -189,8 +189,10 @@ proptest! {
         events in events(),
         delivery_limit in 2..6_i16,
         max_locks in 1..30_i64,
+        backoff in 0..3_u64,
     ) {
-        let rules = DeliveryRules { delivery_limit, max_locks, has_dead_letters: true, ..RULES };
+        let retry_backoff = Duration::from_secs(5 * backoff);
+        let rules = DeliveryRules { delivery_limit, max_locks, retry_backoff, has_dead_letters: true, ..RULES };
         let mut world = World {
             log: Fixture::new(&[], rules),
             log_start: 0,
@@ -210,6 +212,8 @@ proptest! {
             let is_unchanged = before.1 == world.log.window.stored();
             prop_assert!(is_crash || is_unchanged || before.0 < world.log.window.version(), "a change is not stored");
         }
+        world.apply(Event::Wait(60));
+        // The locks have expired, which starts their backoff.
         world.apply(Event::Wait(60));
         world.believed = Default::default();
         for _ in 0..=world.log.log_end {
