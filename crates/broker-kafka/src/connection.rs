@@ -156,6 +156,8 @@ async fn run(
     let mut in_flight: VecDeque<InFlightRequest> = VecDeque::new();
     let mut bytes_in_flight = 0;
     let mut only_produce = true;
+    let mut is_fetch = false;
+    let mut listed = None;
     // At most one request is starting at a time, so appends follow arrival order. Nothing is read meanwhile, so a
     // received batch is appended even if the client has disconnected.
     let mut starting = pin!(None);
@@ -199,6 +201,10 @@ async fn run(
                 }
                 (RequestOrUnsupportedApiVersions::Request(checked), None) => {
                     only_produce = checked.api.key == ApiKey::Produce;
+                    is_fetch = matches!(checked.api.key, ApiKey::Fetch | ApiKey::ShareFetch);
+                    if let (None, ServingNode::Broker(broker)) = (&listed, &node) {
+                        listed = Some(broker.connections.add(&client, &checked.client_id));
+                    }
                     let memory = std::mem::take(&mut memory);
                     starting.set(Some(starter.start(&node, &client, checked, memory)?));
                 }
@@ -223,7 +229,11 @@ async fn run(
                     stale.check(&principal)?;
                 }
                 if !throttle_time.is_zero() {
-                    muted_until = muted_until.max(Some(Instant::now() + throttle_time));
+                    let until = Instant::now() + throttle_time;
+                    muted_until = muted_until.max(Some(until));
+                    if is_fetch && let Some(listed) = &listed {
+                        listed.throttle_fetches(until);
+                    }
                 }
                 if let Some(response) = response {
                     let close = response.close;

@@ -23,6 +23,7 @@ use super::recovered::FailedReplicas;
 use super::replicas::ReplicationComponents;
 use super::serving::ListenerContext;
 use super::startup_ports::StartupHealthServer;
+use broker::clients::connections::OpenConnections;
 use broker::clients::memory;
 use broker::clients::memory::ClientMemoryPool;
 use broker::clients::quotas::ClientQuotas;
@@ -352,6 +353,7 @@ impl CoreBrokerComponents {
                 self.locator.clone(),
                 ports.client_tls(),
             ),
+            connections: OpenConnections::default(),
             lag_history: LagHistory::default(),
             activity: ActivityHistory::default(),
             schemas: Arc::clone(&schemas),

@@ -8,6 +8,7 @@ use storage::LogManager;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::clients::connections::OpenConnections;
 use crate::clients::memory::ClientMemoryPool;
 use crate::clients::quotas::ClientQuotas;
 use crate::clients::telemetry::ClientTelemetry;
@@ -70,6 +71,8 @@ pub struct BrokerContext {
     pub shutdown: BrokerShutdownRequester,
     /// The broker epoch of the current registration with the controller. `None` before the first registration.
     pub broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
+    /// The open Kafka connections.
+    pub connections: OpenConnections,
     /// Client quotas.
     pub quotas: ClientQuotas,
     /// The metrics that clients push to this broker.

@@ -1,6 +1,7 @@
 //! Client identity, clients' telemetry, and the quotas and memory budget that apply to them.
 
 pub mod caller;
+pub mod connections;
 pub mod memory;
 pub mod quotas;
 pub mod telemetry;

@@ -2,39 +2,47 @@
 //!
 //! Lag in records is the distance from the committed offset to the partition's end, as in Kafka's tools. An assigned
 //! partition without a commit counts from its first offset. Lag in seconds is the age of the first record that the group
-//! can still read, estimated from earlier ends of the partition. Without a commit, only records appended since the
-//! assignment count for it. A share group counts from its start offset, without the finished records above it.
+//! can still read, see `end_offsets`. Without a commit, only records appended since the assignment count
+//! for it. A share group counts from its start offset, without the finished records above it.
 
 mod assigned;
+mod cause;
+mod end_offsets;
 mod history;
+mod intended_waits;
 mod kafka_exporter;
+mod membership;
+mod schedule;
 mod unread;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use metadata::configs::delivery_delay;
 use protocol::PartitionIndex;
 use protocol::grpc::v1::offset_query::At;
-use protocol::grpc::v1::{EarliestOffset, LatestOffset, OffsetAnswer, OffsetQuery};
-use tokio::time::{Instant, MissedTickBehavior};
+use protocol::grpc::v1::{ConnectedClient, EarliestOffset, LatestOffset, OffsetAnswer, OffsetQuery};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::control_plane::clock::ClusterClock;
+use crate::control_plane::session::MetadataImageStore;
 use crate::coordinators::GroupCoordinator;
 use crate::metric_names;
 use assigned::EndOffsetsAtAssignment;
+pub(crate) use cause::diagnose;
 use coordinator::group::{GROUP_STATES, GroupLag, GroupShard};
+use end_offsets::EndOffsetSamples;
 use history::GroupLagMeasurement;
 pub use history::LagHistory;
+use intended_waits::{pass_waiting_retries, subtract_intended_waits};
+use membership::Membership;
 use server::http::{BoundedSeries, MetricFamily, RemovableMetricSeries, SeriesBudget, label_value};
 use unread::FirstUnconsumedOffsetCache;
 
 /// The interval between consumer lag measurements.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// The maximum number of end offset samples per partition. They cover the time since the partition was first seen, and
-/// older samples are further apart.
-const SAMPLES: usize = 60;
 /// A topic name and a partition index.
 type TopicNameAndPartition = (Arc<str>, i32);
 /// A partition and the offset committed for it, if any.
@@ -42,18 +50,21 @@ type CommittedPosition = (TopicNameAndPartition, Option<i64>);
 
 /// The broker components that a lag measurement uses.
 #[expect(missing_debug_implementations, reason = "it holds a closure")]
-pub struct LagMeasurementDependencies<'a, F> {
+pub struct LagMeasurementDependencies<'a, F, T> {
     pub groups: &'a GroupCoordinator,
     pub clock: &'a ClusterClock,
+    pub images: &'a MetadataImageStore,
     pub history: &'a LagHistory,
     /// Looks up offsets at the partitions' leaders, and returns one result per query.
     pub find_offsets: F,
+    /// Lists the clients whose fetches any broker throttles.
+    pub throttled_consumers: T,
 }
 
 /// Periodically measures consumer lag until `stop` is cancelled, and publishes each result to the metric series
 /// `shown`. `with_kafka_names` adds kafka_exporter's series.
-pub async fn measure<F, R>(
-    sources: LagMeasurementDependencies<'_, F>,
+pub async fn measure<F, R, T, C>(
+    sources: LagMeasurementDependencies<'_, F, T>,
     shown: RemovableMetricSeries,
     budget: SeriesBudget,
     with_kafka_names: bool,
@@ -61,39 +72,65 @@ pub async fn measure<F, R>(
 ) where
     F: Fn(Vec<OffsetQuery>) -> R,
     R: Future<Output = Vec<OffsetAnswer>>,
+    T: Fn() -> C,
+    C: Future<Output = Vec<ConnectedClient>>,
 {
-    let mut clock = tokio::time::interval(INTERVAL);
-    clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut ends, mut unread) = (EndOffsetSamples::default(), FirstUnconsumedOffsetCache::default());
     let mut assigned = EndOffsetsAtAssignment::default();
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            _ = clock.tick() => {}
+            () = sources.history.schedule.due() => {}
         }
+        let began = Instant::now();
         let shards = sources.groups.inspect_all(GroupShard::lag_view).await;
         let mut found: Vec<GroupLag> = shards.into_iter().flat_map(|view| view.groups).collect();
         found.sort_by(|a, b| priority(a).cmp(&priority(b)));
         report_groups(&found);
+        pass_waiting_retries(&mut found, sources.clock.stamp_ms());
         let places: BTreeSet<TopicNameAndPartition> =
             found.iter().flat_map(positions).map(|(place, _)| place).collect();
-        let (starts, latest) = tokio::join!(
-            offsets_at(&sources.find_offsets, &places, At::Earliest(EarliestOffset {})),
-            offsets_at(&sources.find_offsets, &places, At::Latest(LatestOffset {})),
+        let (starts, latest, stable, throttled) = tokio::join!(
+            offsets_at(
+                &sources.find_offsets,
+                &places,
+                At::Earliest(EarliestOffset {}),
+                false
+            ),
+            offsets_at(&sources.find_offsets, &places, At::Latest(LatestOffset {}), false),
+            offsets_at(&sources.find_offsets, &places, At::Latest(LatestOffset {}), true),
+            (sources.throttled_consumers)(),
         );
-        let now = Instant::now();
-        assigned.update(&found, &latest);
-        let searches = unread.plan(now, unread_positions(&found, &assigned), &starts, &latest);
+        let (now, now_ms) = (Instant::now(), sources.clock.stamp_ms());
+        // A `read_committed` consumer that starts at the end starts at the last stable offset.
+        assigned.update(&found, &stable);
+        ends.take(now, &places, latest.clone());
+        let needs_timestamp = |place: &TopicNameAndPartition, offset| {
+            let bounds = ends.age_bounds(place, offset, now);
+            bounds.is_some_and(|(least, greatest)| greatest > least + INTERVAL * 2)
+        };
+        let searches = unread.plan(
+            now,
+            unread_positions(&found, &assigned),
+            &starts,
+            &latest,
+            needs_timestamp,
+        );
         let queries = searches.iter().map(|((place, _), from)| OffsetQuery {
             first_record_from: Some(*from),
             ..query(place, At::Earliest(EarliestOffset {}))
         });
         let results = (sources.find_offsets)(queries.collect()).await;
         for ((position, _), result) in searches.iter().zip(results) {
-            unread.record(now, position, result.offset);
+            unread.record(now, position, result.offset, result.timestamp_ms);
         }
-        ends.take(now, &places, latest);
-        let measured = measured(&found, &ends, &assigned, &unread, now);
+        let mut measured = measured(&found, &ends, &assigned, &unread, &stable, (now, now_ms));
+        let image = sources.images.current();
+        subtract_intended_waits(&mut measured, |name| {
+            image
+                .topic(name)
+                .map_or(Duration::ZERO, |topic| delivery_delay(&image, &topic.name))
+        });
         let mut series = BoundedSeries::new(budget);
         for (group, lags) in found.iter().zip(&measured) {
             render(&mut series, lags);
@@ -105,7 +142,9 @@ pub async fn measure<F, R>(
         }
         // Replaces every series, so those of groups that are gone disappear.
         shown.show(series.finish());
-        sources.history.take(now, sources.clock.stamp_ms(), measured);
+        sources.history.take(now, now_ms, measured);
+        sources.history.set_throttled(throttled);
+        sources.history.schedule.finished(began);
     }
 }
 
@@ -160,8 +199,15 @@ async fn offsets_at<R: Future<Output = Vec<OffsetAnswer>>>(
     find_offsets: impl Fn(Vec<OffsetQuery>) -> R,
     places: &BTreeSet<TopicNameAndPartition>,
     at: At,
+    read_committed: bool,
 ) -> BTreeMap<TopicNameAndPartition, i64> {
-    let queries = places.iter().map(|place| query(place, at)).collect();
+    let queries = places
+        .iter()
+        .map(|place| OffsetQuery {
+            read_committed,
+            ..query(place, at)
+        })
+        .collect();
     let offset_results = find_offsets(queries).await;
     places
         .iter()
@@ -176,24 +222,45 @@ fn measured(
     ends: &EndOffsetSamples,
     assigned: &EndOffsetsAtAssignment,
     unread: &FirstUnconsumedOffsetCache,
-    now: Instant,
+    last_stable: &BTreeMap<TopicNameAndPartition, i64>,
+    (now, now_ms): (Instant, i64),
 ) -> Vec<GroupLagMeasurement> {
     let groups = found.iter().map(|group| {
         let places = positions(group).filter_map(|position| {
-            let (start, first_unread) = unread.offsets(&assigned.unread_from(group, &position)?)?;
+            let unread_from = assigned.unread_from(group, &position)?;
+            let (start, first_unread) = unread.offsets(&unread_from)?;
             let (place, committed) = position;
             let counted_from = committed.or(start)?;
             let finished = group
                 .finished
                 .get(&(Arc::clone(&place.0), PartitionIndex(place.1)));
+            let estimate = ends.lag(&place, first_unread, now)?;
+            let known = unread
+                .timestamp_ms(&unread_from)
+                .zip(ends.age_bounds(&place, first_unread, now));
+            let behind = known.map_or(estimate.behind, |(timestamp_ms, (least, greatest))| {
+                Duration::from_millis(now_ms.saturating_sub(timestamp_ms).max(0) as u64)
+                    .clamp(least, greatest)
+            });
             let lag = ConsumerLag {
                 records: (ends.lag(&place, counted_from, now)?.records - finished.unwrap_or(&0)).max(0),
-                ..ends.lag(&place, first_unread, now)?
+                behind,
+                start: start.unwrap_or(0),
+                open_transaction: last_stable
+                    .get(&place)
+                    .copied()
+                    .filter(|&stable| stable < estimate.end),
+                ..estimate
             };
             Some((place, committed, lag))
         });
         GroupLagMeasurement {
             group: group.group.as_str().to_owned(),
+            membership: Membership {
+                members: group.members,
+                epoch: group.epoch,
+                is_rebalancing: matches!(group.state, "PreparingRebalance" | "CompletingRebalance"),
+            },
             places: places.collect(),
         }
     });
@@ -217,7 +284,7 @@ fn render(series: &mut BoundedSeries, group: &GroupLagMeasurement) {
 }
 
 /// The lag of one group on one partition.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct ConsumerLag {
     /// The lag in offsets up to the partition's end, including offsets that have no readable record.
     records: i64,
@@ -225,166 +292,21 @@ struct ConsumerLag {
     /// group has caught up.
     unread: i64,
     behind: Duration,
-}
-
-/// Timestamped samples of each partition's end offset.
-#[derive(Debug, Default)]
-struct EndOffsetSamples(BTreeMap<TopicNameAndPartition, VecDeque<(Instant, i64)>>);
-
-impl EndOffsetSamples {
-    /// Records a sample of the end offset of each partition in `places`, and forgets all other partitions because no
-    /// group uses them any more. A partition whose leader did not respond keeps its samples, so its lag in seconds
-    /// keeps growing.
-    fn take(
-        &mut self,
-        now: Instant,
-        places: &BTreeSet<TopicNameAndPartition>,
-        ends: BTreeMap<TopicNameAndPartition, i64>,
-    ) {
-        self.0.retain(|place, _| places.contains(place));
-        for (place, end) in ends {
-            let samples = self.0.entry(place).or_default();
-            // A lower end offset means that the topic was recreated.
-            if samples.back().is_some_and(|&(_, last)| end < last) {
-                samples.clear();
-            }
-            if samples.len() == SAMPLES {
-                evict_one_sample(samples, now);
-            }
-            samples.push_back((now, end));
-        }
-    }
-
-    /// The number of records from `committed` to the end, and the estimated age of the first one. The age never exceeds
-    /// that of the oldest sample. Returns `None` if the end offset is unknown.
-    fn lag(&self, place: &TopicNameAndPartition, committed: i64, now: Instant) -> Option<ConsumerLag> {
-        let samples = self.0.get(place)?;
-        let &(_, end) = samples.back()?;
-        let records = end.saturating_sub(committed).max(0);
-        if records == 0 {
-            return Some(ConsumerLag {
-                records,
-                unread: records,
-                behind: Duration::ZERO,
-            });
-        }
-        let passed = samples.partition_point(|&(_, end)| end <= committed);
-        let &(after, later_end) = samples.get(passed)?;
-        let wrote = match passed.checked_sub(1).and_then(|at| samples.get(at)) {
-            // Assumes a constant append rate between two samples.
-            Some(&(before, end)) => {
-                let share = (committed - end) as f64 / (later_end - end) as f64;
-                before + (after - before).mul_f64(share)
-            }
-            None => after,
-        };
-        Some(ConsumerLag {
-            records,
-            unread: records,
-            behind: now.saturating_duration_since(wrote),
-        })
-    }
-}
-
-/// Drops the least useful sample: the one whose neighbours are closest together relative to its age. The oldest and
-/// newest samples are always kept.
-fn evict_one_sample(samples: &mut VecDeque<(Instant, i64)>, now: Instant) {
-    let missed = |at: usize| {
-        let gap = samples[at + 1].0 - samples[at - 1].0;
-        gap.as_secs_f64() / (now - samples[at].0).as_secs_f64()
-    };
-    let inner = 1..samples.len().saturating_sub(1);
-    if let Some(least) = inner.min_by(|&a, &b| missed(a).total_cmp(&missed(b))) {
-        samples.remove(least);
-    }
+    /// The partition's log start offset and end offset.
+    start: i64,
+    end: i64,
+    /// The first offset of the partition's oldest open transaction.
+    open_transaction: Option<i64>,
+    /// The topic's delivery delay.
+    delay: Duration,
 }
 
 #[cfg(test)]
 mod tests {
     use protocol::Offset;
 
+    use super::end_offsets::tests::sampled;
     use super::*;
-
-    fn sampled(ends: &[i64]) -> (EndOffsetSamples, TopicNameAndPartition, Instant) {
-        let place: TopicNameAndPartition = (Arc::from("orders"), 0);
-        let (mut all, start) = (EndOffsetSamples::default(), Instant::now());
-        for (at, &end) in (0..).zip(ends) {
-            let places = BTreeSet::from([place.clone()]);
-            all.take(
-                start + INTERVAL * at,
-                &places,
-                BTreeMap::from([(place.clone(), end)]),
-            );
-        }
-        (all, place, start + INTERVAL * (ends.len() as u32 - 1))
-    }
-
-    #[test]
-    fn lag_is_measured_in_records_and_seconds() {
-        let (ends, place, now) = sampled(&[100, 200, 300]);
-        let lag = |committed| {
-            let lag = ends.lag(&place, committed, now).expect("known");
-            (lag.records, lag.behind.as_secs_f64())
-        };
-        assert_eq!(lag(300), (0, 0.0));
-        assert_eq!(lag(999), (0, 0.0), "an end that is older than the commit");
-        assert_eq!(lag(250), (50, 5.0));
-        assert_eq!(lag(200), (100, 10.0));
-        assert_eq!(lag(0), (300, 20.0), "as far as the samples reach back");
-    }
-
-    #[test]
-    fn a_lower_end_offset_discards_earlier_samples() {
-        let (ends, place, now) = sampled(&[500, 3]);
-        let lag = ends.lag(&place, 0, now).expect("known");
-        assert_eq!((lag.records, lag.behind), (3, Duration::ZERO));
-    }
-
-    #[test]
-    fn samples_are_kept_if_the_leader_does_not_respond() {
-        let (mut ends, place, mut now) = sampled(&[100, 200]);
-        let places = BTreeSet::from([place.clone()]);
-        for _ in 0..3 {
-            now += INTERVAL;
-            ends.take(now, &places, BTreeMap::new());
-        }
-        let lag = ends.lag(&place, 100, now).expect("known");
-        assert_eq!((lag.records, lag.behind), (100, INTERVAL * 4));
-        now += INTERVAL;
-        ends.take(now, &places, BTreeMap::from([(place.clone(), 900)]));
-        let lag = ends.lag(&place, 100, now).expect("known");
-        assert_eq!((lag.records, lag.behind), (800, INTERVAL * 5), "it goes on");
-        // No group reads the partition any more.
-        ends.take(now, &BTreeSet::new(), BTreeMap::new());
-        assert_eq!(ends.lag(&place, 100, now), None);
-    }
-
-    #[test]
-    fn a_long_lag_is_estimated_accurately_from_few_samples() {
-        /// One day of measurements.
-        const ROUNDS: i64 = 24 * 360;
-        let (mut ends, place, start) = sampled(&[0]);
-        let places = BTreeSet::from([place.clone()]);
-        let mut now = start;
-        for round in 1..=ROUNDS {
-            now += INTERVAL;
-            ends.take(now, &places, BTreeMap::from([(place.clone(), round)]));
-            assert!(ends.0[&place].len() <= SAMPLES);
-        }
-        for rounds in [1, 10, 100, 1000, ROUNDS - 1] {
-            let lag = ends.lag(&place, ROUNDS - rounds, now).expect("known");
-            let expected = INTERVAL.as_secs_f64() * rounds as f64;
-            let error = (lag.behind.as_secs_f64() - expected).abs();
-            // Each round appended one record, so the interpolation is exact.
-            assert!(error < 0.001, "{rounds} rounds: {error} s");
-        }
-        let samples = ends.0.get_mut(&place).expect("known").make_contiguous();
-        assert_eq!(samples[0].0, start);
-        for pair in samples.windows(2) {
-            let (gap, age) = (pair[1].0 - pair[0].0, now - pair[0].0);
-            assert!(gap <= INTERVAL || gap * 2 <= age, "{gap:?} apart, {age:?} ago");
-        }
-    }
 
     #[test]
     fn series_exist_only_for_current_groups() {
@@ -393,6 +315,8 @@ mod tests {
             finished: BTreeMap::new(),
             group: name.into(),
             kind: coordinator::group::GroupKind::Classic,
+            epoch: None,
+            due_times: Vec::new(),
             state: "Empty",
             members: 0,
             uncommitted: Vec::new(),
@@ -415,10 +339,17 @@ ottla_group_lag_seconds{group="a\"b\\c\nd",topic="orders",partition="0"} 0
 "#;
         let mut unread = FirstUnconsumedOffsetCache::default();
         let all = found.iter().flat_map(positions).collect();
-        unread.plan(now, all, &BTreeMap::new(), &BTreeMap::new());
+        unread.plan(now, all, &BTreeMap::new(), &BTreeMap::new(), |_, _| false);
         let page = |found| {
             let mut series = BoundedSeries::new(server::http::SeriesKind::Groups.budget(1 << 20));
-            for group in measured(found, &ends, &EndOffsetsAtAssignment::default(), &unread, now) {
+            for group in measured(
+                found,
+                &ends,
+                &EndOffsetsAtAssignment::default(),
+                &unread,
+                &BTreeMap::new(),
+                (now, 0),
+            ) {
                 render(&mut series, &group);
             }
             series.finish().text.to_string()
@@ -438,6 +369,8 @@ ottla_group_lag_seconds{group="a\"b\\c\nd",topic="orders",partition="0"} 0
                 finished: BTreeMap::new(),
                 group: "g".into(),
                 kind: coordinator::group::GroupKind::Classic,
+                epoch: None,
+                due_times: Vec::new(),
                 state: "Stable",
                 members: 1,
                 offsets: Vec::new(),
@@ -453,10 +386,17 @@ ottla_group_lag_seconds{group="a\"b\\c\nd",topic="orders",partition="0"} 0
             assigned.update(&found, &at(assigned_at));
             assigned.update(&found, &BTreeMap::new());
             assigned.update(&found, &at(300));
-            for (position, _) in unread.plan(now, unread_positions(&found, &assigned), &at(start), &at(300)) {
-                unread.record(now, &position, Some(first_record));
+            for (position, _) in unread.plan(
+                now,
+                unread_positions(&found, &assigned),
+                &at(start),
+                &at(300),
+                |_, _| false,
+            ) {
+                unread.record(now, &position, Some(first_record), None);
             }
-            let (_, _, lag) = measured(&found, &ends, &assigned, &unread, now)[0].places[0];
+            let (_, _, lag) =
+                measured(&found, &ends, &assigned, &unread, &BTreeMap::new(), (now, 0))[0].places[0];
             (lag.records, lag.unread, lag.behind.as_secs())
         };
         assert_eq!(
@@ -478,10 +418,50 @@ ottla_group_lag_seconds{group="a\"b\\c\nd",topic="orders",partition="0"} 0
     }
 
     #[test]
+    fn the_age_is_the_timestamps_unless_the_samples_contradict_it() {
+        let (ends, place, now) = sampled(&[100, 200, 300]);
+        let age = |committed, seconds_ago: i64| {
+            let found = [GroupLag {
+                group: "g".into(),
+                kind: coordinator::group::GroupKind::Classic,
+                epoch: None,
+                due_times: Vec::new(),
+                state: "Empty",
+                members: 0,
+                offsets: vec![(Arc::clone(&place.0), PartitionIndex(0), Offset(committed))],
+                finished: BTreeMap::new(),
+                uncommitted: Vec::new(),
+            }];
+            let (mut unread, none) = (FirstUnconsumedOffsetCache::default(), BTreeMap::new());
+            let latest = BTreeMap::from([(place.clone(), 300)]);
+            for (position, from) in
+                unread.plan(now, positions(&found[0]).collect(), &none, &latest, |_, _| true)
+            {
+                unread.record(now, &position, Some(from), Some(-1000 * seconds_ago));
+            }
+            let groups = measured(
+                &found,
+                &ends,
+                &EndOffsetsAtAssignment::default(),
+                &unread,
+                &none,
+                (now, 0),
+            );
+            groups[0].places[0].2.behind.as_secs()
+        };
+        assert_eq!(age(0, 3600), 3600, "older than every sample");
+        assert_eq!(age(150, 12), 12);
+        assert_eq!(age(150, 3600), 20, "a replayed event");
+        assert_eq!(age(150, -3600), 10, "a timestamp in the future");
+    }
+
+    #[test]
     fn large_and_abandoned_groups_come_last() {
         let group = |name: &str, members, partitions| GroupLag {
             group: name.into(),
             kind: coordinator::group::GroupKind::Classic,
+            epoch: None,
+            due_times: Vec::new(),
             state: "Stable",
             members,
             offsets: (0..partitions)

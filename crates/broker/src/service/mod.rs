@@ -7,6 +7,7 @@ mod access;
 mod authorization;
 pub mod backup;
 mod cluster;
+mod connected_clients;
 mod error;
 mod fan_out;
 mod forwarding;
@@ -27,6 +28,7 @@ pub use authorization::delegation_tokens::TokenWithHmac;
 pub use authorization::missing_permission::MissingPermission;
 pub use authorization::quotas::{QuotaFilter, QuotaFilterComponent, QuotaFilterStrictness};
 pub use cluster::coordinators::CoordinatorType;
+pub use connected_clients::throttled_consumers;
 use error::ServiceResult;
 pub use error::{ServiceError, denied};
 pub use fan_out::fan_out;
@@ -35,6 +37,7 @@ pub use groups::mismatch;
 pub use records::fetch::FetchOptions;
 pub use records::offset_search::{FoundOffset, OffsetSpec};
 pub use records::partition_offsets::LeaderOffsetLookup;
+pub(crate) use records::partition_offsets::first_record::first_record;
 pub use records::produce::{
     CooperativeYieldBudget, PartitionRecordsToProduce, ProduceOptions, ProducerTransaction,
 };

@@ -67,6 +67,27 @@ impl OutputTable {
         self.rows.push(row.into());
     }
 
+    /// Removes the columns that `hide` selects by their heading and by whether all their cells are null. JSON keeps all.
+    pub(crate) fn hide_in_table(&mut self, format: OutputFormat, hide: impl Fn(&str, bool) -> bool) {
+        for column in (0..self.headings.len()).rev() {
+            let is_empty = self.rows.iter().all(|row| row[column].is_null());
+            if format == OutputFormat::Table && hide(self.headings[column], is_empty) {
+                self.headings.remove(column);
+                for row in &mut self.rows {
+                    row.remove(column);
+                }
+            }
+        }
+    }
+
+    /// Adds a column to the rows that have been pushed.
+    pub(crate) fn add_column(&mut self, heading: &'static str, cells: impl IntoIterator<Item = Value>) {
+        self.headings.push(heading);
+        for (row, cell) in self.rows.iter_mut().zip(cells) {
+            row.push(cell);
+        }
+    }
+
     /// Prints to standard output.
     pub(crate) fn print(self, format: OutputFormat) {
         let text = match format {

@@ -78,10 +78,14 @@ pub struct GroupLag {
     pub state: &'static str,
     /// How many members it has.
     pub members: usize,
+    /// Its generation or group epoch. `None` for a share group, whose members keep reading when the epoch changes.
+    pub epoch: Option<i32>,
     /// Its committed offsets, or a share group's start offsets, by topic and partition.
     pub offsets: Vec<(Arc<str>, PartitionIndex, Offset)>,
     /// For a share group, the number of finished offsets above each start offset. They do not count as lag.
     pub finished: BTreeMap<(Arc<str>, PartitionIndex), i64>,
+    /// For a share group, the `ShareOffset::due_times` of each entry of `offsets`.
+    pub due_times: Vec<Vec<(i64, i64)>>,
     /// Existing partitions that are assigned to a member and have no committed offset.
     pub uncommitted: Vec<(Arc<str>, PartitionIndex)>,
 }
@@ -179,11 +183,18 @@ impl GroupShard {
             });
             let mut lag = GroupLag {
                 finished: BTreeMap::new(),
+                due_times: Vec::new(),
                 uncommitted: uncommitted.collect(),
                 group: id.clone(),
                 kind: group.kind(),
                 state: group.state_name(),
                 members: group.members(),
+                epoch: match group {
+                    Group::Classic(group) => Some(group.generation().0),
+                    Group::Consumer(group) => Some(group.records().group.unwrap_or_default().epoch.0),
+                    Group::Streams(group) => Some(group.group_epoch()),
+                    Group::Share(_) => None,
+                },
                 offsets: committed()
                     .map(|(topic, partition, value)| (Arc::clone(topic), partition, value.offset))
                     .collect(),
@@ -193,6 +204,7 @@ impl GroupShard {
                     let partition = offset.partition.partition;
                     lag.finished
                         .insert((Arc::clone(&offset.topic), partition), offset.finished);
+                    lag.due_times.push(offset.due_times);
                     lag.offsets.push((offset.topic, partition, offset.start_offset));
                 }
             }

@@ -9,7 +9,8 @@ use crate::{
     groups::{coordinator, join, sync_request},
     transactions::{Writer, stable},
 };
-use harness::{DevNode, batch};
+use harness::{DevNode, batch, batch_with};
+use protocol::batch::BatchBuilder;
 
 /// The value of one partition's series, if it is exported.
 fn shown(node: &DevNode, metric: &str, group: &str, topic: &str) -> Option<f64> {
@@ -97,4 +98,26 @@ fn markers_and_aborted_records_add_no_time_lag() {
     wait_for("two measurements", || seconds(&other.name) > Some(0.0));
     assert_eq!(seconds(&topic.name), Some(0.0));
     assert_eq!(shown(&node, "ottla_group_lag", group, &topic.name), Some(2.0));
+}
+
+#[test]
+fn a_new_group_on_old_records_has_their_age_and_a_cause() {
+    let (node, group) = (DevNode::shared(), "starts-late");
+    let topic = topic(&node, "of-starts-late");
+    let mut client = coordinator(&node, group);
+    for hours in [2, 1] {
+        let written = protocol::wall_ms() - hours * 3_600_000;
+        let header = BatchBuilder {
+            base_timestamp: written,
+            max_timestamp: written,
+            ..BatchBuilder::default()
+        };
+        produce(&mut client, &topic, batch_with(&header, &[b"v"]));
+    }
+    assert_eq!(commit(&mut client, 9, group, &topic.name, 1).0, 0);
+    wait_for("a cause", || {
+        rows(&node, &["lag", group])[0]["cause"] == "no member"
+    });
+    let seconds = rows(&node, &["lag", group])[0]["lag_seconds"].as_f64().unwrap();
+    assert!((3590.0..4000.0).contains(&seconds), "{seconds}");
 }

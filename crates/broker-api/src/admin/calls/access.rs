@@ -1,10 +1,11 @@
 //! The calls for ACLs, users and quotas.
 
 use protocol::grpc::v1::{
-    AddAclsRequest, AddAclsResponse, AlterQuotasRequest, AlterQuotasResponse, ExplainAccessRequest,
-    ExplainAccessResponse, ListAclsRequest, ListAclsResponse, ListQuotasRequest, ListQuotasResponse,
-    ListUsersRequest, ListUsersResponse, RemoveAclsRequest, RemoveAclsResponse, RemoveUserRequest,
-    RemoveUserResponse, SetPasswordRequest, SetPasswordResponse,
+    AddAclsRequest, AddAclsResponse, AlterQuotasRequest, AlterQuotasResponse, DescribePermissionsRequest,
+    DescribePermissionsResponse, ExplainAccessRequest, ExplainAccessResponse, ListAclsRequest,
+    ListAclsResponse, ListQuotasRequest, ListQuotasResponse, ListUsersRequest, ListUsersResponse,
+    RemoveAclsRequest, RemoveAclsResponse, RemoveUserRequest, RemoveUserResponse, SetPasswordRequest,
+    SetPasswordResponse,
 };
 use tonic::{Request, Response, Status};
 
@@ -92,4 +93,13 @@ pub(super) async fn alter_quotas(
     quotas::alter(&service, request.into_inner())
         .await
         .map(Response::new)
+}
+
+pub(super) fn describe_permissions(
+    admin: &AdminService,
+    request: Request<DescribePermissionsRequest>,
+) -> Result<Response<DescribePermissionsResponse>, Status> {
+    let service = admin.service(&request);
+    service.known_view()?;
+    Ok(Response::new(service.describe_permissions(&request.into_inner())))
 }

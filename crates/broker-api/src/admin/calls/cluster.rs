@@ -4,8 +4,8 @@ use protocol::grpc::v1::{
     AddControllerRequest, AddControllerResponse, AdminDescribeQuorumRequest, AdminDescribeQuorumResponse,
     AdminUpdateFeaturesRequest, AdminUpdateFeaturesResponse, DescribeClientMetricsRequest,
     DescribeClientMetricsResponse, DescribeClusterRequest, DescribeClusterResponse, DescribeFeaturesRequest,
-    DescribeFeaturesResponse, DescribeHealthRequest, DescribeHealthResponse, RemoveControllerRequest,
-    RemoveControllerResponse,
+    DescribeFeaturesResponse, DescribeHealthRequest, DescribeHealthResponse, ListClientsRequest,
+    ListClientsResponse, RemoveControllerRequest, RemoveControllerResponse,
 };
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
@@ -89,4 +89,15 @@ pub(super) async fn admin_update_features(
     features::update(&service, request.into_inner())
         .await
         .map(Response::new)
+}
+
+pub(super) async fn list_clients(
+    admin: &AdminService,
+    request: Request<ListClientsRequest>,
+) -> Result<Response<ListClientsResponse>, Status> {
+    let service = admin.service(&request);
+    service.known_view()?;
+    let forwarding = admin.forwarding(&request);
+    let clients = service.list_clients(request.into_inner(), forwarding).await?;
+    Ok(Response::new(clients))
 }

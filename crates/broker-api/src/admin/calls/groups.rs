@@ -3,7 +3,8 @@
 use protocol::grpc::v1::{
     AdminDeleteGroupsRequest, AdminDeleteGroupsResponse, AdminListOffsetsRequest, AdminListOffsetsResponse,
     DescribeGroupLagRequest, DescribeGroupLagResponse, DescribeGroupRequest, DescribeGroupResponse,
-    ListGroupsRequest, ListGroupsResponse, ResetGroupOffsetsRequest, ResetGroupOffsetsResponse,
+    ListGroupLagRequest, ListGroupLagResponse, ListGroupsRequest, ListGroupsResponse,
+    ResetGroupOffsetsRequest, ResetGroupOffsetsResponse, SkipRecordRequest, SkipRecordResponse,
 };
 use tonic::{Request, Response, Status};
 
@@ -84,4 +85,24 @@ pub(super) async fn admin_list_offsets(
         unconfirmed.make_retriable(&response.topic, response.partition, &mut response.error);
     }
     Ok(Response::new(AdminListOffsetsResponse { answers }))
+}
+
+pub(super) async fn list_group_lag(
+    admin: &AdminService,
+    request: Request<ListGroupLagRequest>,
+) -> Result<Response<ListGroupLagResponse>, Status> {
+    let service = admin.service(&request);
+    service.known_view()?;
+    let forwarding = admin.forwarding(&request);
+    Ok(Response::new(service.list_group_lag(forwarding).await))
+}
+
+pub(super) async fn skip_record(
+    admin: &AdminService,
+    request: Request<SkipRecordRequest>,
+) -> Result<Response<SkipRecordResponse>, Status> {
+    let (service, forwarding) = (admin.service(&request), admin.forwarding(&request));
+    service.known_view()?;
+    let response = service.skip_record(request.into_inner(), forwarding).await;
+    Ok(Response::new(response))
 }

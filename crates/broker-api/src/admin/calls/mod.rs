@@ -15,14 +15,17 @@ use protocol::grpc::v1::{self, admin_server::Admin};
 use tonic::{Request, Response, Status};
 
 use super::AdminService;
+use broker::service::MissingPermission;
 
 /// Implements each method with the function of the same name, because one `impl` block cannot span several files.
 macro_rules! route {
     ($($module:ident::$name:ident($request:ident) $(.$wait:tt)? -> $response:ident;)*) => {
         #[tonic::async_trait]
         impl Admin for AdminService {
-            $(async fn $name(&self, request: Request<v1::$request>) -> Result<Response<v1::$response>, Status> {
-                $module::$name(self, request)$(.$wait)?
+            $(async fn $name(&self, mut request: Request<v1::$request>) -> Result<Response<v1::$response>, Status> {
+                let missing = MissingPermission::of(&mut request);
+                let result = $module::$name(self, request)$(.$wait)?;
+                result.map_err(|status| missing.explain_status(status))
             })*
         }
     };
@@ -33,6 +36,7 @@ route! {
     access::add_acls(AddAclsRequest).await -> AddAclsResponse;
     access::remove_acls(RemoveAclsRequest).await -> RemoveAclsResponse;
     access::explain_access(ExplainAccessRequest) -> ExplainAccessResponse;
+    access::describe_permissions(DescribePermissionsRequest) -> DescribePermissionsResponse;
     access::list_users(ListUsersRequest) -> ListUsersResponse;
     access::set_password(SetPasswordRequest).await -> SetPasswordResponse;
     access::remove_user(RemoveUserRequest).await -> RemoveUserResponse;
@@ -50,6 +54,7 @@ route! {
 
     cluster::describe_health(DescribeHealthRequest).await -> DescribeHealthResponse;
     cluster::describe_client_metrics(DescribeClientMetricsRequest).await -> DescribeClientMetricsResponse;
+    cluster::list_clients(ListClientsRequest).await -> ListClientsResponse;
     cluster::describe_cluster(DescribeClusterRequest).await -> DescribeClusterResponse;
     cluster::describe_features(DescribeFeaturesRequest) -> DescribeFeaturesResponse;
     cluster::admin_describe_quorum(AdminDescribeQuorumRequest).await -> AdminDescribeQuorumResponse;
@@ -63,8 +68,10 @@ route! {
     groups::list_groups(ListGroupsRequest).await -> ListGroupsResponse;
     groups::describe_group(DescribeGroupRequest).await -> DescribeGroupResponse;
     groups::describe_group_lag(DescribeGroupLagRequest).await -> DescribeGroupLagResponse;
+    groups::list_group_lag(ListGroupLagRequest).await -> ListGroupLagResponse;
     groups::admin_delete_groups(AdminDeleteGroupsRequest).await -> AdminDeleteGroupsResponse;
     groups::reset_group_offsets(ResetGroupOffsetsRequest).await -> ResetGroupOffsetsResponse;
+    groups::skip_record(SkipRecordRequest).await -> SkipRecordResponse;
     groups::admin_list_offsets(AdminListOffsetsRequest).await -> AdminListOffsetsResponse;
 
     mirroring::create_mirror_link(CreateMirrorLinkRequest).await -> CreateMirrorLinkResponse;
@@ -91,6 +98,7 @@ route! {
     tiering::restore_group_offsets(RestoreGroupOffsetsRequest).await -> RestoreGroupOffsetsResponse;
     tiering::restore_cluster_state(RestoreClusterStateRequest).await -> RestoreClusterStateResponse;
     tiering::verify_tier_backup(VerifyTierBackupRequest).await -> VerifyTierBackupResponse;
+    tiering::upload_tier_backup(UploadTierBackupRequest).await -> UploadTierBackupResponse;
     tiering::claim_tier_store(ClaimTierStoreRequest).await -> ClaimTierStoreResponse;
     tiering::adopt_tiered_objects(AdoptTieredObjectsRequest).await -> AdoptTieredObjectsResponse;
 

@@ -8,9 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use protocol::grpc::v1::{DescribeGroupLagResponse, LagSample, LagTrend, PartitionLag, TopicConsumerGroup};
+use protocol::grpc::v1::{
+    ConnectedClient, DescribeGroupLagResponse, GroupLagSummary, LagSample, LagTrend, PartitionLag,
+    TopicConsumerGroup,
+};
 use tokio::time::Instant;
 
+use super::cause::{LagEvidence, PartitionEvidence, Rates};
+use super::membership::{Membership, MembershipHistory};
+use super::schedule::MeasurementSchedule;
 use super::{ConsumerLag, INTERVAL, TopicNameAndPartition};
 
 /// The interval between the samples that are kept in a group's lag history.
@@ -20,26 +26,34 @@ const SAMPLES: usize = 120;
 /// The time window over which a group's lag trend is computed.
 const TREND_WINDOW: Duration = Duration::from_secs(300);
 /// A consumer counts as stuck if records have waited this long at an unchanged committed offset.
-const STUCK_THRESHOLD: Duration = Duration::from_secs(180);
+pub(super) const STUCK_THRESHOLD: Duration = Duration::from_secs(90);
 /// The maximum time lag at which a group still counts as keeping up. Clients commit every five seconds by default, and
 /// the lag in seconds is an estimate.
-const MAX_HEALTHY_TIME_LAG: Duration = Duration::from_secs(15);
+pub(super) const MAX_HEALTHY_TIME_LAG: Duration = Duration::from_secs(15);
 /// How long a group still counts as keeping up after it was last measured as caught up. This allows for groups that
 /// commit rarely.
 const COMMIT_PAUSE: Duration = Duration::from_secs(60);
 /// The change in lag must exceed both this fraction of the lag and this number of records to count as a trend.
 const MIN_TREND_CHANGE: (f64, f64) = (0.1, 10.0);
+/// Rates are averaged over one to two of these periods, and are unknown for the first quarter of one.
+const RATE_PERIOD: Duration = Duration::from_secs(60);
 
 /// One measurement of a consumer group's lag in all its partitions.
 pub(super) struct GroupLagMeasurement {
     pub(super) group: String,
+    pub(super) membership: Membership,
     /// The committed offset and the lag of each partition.
     pub(super) places: Vec<(TopicNameAndPartition, Option<i64>, ConsumerLag)>,
 }
 
 /// The lag samples of the last hour for each group that this broker coordinates. Clones share the state.
 #[derive(Clone, Debug, Default)]
-pub struct LagHistory(Arc<Mutex<BTreeMap<String, GroupHistory>>>);
+pub struct LagHistory {
+    groups: Arc<Mutex<BTreeMap<String, GroupHistory>>>,
+    /// The clients whose fetches were throttled at the last measurement.
+    throttled: Arc<Mutex<Arc<[ConnectedClient]>>>,
+    pub(super) schedule: Arc<MeasurementSchedule>,
+}
 
 /// The lag history of one group.
 #[derive(Debug, Default)]
@@ -50,6 +64,7 @@ struct GroupHistory {
     places: BTreeMap<TopicNameAndPartition, PartitionProgress>,
     /// The time of the last measurement at which the group's lag was within [`MAX_HEALTHY_TIME_LAG`].
     kept_up_at: Option<Instant>,
+    membership: MembershipHistory,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -70,25 +85,91 @@ struct PartitionProgress {
     /// Since when records have been waiting at this committed offset.
     waiting_since: Option<Instant>,
     lag: ConsumerLag,
+    /// The measurements that began the previous and the current [`RATE_PERIOD`].
+    periods: [(Instant, ConsumerLag); 2],
+}
+
+impl PartitionProgress {
+    fn has_stopped(&self, now: Instant) -> bool {
+        self.waiting_since
+            .is_some_and(|since| now - since >= STUCK_THRESHOLD)
+    }
+
+    /// Whether a consumer is working through old records of this partition.
+    fn is_reading_backlog(&self, now: Instant) -> bool {
+        self.lag.behind > MAX_HEALTHY_TIME_LAG
+            && !self.has_stopped(now)
+            && self.rates(now).is_none_or(|rates| rates.consumed > 0.0)
+    }
+
+    fn rates(&self, now: Instant) -> Option<Rates> {
+        let (since, earlier) = self.periods[0];
+        let (produced, seconds) = (self.lag.end - earlier.end, (now - since).as_secs_f64());
+        (now - since >= RATE_PERIOD / 4).then(|| Rates {
+            produced: produced as f64 / seconds,
+            consumed: (produced + earlier.unread - self.lag.unread).max(0) as f64 / seconds,
+        })
+    }
 }
 
 impl LagHistory {
     /// Records a measurement of all groups that this broker coordinates, and drops all other groups.
     pub(super) fn take(&self, now: Instant, now_ms: i64, measured: Vec<GroupLagMeasurement>) {
         // The lock is held throughout, so that a concurrent request does not find a group unmeasured.
-        let mut histories = self.0.lock();
+        let mut histories = self.groups.lock();
         let mut before = std::mem::take(&mut *histories);
-        histories.extend(measured.into_iter().map(|GroupLagMeasurement { group, places }| {
-            let mut course = before.remove(&group).unwrap_or_default();
-            course.take(now, now_ms, places);
-            (group, course)
-        }));
+        histories.extend(measured.into_iter().map(
+            |GroupLagMeasurement {
+                 group,
+                 membership,
+                 places,
+             }| {
+                let mut course = before.remove(&group).unwrap_or_default();
+                course.take(now, now_ms, membership, places);
+                (group, course)
+            },
+        ));
+    }
+
+    pub(super) fn set_throttled(&self, clients: Vec<ConnectedClient>) {
+        *self.throttled.lock() = clients.into();
+    }
+
+    /// Waits briefly for a new measurement.
+    pub(crate) async fn refresh(&self) {
+        self.schedule.refresh().await;
+    }
+
+    /// What is known about the cause of a group's lag, or `None` if it has not been measured yet.
+    pub(crate) fn evidence(&self, group: &str) -> Option<LagEvidence> {
+        let throttled = Arc::clone(&self.throttled.lock());
+        self.groups.lock().get(group)?.evidence(throttled)
+    }
+
+    /// The latest lag of each group that has partitions, without a diagnosis.
+    pub(crate) fn summaries(&self) -> Vec<GroupLagSummary> {
+        let histories = self.groups.lock();
+        let summaries = histories.iter().filter_map(|(group, history)| {
+            let latest = history.samples.back().filter(|_| !history.places.is_empty())?;
+            let mut topics: Vec<&str> = history.places.keys().map(|(topic, _)| &**topic).collect();
+            topics.dedup();
+            Some(GroupLagSummary {
+                group_id: group.clone(),
+                members: history.membership.latest.members as u32,
+                topics: topics.into_iter().map(str::to_owned).collect(),
+                records: latest.records,
+                seconds: latest.behind.as_secs_f64(),
+                trend: history.trend().into(),
+                diagnosis: None,
+            })
+        });
+        summaries.collect()
     }
 
     /// The total lag of all groups in each topic that has any.
     pub(crate) fn by_topic(&self) -> BTreeMap<Arc<str>, u64> {
         let mut totals = BTreeMap::new();
-        for ((topic, _), place) in self.0.lock().values().flat_map(|history| &history.places) {
+        for ((topic, _), place) in self.groups.lock().values().flat_map(|history| &history.places) {
             if place.lag.records > 0 {
                 *totals.entry(Arc::clone(topic)).or_default() += place.lag.records.unsigned_abs();
             }
@@ -99,7 +180,7 @@ impl LagHistory {
     /// The groups that have partitions of a topic, with their lag in it.
     pub(crate) fn groups_of(&self, topic: &str) -> Vec<TopicConsumerGroup> {
         let partitions = (Arc::from(topic), i32::MIN)..=(Arc::from(topic), i32::MAX);
-        let histories = self.0.lock();
+        let histories = self.groups.lock();
         let groups = histories.iter().filter_map(|(group, history)| {
             let lags = history
                 .places
@@ -117,7 +198,7 @@ impl LagHistory {
 
     /// The lag history of a group, or `None` if it has not been measured yet.
     pub(crate) fn of(&self, group: &str) -> Option<DescribeGroupLagResponse> {
-        let histories = self.0.lock();
+        let histories = self.groups.lock();
         let course = histories.get(group)?;
         let now = Instant::now();
         let samples = course.samples.iter().map(|sample| LagSample {
@@ -138,6 +219,7 @@ impl LagHistory {
             });
         Some(DescribeGroupLagResponse {
             error: None,
+            diagnosis: None,
             group_id: group.to_owned(),
             trend: course.trend().into(),
             samples: samples.collect(),
@@ -151,11 +233,28 @@ impl GroupHistory {
         &mut self,
         now: Instant,
         now_ms: i64,
+        membership: Membership,
         places: Vec<(TopicNameAndPartition, Option<i64>, ConsumerLag)>,
     ) {
         let mut before = std::mem::take(&mut self.places);
+        let mut has_advanced = false;
         for (place, committed, lag) in places {
-            let known = before.remove(&place).filter(|known| known.committed == committed);
+            let known = before.remove(&place);
+            has_advanced |= known.is_some_and(|known| known.committed < committed);
+            // A reset, a first commit or a new log moves the position back, and earlier measurements give no rate.
+            // Neither does the time for which a partition was stuck.
+            let continued = known.filter(|known| {
+                let resumes = known.committed != committed && known.has_stopped(now);
+                !resumes
+                    && known.lag.end <= lag.end
+                    && known.lag.end - known.lag.unread <= lag.end - lag.unread
+            });
+            let periods = match continued.map(|known| known.periods) {
+                Some([_, current]) if now - current.0 >= RATE_PERIOD => [current, (now, lag)],
+                Some(periods) => periods,
+                None => [(now, lag); 2],
+            };
+            let known = known.filter(|known| known.committed == committed);
             let since = known.map_or(now, |known| known.since);
             let waiting_since = known.and_then(|known| known.waiting_since).unwrap_or(now);
             self.places.insert(
@@ -165,9 +264,11 @@ impl GroupHistory {
                     since,
                     waiting_since: (lag.unread > 0).then_some(waiting_since),
                     lag,
+                    periods,
                 },
             );
         }
+        self.membership.take(now, membership, has_advanced);
         let sample = GroupLagSample {
             at: now,
             at_ms: now_ms,
@@ -203,16 +304,56 @@ impl GroupHistory {
         }
     }
 
+    fn evidence(&self, throttled: Arc<[ConnectedClient]>) -> Option<LagEvidence> {
+        let (now, membership) = (self.samples.back()?.at, &self.membership);
+        let elapsed = |since: Option<Instant>| now - since.unwrap_or(now);
+        let partitions = self
+            .places
+            .iter()
+            .map(|((topic, partition), progress)| PartitionEvidence {
+                topic: Arc::clone(topic),
+                partition: *partition,
+                has_commit: progress.committed.is_some(),
+                first_unread: progress.lag.end - progress.lag.unread,
+                unread: progress.lag.unread,
+                retained: progress.lag.end - progress.lag.start,
+                age: progress.lag.behind,
+                // A consumer that has just started is not responsible for the time before.
+                waiting: elapsed(progress.waiting_since.max(membership.occupancy_changed_at)),
+                open_transaction: progress.lag.open_transaction,
+                rates: progress.rates(now),
+                is_reading_backlog: progress.is_reading_backlog(now),
+                delay: if progress.lag.records > 0 {
+                    progress.lag.delay
+                } else {
+                    Duration::ZERO
+                },
+            });
+        let rebalances = membership
+            .rebalances
+            .iter()
+            .filter(|&&at| Some(at) > self.kept_up_at);
+        Some(LagEvidence {
+            members: membership.latest.members,
+            commits_without_members: matches!(membership.commits_while_empty, [Some(_), Some(last)] if now - last < STUCK_THRESHOLD),
+            rebalances: rebalances.map(|&at| now - at).collect(),
+            rebalancing_for: elapsed(membership.rebalancing_since),
+            kept_up_recently: self.kept_up_at.is_some_and(|at| now - at <= COMMIT_PAUSE),
+            partitions: partitions.collect(),
+            throttled,
+        })
+    }
+
     fn trend(&self) -> LagTrend {
         let Some(last) = self.samples.back() else {
             return LagTrend::TrendUnknown;
         };
-        let is_stuck = |place: &PartitionProgress| {
-            place
-                .waiting_since
-                .is_some_and(|since| last.at - since >= STUCK_THRESHOLD)
-        };
-        if self.places.values().any(is_stuck) {
+        if self.places.values().any(|place| place.has_stopped(last.at))
+            && !self
+                .places
+                .values()
+                .any(|place| place.is_reading_backlog(last.at))
+        {
             return LagTrend::Stuck;
         }
         let recent = self
@@ -262,6 +403,7 @@ mod tests {
             records,
             unread: records,
             behind: Duration::from_secs(seconds.unsigned_abs()),
+            ..ConsumerLag::default()
         }
     }
 
@@ -270,6 +412,7 @@ mod tests {
         for (round, (lag, committed)) in (0_u32..).zip(rounds) {
             let measured = GroupLagMeasurement {
                 group: "g".to_owned(),
+                membership: Membership::default(),
                 places: vec![((Arc::from("orders"), 0), Some(committed), lag)],
             };
             history.take(start + ROUND * round, i64::from(round) * 10_000, vec![measured]);
@@ -335,6 +478,49 @@ mod tests {
             LagTrend::Steady,
             "nothing to read"
         );
+    }
+
+    /// The cause after five minutes with 100 new records per measurement. `round` gives the number of members, the epoch
+    /// and the committed offset.
+    fn cause(round: fn(i32) -> (usize, i32, i32)) -> String {
+        let (mut history, start) = (GroupHistory::default(), Instant::now());
+        for at in 1..=30 {
+            let (members, epoch, committed) = round(at);
+            let membership = Membership {
+                members,
+                epoch: Some(epoch),
+                is_rebalancing: false,
+            };
+            let (end, committed) = (i64::from(at) * 100, i64::from(committed));
+            let lag = ConsumerLag {
+                end,
+                ..lag(end - committed, (end - committed) / 10)
+            };
+            history.take(
+                start + ROUND * at as u32,
+                0,
+                membership,
+                vec![(("t".into(), 0), Some(committed), lag)],
+            );
+        }
+        let (evidence, group) = (
+            history.evidence(Arc::default()),
+            protocol::grpc::v1::DescribeGroupResponse::default(),
+        );
+        super::super::diagnose(&evidence.unwrap(), &group)
+            .unwrap_or_default()
+            .title
+    }
+
+    #[test]
+    fn the_cause_follows_from_the_measurements() {
+        assert_eq!(cause(|at| (1, 1, 50 * at)), "too slow");
+        assert_eq!(cause(|at| (0, 0, 50 * at)), "too slow", "manual assignment");
+        assert_eq!(cause(|at| (0, 0, at / 29)), "no member", "one reset");
+        assert_eq!(cause(|_| (1, 1, 7)), "stuck partition");
+        assert_eq!(cause(|at| (usize::from(at > 28), 1, 7)), "", "just started");
+        assert_eq!(cause(|at| (1, at / 3, 7)), "repeated rebalances");
+        assert_eq!(cause(|at| (1, at, 100 * at)), "", "it keeps up");
     }
 
     #[test]

@@ -74,6 +74,8 @@ mod tests {
             kind,
             state: "Stable",
             members: 2,
+            epoch: None,
+            due_times: Vec::new(),
             offsets: vec![
                 ("t".into(), PartitionIndex(0), Offset(3)),
                 ("t".into(), PartitionIndex(1), Offset(i64::MAX)),

@@ -17,7 +17,8 @@ const MAX_SEARCHES: usize = 1000;
 /// again, because the record can still be aborted or compacted away.
 const RECHECK_AFTER: Duration = Duration::from_secs(60);
 /// The maximum lag, in offsets, at which the log is searched for the first consumable record after a committed offset
-/// that advanced recently. A consumer with more lag is still reading, so the search is skipped.
+/// that advanced recently. A consumer with more lag is still reading, so the search is skipped unless the
+/// record's timestamp is needed.
 const MAX_LAG_TO_SEARCH: i64 = 100;
 
 #[derive(Debug, Default)]
@@ -31,6 +32,8 @@ struct FirstUnconsumedOffsetSearch {
     end: i64,
     /// The offset at which the search for the group's first consumable record continues. No such record lies below it.
     next: i64,
+    /// The timestamp of the record at `next`, once known.
+    timestamp_ms: Option<i64>,
     /// When the search last found a record that the group has not consumed, or reached its read limit before the
     /// partition's end.
     found_at: Option<Instant>,
@@ -46,6 +49,7 @@ impl FirstUnconsumedOffsetCache {
         positions: BTreeSet<CommittedPosition>,
         starts: &BTreeMap<TopicNameAndPartition, i64>,
         ends: &BTreeMap<TopicNameAndPartition, i64>,
+        needs_timestamp: impl Fn(&TopicNameAndPartition, i64) -> bool,
     ) -> Vec<(CommittedPosition, i64)> {
         let mut before = std::mem::take(&mut self.0);
         let mut due = Vec::new();
@@ -58,10 +62,18 @@ impl FirstUnconsumedOffsetCache {
             let mut progress = known.unwrap_or_default();
             progress.start = starts.get(place).copied().or(progress.start);
             progress.end = end.unwrap_or(progress.end);
-            progress.next = progress.next.max((*committed).max(progress.start).unwrap_or(0));
+            let lowest = (*committed).max(progress.start).unwrap_or(0);
+            if lowest > progress.next {
+                (progress.next, progress.timestamp_ms, progress.found_at) = (lowest, None, None);
+            }
             let remaining = end.map_or(0, |end| end - progress.next);
             let is_trusted = progress.found_at.is_some_and(|at| now - at < RECHECK_AFTER);
-            if remaining > 0 && !is_trusted && (known.is_some() || remaining <= MAX_LAG_TO_SEARCH) {
+            if remaining > 0
+                && !is_trusted
+                && (known.is_some()
+                    || remaining <= MAX_LAG_TO_SEARCH
+                    || needs_timestamp(place, progress.next))
+            {
                 // Unmoved positions first: only their lag keeps growing.
                 due.push((
                     (known.is_none(), progress.found_at),
@@ -77,9 +89,18 @@ impl FirstUnconsumedOffsetCache {
     }
 
     /// Records the result of a search for the first unread record, which is `None` if the search failed.
-    pub(super) fn record(&mut self, now: Instant, position: &CommittedPosition, first_record: Option<i64>) {
+    pub(super) fn record(
+        &mut self,
+        now: Instant,
+        position: &CommittedPosition,
+        first_record: Option<i64>,
+        timestamp_ms: Option<i64>,
+    ) {
         if let Some(progress) = self.0.get_mut(position) {
             progress.next = progress.next.max(first_record.unwrap_or(0));
+            if first_record.is_some() {
+                progress.timestamp_ms = timestamp_ms;
+            }
             progress.found_at = (progress.next < progress.end).then_some(now);
         }
     }
@@ -89,6 +110,11 @@ impl FirstUnconsumedOffsetCache {
     pub(super) fn offsets(&self, position: &CommittedPosition) -> Option<(Option<i64>, i64)> {
         let progress = self.0.get(position)?;
         Some((progress.start, progress.next))
+    }
+
+    /// The timestamp of the first consumable record after the committed offset, once known.
+    pub(super) fn timestamp_ms(&self, position: &CommittedPosition) -> Option<i64> {
+        self.0.get(position)?.timestamp_ms
     }
 }
 
@@ -109,9 +135,9 @@ mod tests {
         let place: TopicNameAndPartition = (Arc::from("orders"), 0);
         let at = |offset| BTreeMap::from([(place.clone(), offset)]);
         let positions = BTreeSet::from([(place.clone(), Some(committed))]);
-        let searches = unread.plan(now, positions, &at(0), &at(end));
+        let searches = unread.plan(now, positions, &at(0), &at(end), |_, _| false);
         for (position, _) in &searches {
-            unread.record(now, position, Some(result));
+            unread.record(now, position, Some(result), None);
         }
         searches.into_iter().map(|(_, from)| from).collect()
     }
@@ -148,10 +174,10 @@ mod tests {
         let ends: BTreeMap<TopicNameAndPartition, i64> = places.map(|place| (place, 1)).collect();
         for expected in [MAX_SEARCHES, 7, 0] {
             let positions = ends.keys().map(|place| (place.clone(), Some(0))).collect();
-            let searches = unread.plan(now, positions, &BTreeMap::new(), &ends);
+            let searches = unread.plan(now, positions, &BTreeMap::new(), &ends, |_, _| false);
             assert_eq!(searches.len(), expected);
             for (position, from) in searches {
-                unread.record(now, &position, Some(from));
+                unread.record(now, &position, Some(from), None);
             }
         }
     }

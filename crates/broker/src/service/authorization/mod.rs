@@ -5,4 +5,5 @@ pub(crate) mod acls;
 pub(crate) mod credentials;
 pub(crate) mod delegation_tokens;
 pub(crate) mod missing_permission;
+mod own_permissions;
 pub(crate) mod quotas;

@@ -1,16 +1,29 @@
 //! A group's current lag and its history over the last hour, as measured by its coordinator.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use protocol::ErrorCode;
-use protocol::grpc::v1::{DescribeGroupLagRequest, DescribeGroupLagResponse, LagSample, LagTrend};
+use protocol::grpc::v1::{
+    DescribeGroupLagRequest, DescribeGroupLagResponse, DescribeGroupResponse, GroupLagSummary, LagDiagnosis,
+    LagSample, LagTrend, ListGroupLagRequest, ListGroupLagResponse,
+};
 use security::acl::Operation;
+use tokio::time::Instant;
 use tonic::{Code, Response, Status};
 
 use super::administration::{GroupAdminCall, GroupAdminCallIdempotency, GroupAdminResponse as _};
 use super::group_error;
+use crate::monitoring::group_lag::diagnose;
 use crate::peers::admin::PeerAdminClient;
 use crate::relay::kafka_error;
 use crate::service::access::AuthorizationGrant;
-use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy, fan_out};
+
+/// The most groups in a list of lags.
+const MAX_LISTED_GROUPS: usize = 2000;
+/// The timeout for another broker's list.
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct DescribeLagCall(DescribeGroupLagRequest);
 
@@ -32,7 +45,11 @@ impl GroupAdminCall for DescribeLagCall {
     async fn call_local(&self, service: &CallerScopedBrokerService) -> DescribeGroupLagResponse {
         let group = self.group();
         let history = &service.broker(AuthorizationGrant::FREE).lag_history;
-        if let Some(known) = history.of(group) {
+        if self.0.refresh {
+            history.refresh().await;
+        }
+        if let Some(mut known) = history.of(group) {
+            known.diagnosis = service.diagnose_lag(group).await;
             return known;
         }
         // The group is either newer than the last measurement or does not exist.
@@ -76,10 +93,81 @@ impl CallerScopedBrokerService {
         });
         described
     }
+
+    /// Lists the latest lag of the groups that the caller may describe together with all their topics.
+    pub async fn list_group_lag(&self, forwarding: ForwardingPolicy) -> ListGroupLagResponse {
+        let mut listed = ListGroupLagResponse {
+            groups: self.broker(AuthorizationGrant::FREE).lag_history.summaries(),
+            unavailable: Vec::new(),
+        };
+        self.select_groups(&mut listed);
+        for group in &mut listed.groups {
+            group.diagnosis = self.diagnose_lag(&group.group_id).await;
+        }
+        let mut others: Vec<_> = self.image().live_brokers().map(|other| other.id).collect();
+        others.retain(|id| forwarding == ForwardingPolicy::Cluster && *id != self.broker_id());
+        let replies = fan_out(others, Some(Instant::now() + LIST_TIMEOUT), |id| async move {
+            let mut peer = self.peer(id, LIST_TIMEOUT).await?;
+            Ok(peer.list_group_lag(ListGroupLagRequest {}).await?.into_inner())
+        });
+        for (id, reply) in replies.await {
+            match reply {
+                Ok(reply) => {
+                    listed.groups.extend(reply.groups);
+                    listed.unavailable.extend(reply.unavailable);
+                }
+                Err(error) => listed.unavailable.push(fan_out::why_unavailable(id, &error)),
+            }
+        }
+        self.select_groups(&mut listed);
+        listed
+    }
+
+    /// Removes the groups that the caller may not see, sorts the others and limits their number.
+    fn select_groups(&self, listed: &mut ListGroupLagResponse) {
+        let view = self.view();
+        // Two brokers report a group for a moment after its coordinator has moved.
+        let mut seen = BTreeSet::new();
+        listed.groups.retain(|group| {
+            view.may_with_group(&group.group_id, Operation::Describe)
+                && group
+                    .topics
+                    .iter()
+                    .all(|topic| view.may_with_topic(topic, Operation::Describe))
+                && seen.insert(group.group_id.clone())
+        });
+        let is_empty = |group: &GroupLagSummary| group.members == 0;
+        listed.groups.sort_by(|a, b| {
+            is_empty(a)
+                .cmp(&is_empty(b))
+                .then(b.seconds.total_cmp(&a.seconds))
+        });
+        if listed.groups.len() > MAX_LISTED_GROUPS {
+            listed.groups.truncate(MAX_LISTED_GROUPS);
+            let me = self.broker_id();
+            listed.unavailable.push(format!(
+                "broker {me}: it lists at most {MAX_LISTED_GROUPS} groups"
+            ));
+        }
+    }
+
+    /// The likely cause of the lag of a group that this broker coordinates.
+    async fn diagnose_lag(&self, group: &str) -> Option<LagDiagnosis> {
+        let evidence = self
+            .broker(AuthorizationGrant::FREE)
+            .lag_history
+            .evidence(group)?;
+        let described = if evidence.needs_members() {
+            self.describe_by_protocol(group).await.ok()?
+        } else {
+            DescribeGroupResponse::default()
+        };
+        diagnose(&evidence, &described)
+    }
 }
 
-/// Removes the partitions of topics that are not `visible`. The lag history and trend include those partitions, so they
-/// are replaced by a single sample of the visible partitions.
+/// Removes the partitions of topics that are not `visible`. The history, trend and diagnosis include those partitions,
+/// so they are replaced by a single sample of the visible partitions.
 fn hide_topics(lag: &mut DescribeGroupLagResponse, visible: impl Fn(&str) -> bool) {
     let all = lag.partitions.len();
     lag.partitions.retain(|partition| visible(&partition.topic));
@@ -99,6 +187,7 @@ fn hide_topics(lag: &mut DescribeGroupLagResponse, visible: impl Fn(&str) -> boo
     });
     lag.samples = newest.into_iter().collect();
     lag.set_trend(LagTrend::TrendUnknown);
+    lag.diagnosis = None;
 }
 
 #[cfg(test)]
@@ -121,6 +210,7 @@ mod tests {
         let whole = DescribeGroupLagResponse {
             trend: LagTrend::Stuck.into(),
             samples: vec![sample; 2],
+            diagnosis: Some(LagDiagnosis::default()),
             partitions: vec![partition("open", 3), partition("secret", 1000)],
             ..DescribeGroupLagResponse::default()
         };
@@ -131,5 +221,6 @@ mod tests {
         assert_eq!(lag.partitions, [partition("open", 3)]);
         assert_eq!(lag.samples, [LagSample { records: 3, ..sample }]);
         assert_eq!(lag.trend(), LagTrend::TrendUnknown);
+        assert_eq!(lag.diagnosis, None);
     }
 }

@@ -1,6 +1,6 @@
 //! Looks up partition offsets (earliest, latest or by timestamp) at the partitions' leaders.
 
-mod first_record;
+pub(in crate::service) mod first_record;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,9 +35,10 @@ impl CallerScopedBrokerService {
         forwarding: ForwardingPolicy,
     ) -> Vec<OffsetAnswer> {
         let view = self.view();
-        let rejected: Vec<Option<ErrorCode>> = queries
+        let rejected: Vec<Option<(ErrorCode, String)>> = queries
             .iter()
             .map(|query| view.authorize_topic(&query.topic, Operation::Describe).err())
+            .map(|code| Some((code?, view.denial())))
             .collect();
         let requested = queries.iter().zip(&rejected);
         let requested = requested.filter(|(_, rejected)| rejected.is_none());
@@ -50,7 +51,7 @@ impl CallerScopedBrokerService {
             .iter()
             .zip(rejected)
             .filter_map(|(query, rejected)| match rejected {
-                Some(code) => Some(failed(query, code, "not authorized")),
+                Some((code, denial)) => Some(failed(query, code, &denial)),
                 None => found.next(),
             });
         answers.collect()
@@ -154,11 +155,12 @@ impl LeaderOffsetLookup<'_> {
 
     async fn find_here(&self, tp: TopicPartition, query: &OffsetQuery) -> OffsetAnswer {
         match self.position(tp, query).await {
-            Ok(offset) => OffsetAnswer {
+            Ok((offset, timestamp_ms)) => OffsetAnswer {
                 topic: query.topic.clone(),
                 partition: query.partition,
                 offset,
                 error: None,
+                timestamp_ms,
             },
             Err(code) => failed(
                 query,
@@ -168,7 +170,12 @@ impl LeaderOffsetLookup<'_> {
         }
     }
 
-    async fn position(&self, tp: TopicPartition, query: &OffsetQuery) -> Result<Option<i64>, ErrorCode> {
+    /// The offset that the query asks for, and the timestamp that goes with `first_record_from`.
+    async fn position(
+        &self,
+        tp: TopicPartition,
+        query: &OffsetQuery,
+    ) -> Result<(Option<i64>, Option<i64>), ErrorCode> {
         let replica = self.0.replicas.partition(tp)?;
         let isolation = if query.read_committed {
             FetchIsolation::ReadCommitted
@@ -177,7 +184,11 @@ impl LeaderOffsetLookup<'_> {
         };
         let offset = match query.at {
             Some(At::Earliest(_)) => match query.first_record_from {
-                Some(from) => first_record(&replica, Offset(from)).await.map(Some),
+                Some(from) => {
+                    let found = first_record(&replica, Offset(from)).await;
+                    let (offset, timestamp) = found.map_err(PartitionReadError::code)?;
+                    return Ok((Some(offset.get()), timestamp));
+                }
                 None => replica.earliest(None).map(|(offset, _)| Some(offset)),
             },
             Some(At::Latest(_)) | None => replica.latest(None, isolation).map(|(offset, _)| Some(offset)),
@@ -186,7 +197,7 @@ impl LeaderOffsetLookup<'_> {
                 .await
                 .map(|found| found.map(|found| found.offset)),
         };
-        Ok(offset.map_err(PartitionReadError::code)?.map(Offset::get))
+        Ok((offset.map_err(PartitionReadError::code)?.map(Offset::get), None))
     }
 }
 
@@ -239,6 +250,7 @@ fn failed(query: &OffsetQuery, code: ErrorCode, why: &str) -> OffsetAnswer {
         topic: query.topic.clone(),
         partition: query.partition,
         offset: None,
+        timestamp_ms: None,
         error: Some(kafka_error(code, why)),
     }
 }

@@ -7,10 +7,9 @@ use protocol::ErrorCode;
 use protocol::grpc::v1::{DescribeActivityRequest, DescribeActivityResponse};
 use security::acl::Operation;
 use tokio::time::Instant;
-use tonic::Code;
 
 use crate::monitoring::activity::add_sample;
-use crate::service::{CallerScopedBrokerService, ForwardingPolicy, ServiceError, fan_out};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy, fan_out};
 
 /// The timeout for another broker's share.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -44,10 +43,7 @@ impl CallerScopedBrokerService {
                     samples.extend(share.samples);
                     groups.extend(share.groups);
                 }
-                Err(ServiceError::Grpc(status)) if status.code() == Code::Unimplemented => {
-                    unavailable.push(format!("broker {id}: it runs an older release"));
-                }
-                Err(error) => unavailable.push(format!("broker {id}: {error}")),
+                Err(error) => unavailable.push(fan_out::why_unavailable(id, &error)),
             }
         }
         let mut sums = BTreeMap::new();

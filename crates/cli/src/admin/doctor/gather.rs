@@ -7,7 +7,8 @@ use std::time::Instant;
 use futures::future::{OptionFuture, join_all};
 use protocol::grpc::v1::{
     AdminDescribeBalanceRequest, AdminDescribeQuorumRequest, BrokerNode, DescribeHealthRequest,
-    DescribeListenerRequest, DiagnoseBrokerRequest, ListBrokersRequest, ListReassignmentsRequest,
+    DescribeListenerRequest, DiagnoseBrokerRequest, ListBrokersRequest, ListGroupLagRequest,
+    ListReassignmentsRequest,
 };
 use protocol::{BrokerId, wall_ms};
 
@@ -151,8 +152,9 @@ async fn cluster(
         )
         .await
     };
+    let lags = async { call(client.clone().list_group_lag(ListGroupLagRequest {})).await };
     // A diagnosis may find removed files, which the health report then lists.
-    let diagnoses = join_all(diagnoses).await;
+    let (diagnoses, lags) = tokio::join!(join_all(diagnoses), lags);
     let (health, balance, quorum, reassignments) = tokio::join!(health, balance, quorum, reassignments);
     let contacts = advertised
         .into_iter()
@@ -166,6 +168,7 @@ async fn cluster(
         health,
         stuck: balance.map(|response| response.balance.unwrap_or_default().stuck),
         reassignments: reassignments.map(|listed| listed.reassignments),
+        group_lags: lags.unwrap_or_default().groups,
         diagnoses: diagnoses.into_iter().collect(),
     }
 }

@@ -34,7 +34,8 @@ pub struct DoctorArgs {
     json: bool,
     /// Seconds between the two checks. A problem is reported only if both find it.
     // Brokers cache a diagnosis for one second, so an earlier second check would get the same result.
-    #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, value_name = "SECONDS", default_value_t = 2)]
+    #[arg(value_parser = |text: &str| crate::unit_options::seconds(text, 1..=3600))]
     interval: u64,
     /// Fail only on problems that make a rolling restart unsafe, and list the others as notes. Always checks twice, at
     /// least 4 seconds apart.

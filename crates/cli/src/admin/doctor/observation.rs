@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use protocol::BrokerId;
 use protocol::grpc::v1::{
     AdminDescribeQuorumResponse, BrokerNode, DescribeHealthResponse, DescribeListenerResponse,
-    DiagnoseBrokerResponse, Reassignment, StuckReplica,
+    DiagnoseBrokerResponse, GroupLagSummary, Reassignment, StuckReplica,
 };
 use transport::ConnectFailure;
 
@@ -58,6 +58,8 @@ pub(super) struct CollectedClusterDiagnostics {
     /// The replica reassignments that cannot start or finish.
     pub(super) stuck: Result<Vec<StuckReplica>, CallError>,
     pub(super) reassignments: Result<Vec<Reassignment>, CallError>,
+    /// Empty if the call failed, because lag never affects the verdict.
+    pub(super) group_lags: Vec<GroupLagSummary>,
     pub(super) diagnoses: BTreeMap<BrokerId, Result<DiagnoseBrokerResponse, CallError>>,
 }
 

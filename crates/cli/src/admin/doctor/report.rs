@@ -32,6 +32,8 @@ pub(super) enum CheckKind {
     Mirror,
     Tier,
     ShareGroup,
+    GroupLag,
+    IdleGroup,
 }
 
 impl CheckKind {
@@ -58,6 +60,8 @@ impl CheckKind {
             Self::Mirror => "mirror",
             Self::Tier => "tier",
             Self::ShareGroup => "share-group",
+            Self::GroupLag => "group-lag",
+            Self::IdleGroup => "idle-group",
             Self::Balance => "balance",
         }
     }
@@ -118,6 +122,8 @@ pub(super) struct DoctorReport {
     pub(super) findings: Vec<Finding>,
     pub(super) unchecked: Vec<SkippedCheck>,
     pub(super) notes: Vec<Finding>,
+    /// Notes that every healthy cluster has. Only the JSON report lists them.
+    pub(super) routine_notes: Vec<Finding>,
 }
 
 impl DoctorReport {
@@ -164,7 +170,8 @@ impl DoctorReport {
     }
 
     pub(super) fn json(&self) -> Value {
-        json!({ "status": self.verdict(), "findings": self.findings, "unchecked": self.unchecked, "notes": self.notes })
+        let notes: Vec<_> = self.notes.iter().chain(&self.routine_notes).collect();
+        json!({ "status": self.verdict(), "findings": self.findings, "unchecked": self.unchecked, "notes": notes })
     }
 }
 
@@ -193,6 +200,11 @@ impl fmt::Display for DoctorReport {
             )?;
         }
         match (self.verdict(), self.findings.len()) {
+            (HealthVerdict::Healthy, _)
+                if self.notes.iter().any(|note| note.check == CheckKind::GroupLag) =>
+            {
+                write!(f, "The cluster is healthy, but consumers are behind.")
+            }
             (HealthVerdict::Healthy, _) => write!(f, "No problems found."),
             (HealthVerdict::Unknown, _) => write!(f, "No problems found in what could be checked."),
             (HealthVerdict::Unhealthy, 1) => write!(f, "1 problem found."),

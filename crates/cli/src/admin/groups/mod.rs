@@ -1,6 +1,9 @@
 //! `ottla groups`: list, describe, lag, records in flight, tasks, reset offsets, delete.
 
+mod lag;
+mod redrive;
 mod reset;
+mod skip;
 mod work;
 
 use std::process::ExitCode;
@@ -43,14 +46,14 @@ enum GroupsCommand {
         #[arg(long = "type", value_name = "TYPE")]
         types: Vec<String>,
     },
-    /// Show group members and their assigned partitions.
+    /// Show group members and their assigned partitions. The JSON output also has the epochs, assignor and coordinator.
     #[command(after_help = "Example:\n  ottla groups describe billing")]
     Describe {
         /// The group ids.
         #[arg(required = true)]
         groups: Vec<String>,
     },
-    /// Show the committed offset (for a share group, the start offset) and the lag of each partition.
+    /// Show each partition's lag, the age of its oldest unread record and its reader, and name the likely cause.
     #[command(after_help = "Example:\n  ottla groups lag billing")]
     Lag {
         /// The group ids. Default: all groups.
@@ -76,6 +79,14 @@ enum GroupsCommand {
         after_help = "Example:\n  ottla groups reset-offsets billing --topic orders --to-earliest --execute"
     )]
     ResetOffsets(reset::ResetOffsetsArgs),
+    /// Make a group of any type skip one record. Without --execute, this is a dry run.
+    #[command(
+        after_help = "Example:\n  ottla groups skip billing --topic orders --partition 0 --offset 42 --execute"
+    )]
+    Skip(skip::SkipArgs),
+    /// Send a share group's dead letters back to their topic. Without --execute, this is a dry run.
+    #[command(after_help = "Example:\n  ottla groups redrive dlq.jobs --all --execute")]
+    Redrive(redrive::RedriveArgs),
     /// Delete empty groups and their committed offsets.
     #[command(after_help = "Example:\n  ottla groups delete billing")]
     Delete {
@@ -121,7 +132,7 @@ impl GroupsArgs {
                     (groups, MissingGroupPolicy::Fail)
                 };
                 let (found, described) = describe(&client, names, missing).await?;
-                print_lag(found, format);
+                lag::print(&client, &found, format).await;
                 Ok(if described == ExitCode::SUCCESS {
                     code
                 } else {
@@ -143,6 +154,8 @@ impl GroupsArgs {
                 self.target
                     .run(async |mut client| reset::run(&mut client, request, format).await)
             }
+            GroupsCommand::Skip(arguments) => self.target.run(|client| arguments.run(client, format)),
+            GroupsCommand::Redrive(arguments) => super::block_on(arguments.run(&self.target))?,
             GroupsCommand::Delete { groups } => self.target.run(async |mut client| {
                 let request = AdminDeleteGroupsRequest { group_ids: groups };
                 let reply = response_of(client.admin_delete_groups(request).await)?;
@@ -246,6 +259,8 @@ fn print_members(groups: Vec<DescribeGroupResponse>, format: OutputFormat) {
         "assignment",
         "target",
     ]);
+    let mut members = groups.iter().flat_map(|group| &group.members);
+    let is_reconciling = members.any(|member| member.assignment != member.target_assignment);
     for group in groups {
         let members: Vec<[Value; 7]> = if group.members.is_empty() {
             vec![[const { Value::Null }; 7]]
@@ -271,6 +286,12 @@ fn print_members(groups: Vec<DescribeGroupResponse>, format: OutputFormat) {
             ]);
         }
     }
+    rows.hide_in_table(format, |heading, is_empty| match heading {
+        "protocol" | "epoch" | "assigned epoch" | "member epoch" | "coordinator" => true,
+        "instance" => is_empty,
+        "target" => is_empty || !is_reconciling,
+        _ => false,
+    });
     rows.print(format);
 }
 
@@ -297,41 +318,6 @@ fn offset_heading(groups: &[DescribeGroupResponse], format: OutputFormat) -> &'s
     } else {
         "committed or start offset"
     }
-}
-
-fn print_lag(groups: Vec<DescribeGroupResponse>, format: OutputFormat) {
-    let mut rows = OutputTable::new([
-        "group",
-        "topic",
-        "partition",
-        offset_heading(&groups, format),
-        "end offset",
-        "lag",
-        "member",
-    ]);
-    for group in groups {
-        for offset in group.offsets {
-            if let Some(delivery) = offset.delivery.filter(|delivery| delivery.full) {
-                eprint_line!(
-                    "ottla: {}: offset {} holds up {}-{}; see `ottla groups in-flight`",
-                    group.group_id,
-                    delivery.oldest_offset,
-                    offset.topic,
-                    offset.partition
-                );
-            }
-            rows.push([
-                group.group_id.clone().into(),
-                offset.topic.into(),
-                offset.partition.into(),
-                offset.committed_offset.into(),
-                offset.end_offset.into(),
-                offset.lag.into(),
-                or_none(offset.member_id),
-            ]);
-        }
-    }
-    rows.print(format);
 }
 
 #[cfg(test)]

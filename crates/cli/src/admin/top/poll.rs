@@ -108,6 +108,7 @@ async fn groups_and_lags(client: &AuthenticatedAdminClient, snapshot: &Sender<Cl
         .map(async |group_id| {
             let request = DescribeGroupLagRequest {
                 group_id: group_id.clone(),
+                refresh: false,
             };
             let lag = call(client.clone().describe_group_lag(request))
                 .await

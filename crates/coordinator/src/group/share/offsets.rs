@@ -36,6 +36,8 @@ pub struct ShareOffset {
     pub start_offset: Offset,
     /// The number of finished offsets above the start offset.
     pub finished: i64,
+    /// Unfinished offsets in ascending order, each with the time of its retry. The last one waits for no retry, and has 0.
+    pub due_times: Vec<(i64, i64)>,
     /// The epoch of the leader that last loaded the window, unless it was reset since.
     pub leader_epoch: Option<LeaderEpoch>,
 }
@@ -58,6 +60,7 @@ impl ShareGroup {
                 partition,
                 start_offset: Offset(record.window.as_ref()?.start_offset),
                 finished: record.finished(),
+                due_times: record.due_times(),
                 leader_epoch: record.leader_epoch,
             })
         });

@@ -90,6 +90,10 @@ impl StreamsGroup {
         &self.store
     }
 
+    pub(super) fn group_epoch(&self) -> i32 {
+        self.store.epoch().0
+    }
+
     /// Whether the group has no records, apart from any offsets.
     pub(super) fn is_vacant(&self) -> bool {
         self.store.tombstones().next().is_none()

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use protocol::Offset;
 use protocol::batch::BatchIterator;
+use protocol::records::first_at_or_after;
 use replication::{ClientReadRequest, FetchIsolation, Partition, PartitionReadError};
 use storage::AbortedTransaction;
 
@@ -14,12 +15,29 @@ const READ_BYTES: [usize; 5] = [1 << 10, 64 << 10, 1 << 20, 1 << 20, 1 << 20];
 
 /// The first offset at or after `from` with a record that is not a marker, aborted or deleted; the high watermark if
 /// there is none. If the search reaches its limit, the result is the offset at which it stopped.
-pub(super) async fn first_record(leader: &Partition, from: Offset) -> Result<Offset, PartitionReadError> {
-    let mut next = from.max(leader.earliest(None)?.0);
+///
+/// The second value is the record's timestamp. Measuring lag must not download records, so the first local record
+/// supplies it for one that is only in tiered storage.
+pub(crate) async fn first_record(
+    leader: &Partition,
+    from: Offset,
+) -> Result<(Offset, Option<i64>), PartitionReadError> {
+    let from = from.max(leader.earliest(None)?.0);
+    if leader.is_only_remote(from) {
+        let local_start = leader.log().log_start_offset();
+        let (_, timestamp) = first_local_record(leader, local_start).await?;
+        return Ok((from, timestamp));
+    }
+    first_local_record(leader, from).await
+}
+
+async fn first_local_record(
+    leader: &Partition,
+    mut next: Offset,
+) -> Result<(Offset, Option<i64>), PartitionReadError> {
     let (end, _) = leader.latest(None, FetchIsolation::ReadUncommitted)?;
     let (stable, _) = leader.latest(None, FetchIsolation::ReadCommitted)?;
     for max_bytes in READ_BYTES {
-        // Measuring lag must not download records.
         if next >= end || leader.is_only_remote(next) {
             break;
         }
@@ -42,12 +60,30 @@ pub(super) async fn first_record(leader: &Partition, from: Offset) -> Result<Off
             next = if next < stable { stable } else { end };
             continue;
         }
-        match scan(fetched.records, &fetched.aborted, next) {
-            FirstRecordScanResult::Record(offset) => return Ok(offset),
+        match scan(fetched.records.clone(), &fetched.aborted, next) {
+            FirstRecordScanResult::Record(offset) => {
+                return Ok((offset, timestamp_at(fetched.records, offset).await));
+            }
             FirstRecordScanResult::NoneBefore(offset) => next = offset,
         }
     }
-    Ok(next.min(end))
+    Ok((next.min(end), None))
+}
+
+/// The timestamp of the first record at or after `offset`, if it has one.
+async fn timestamp_at(batches: Bytes, offset: Offset) -> Option<i64> {
+    /// A batch whose timestamps are this close together is not worth decompressing.
+    const PRECISION_MS: u64 = 1000;
+    let (header, batch) = BatchIterator::new(batches)
+        .flatten()
+        .find(|(header, _)| header.last_offset() >= offset)?;
+    let timestamp = if header.max_timestamp.abs_diff(header.base_timestamp) <= PRECISION_MS {
+        header.max_timestamp
+    } else {
+        let search = tokio::task::spawn_blocking(move || first_at_or_after(&batch, i64::MIN, offset));
+        search.await.ok()?.ok()??.0
+    };
+    (timestamp > 0).then_some(timestamp)
 }
 
 #[derive(Debug, PartialEq, Eq)]

@@ -3,6 +3,7 @@
 mod addresses;
 mod balance;
 mod clocks;
+mod group_lag;
 mod health;
 mod names;
 mod peers;
@@ -36,6 +37,7 @@ pub(super) fn validate(seen: &CollectedDiagnostics) -> DoctorReport {
             balance::check(cluster, &mut report);
             scrubber::check(cluster, &mut report);
             share_groups::check(cluster, &mut report);
+            group_lag::check(cluster, &mut report);
             for (id, diagnosis) in &cluster.diagnoses {
                 match diagnosis {
                     Err(_) if cluster.is_down(*id) => {

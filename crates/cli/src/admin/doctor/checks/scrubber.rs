@@ -7,6 +7,9 @@ use crate::admin::doctor::observation::CollectedClusterDiagnostics;
 use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeverity};
 use crate::admin::units;
 
+/// The age of the last pass from which it is worth mentioning. The shipped alert uses the same.
+const OVERDUE_MS: i64 = 14 * 24 * 3_600_000;
+
 pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     let brokers = || cluster.health.iter().flat_map(|health| &health.integrity);
     let mut note = |check, problem: String, next_step: &str| {
@@ -41,11 +44,18 @@ pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
     }
     let enabled = brokers().filter(|broker| broker.scrubber_enabled);
     if let Some(oldest) = enabled.max_by_key(|broker| broker.last_pass_age_ms.unwrap_or(i64::MAX)) {
-        note(
-            CheckKind::Scrubber,
-            last_pass(oldest),
-            "`ottla partitions verify` reads all replicas now.",
-        );
+        let notes = if oldest.last_pass_age_ms > Some(OVERDUE_MS) {
+            &mut report.notes
+        } else {
+            &mut report.routine_notes
+        };
+        notes.push(Finding {
+            level: FindingSeverity::Note,
+            check: CheckKind::Scrubber,
+            subject: "the cluster".to_owned(),
+            problem: last_pass(oldest),
+            next_step: "`ottla partitions verify` reads all replicas now.".to_owned(),
+        });
     }
 }
 

@@ -3,8 +3,9 @@
 use protocol::BrokerId;
 use protocol::grpc::v1::{
     AdminDescribeQuorumResponse, BrokerNode, DescribeHealthResponse, DescribeListenerResponse,
-    DiagnoseBrokerResponse, DiskDiagnosis, HealthProblem, IsrShortfall, ListenerDiagnosis, NodeProcess,
-    PeerDiagnosis, PeerFailure, PeerStep, QuorumReplica, StuckReplica,
+    DiagnoseBrokerResponse, DiskDiagnosis, GroupLagSummary, HealthProblem, IsrShortfall, LagCause,
+    LagDiagnosis, ListenerDiagnosis, NodeProcess, PeerDiagnosis, PeerFailure, PeerStep, QuorumReplica,
+    StuckReplica,
 };
 use transport::ConnectFailure;
 
@@ -86,6 +87,7 @@ fn healthy() -> CollectedClusterDiagnostics {
         health: Ok(DescribeHealthResponse::default()),
         stuck: Ok(Vec::new()),
         reassignments: Ok(Vec::new()),
+        group_lags: Vec::new(),
         diagnoses: BROKERS.map(|id| (BrokerId(id), Ok(diagnosis(id)))).into(),
     }
 }
@@ -738,4 +740,38 @@ fn a_shared_rack_is_reported_once() {
     };
     assert_eq!(checks(Vec::new()), [CheckKind::Rack]);
     assert_eq!(checks(vec![stuck]), [CheckKind::Balance]);
+}
+
+#[test]
+fn a_stuck_group_is_mentioned_without_failing() {
+    let group = |(name, cause): (&str, LagCause)| GroupLagSummary {
+        group_id: name.to_owned(),
+        seconds: 30.0,
+        diagnosis: Some(LagDiagnosis {
+            cause: cause.into(),
+            title: if cause == LagCause::CauseUnknown {
+                String::new()
+            } else {
+                "a cause".to_owned()
+            },
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let groups = [
+        ("billing", LagCause::StuckPartition),
+        ("restarting", LagCause::NoMember),
+        ("new", LagCause::CauseUnknown),
+    ];
+    let report = report(|cluster| cluster.group_lags = groups.map(group).into());
+    assert_eq!(
+        (report.verdict(), report.notes.len()),
+        (HealthVerdict::Healthy, 1)
+    );
+    let text = report.to_string();
+    assert!(
+        text.starts_with("note [group-lag] Group billing is 30 s behind."),
+        "{text}"
+    );
+    assert!(text.ends_with("consumers are behind."), "{text}");
 }

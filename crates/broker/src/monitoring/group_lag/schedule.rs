@@ -1,0 +1,50 @@
+//! When lag is measured: at a fixed interval, and earlier for a caller who has just changed something and looks at once.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+
+use super::INTERVAL;
+
+/// The shortest pause before a requested measurement.
+const MIN_PAUSE: Duration = Duration::from_millis(500);
+/// The pause is also this many times as long as the last measurement, which limits the work that callers can cause.
+const PAUSE_FACTOR: u32 = 10;
+/// How long a caller waits for a requested measurement.
+const MAX_WAIT: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Default)]
+pub(super) struct MeasurementSchedule {
+    requested: Notify,
+    /// When the last measurement began and ended.
+    last: watch::Sender<Option<Range<Instant>>>,
+}
+
+impl MeasurementSchedule {
+    /// Waits until the next measurement should begin.
+    pub(super) async fn due(&self) {
+        let Some(last) = self.last.borrow().clone() else {
+            return;
+        };
+        let early = async {
+            sleep_until(last.end + MIN_PAUSE.max((last.end - last.start) * PAUSE_FACTOR)).await;
+            self.requested.notified().await;
+        };
+        // The timeout is the regular measurement.
+        let _ = timeout_at(last.start + INTERVAL, early).await;
+    }
+
+    pub(super) fn finished(&self, began: Instant) {
+        self.last.send_replace(Some(began..Instant::now()));
+    }
+
+    /// Requests a measurement and waits for it. If that takes too long, the caller uses the previous one.
+    pub(super) async fn refresh(&self) {
+        let (asked, mut last) = (Instant::now(), self.last.subscribe());
+        self.requested.notify_one();
+        let measured = last.wait_for(|last| last.as_ref().is_some_and(|last| last.start >= asked));
+        let _ = timeout(MAX_WAIT, measured).await;
+    }
+}

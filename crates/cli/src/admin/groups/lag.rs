@@ -1,0 +1,183 @@
+//! `ottla groups lag`: each partition's lag and reader, then each group's trend and the cause that its coordinator names.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use futures::future::join_all;
+use protocol::grpc::v1::{
+    DescribeGroupLagRequest, DescribeGroupLagResponse, DescribeGroupResponse, GroupOffset, LagTrend,
+};
+use serde_json::Value;
+
+use super::{MAX_CONCURRENT_REQUESTS, offset_heading};
+use crate::admin::bootstrap::call;
+use crate::admin::output::OutputTable;
+use crate::admin::{AuthenticatedAdminClient, OutputFormat, failure, or_none, units};
+use crate::printable::{eprint_line, printable};
+
+/// The columns that a table leaves out, because the lines below it or `ottla groups describe` show them.
+const JSON_ONLY: [&str; 5] = ["member", "trend", "cause", "explanation", "next step"];
+
+pub(super) async fn print(
+    client: &AuthenticatedAdminClient,
+    groups: &[DescribeGroupResponse],
+    format: OutputFormat,
+) {
+    let measured = measure(client, groups).await;
+    let is_table = format == OutputFormat::Table;
+    let mut rows = OutputTable::new([
+        "group",
+        "topic",
+        "partition",
+        offset_heading(groups, format),
+        "end offset",
+        "lag",
+        "member",
+        if is_table { "age" } else { "lag seconds" },
+        "client",
+        "host",
+        "trend",
+        "cause",
+        "explanation",
+        "next step",
+    ]);
+    for (group, lag) in groups.iter().zip(&measured) {
+        let ages = lag
+            .partitions
+            .iter()
+            .map(|found| ((&found.topic, found.partition), found.seconds));
+        let ages: BTreeMap<_, _> = ages.collect();
+        let diagnosis = lag.diagnosis.clone().unwrap_or_default();
+        for offset in &group.offsets {
+            let delivery = offset.delivery.as_ref();
+            if let Some(delivery) = delivery.filter(|delivery| delivery.full) {
+                eprint_line!(
+                    "ottla: {}: offset {} holds up {}-{}; see `ottla groups in-flight`",
+                    group.group_id,
+                    delivery.oldest_offset,
+                    offset.topic,
+                    offset.partition
+                );
+            }
+            let reader = delivery.map_or(&offset.member_id, |delivery| &delivery.oldest_member_id);
+            let reader = group.members.iter().find(|member| member.member_id == *reader);
+            let is_only_sharer = group.group_type == "share" && group.members.len() == 1;
+            let reader = reader.or_else(|| group.members.first().filter(|_| is_only_sharer));
+            rows.push([
+                group.group_id.clone().into(),
+                offset.topic.clone().into(),
+                offset.partition.into(),
+                offset.committed_offset.into(),
+                offset.end_offset.into(),
+                offset.lag.into(),
+                or_none(offset.member_id.clone()),
+                age(
+                    offset,
+                    ages.get(&(&offset.topic, offset.partition)).copied(),
+                    format,
+                ),
+                reader.map(|member| member.client_id.as_str()).into(),
+                reader
+                    .map(|member| member.client_host.trim_start_matches('/'))
+                    .into(),
+                trend(lag.trend()).into(),
+                or_none(diagnosis.title.clone()),
+                or_none(diagnosis.explanation.clone()),
+                or_none(diagnosis.next_step.clone()),
+            ]);
+        }
+    }
+    rows.hide_in_table(format, |heading, _| JSON_ONLY.contains(&heading));
+    rows.print(format);
+    for (group, lag) in groups.iter().zip(&measured) {
+        if is_table && !group.offsets.is_empty() {
+            let lines: Vec<_> = summary(group, lag).iter().map(|line| printable(line)).collect();
+            // A broken pipe, as with `| head`, is not a failure.
+            let _ = writeln!(std::io::stdout(), "\n{}", lines.join("\n"));
+        }
+    }
+}
+
+/// The coordinators' measurements, in the order of `groups`. The offsets are useful without them, so a failure only warns.
+async fn measure(
+    client: &AuthenticatedAdminClient,
+    groups: &[DescribeGroupResponse],
+) -> Vec<DescribeGroupLagResponse> {
+    let mut measured = Vec::with_capacity(groups.len());
+    for some in groups.chunks(MAX_CONCURRENT_REQUESTS) {
+        // A coordinator measures all its groups at once.
+        let refresh = measured.is_empty();
+        let calls = some.iter().map(async |group| {
+            let request = DescribeGroupLagRequest {
+                group_id: group.group_id.clone(),
+                refresh,
+            };
+            let reply = call(client.clone().describe_group_lag(request)).await;
+            let problem = match &reply {
+                Ok(lag) => failure(lag.error.as_ref()),
+                Err(error) => Some(error.to_string()),
+            };
+            if let Some(problem) = problem {
+                eprint_line!(
+                    "ottla: {}: the age and the cause of the lag are unknown: {problem}",
+                    group.group_id
+                );
+            }
+            reply.unwrap_or_default()
+        });
+        measured.extend(join_all(calls).await);
+    }
+    measured
+}
+
+fn age(offset: &GroupOffset, measured: Option<f64>, format: OutputFormat) -> Value {
+    let seconds = if offset.lag == Some(0) {
+        Some(0.0)
+    } else {
+        measured
+    };
+    match format {
+        OutputFormat::Table => seconds
+            .filter(|&seconds| seconds > 0.0)
+            .map(units::duration)
+            .into(),
+        OutputFormat::Json => seconds.into(),
+    }
+}
+
+fn trend(trend: LagTrend) -> Option<&'static str> {
+    match trend {
+        LagTrend::TrendUnknown => None,
+        LagTrend::CatchingUp => Some("catching up"),
+        LagTrend::Steady => Some("steady"),
+        LagTrend::FallingBehind => Some("falling behind"),
+        LagTrend::Stuck => Some("stuck"),
+    }
+}
+
+fn summary(group: &DescribeGroupResponse, lag: &DescribeGroupLagResponse) -> Vec<String> {
+    let id = &group.group_id;
+    let lags = group.offsets.iter().map(|offset| offset.lag);
+    let records = units::count(lags.clone().flatten().map(i64::unsigned_abs).sum());
+    let mut facts = vec![match lags.sum::<Option<i64>>() {
+        Some(0) => return vec![format!("{id}: no lag")],
+        Some(_) => format!("total lag {records}"),
+        None => format!("total lag at least {records} (an end offset is unknown)"),
+    }];
+    facts.extend(
+        lag.samples
+            .last()
+            .filter(|latest| !latest.caught_up)
+            .map(|latest| format!("oldest unread record {} old", units::duration(latest.seconds))),
+    );
+    facts.extend(trend(lag.trend()).map(str::to_owned));
+    let mut lines = vec![format!("{id}: {}", facts.join(", "))];
+    if let Some(found) = &lag.diagnosis {
+        lines.push(match found.title.as_str() {
+            "" => format!("  {}", found.explanation),
+            title => format!("  Likely cause: {title}. {}", found.explanation),
+        });
+        lines.extend((!found.next_step.is_empty()).then(|| format!("  {}", found.next_step)));
+    }
+    lines
+}
