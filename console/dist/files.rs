@@ -1,16 +1,22 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-CVXQDLIX.js",
+        path: "console/app-23YTIBLX.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-CVXQDLIX.js"),
+        content: include_bytes!("app-23YTIBLX.js"),
     },
     ConsoleFile {
-        path: "console/chunk-INX62LK3.js",
+        path: "console/chunk-PF5F55A7.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("chunk-INX62LK3.js"),
+        content: include_bytes!("chunk-PF5F55A7.js"),
+    },
+    ConsoleFile {
+        path: "console/chunk-UGOFDBLD.js",
+        media_type: "text/javascript; charset=utf-8",
+        caching: CachePolicy::Forever,
+        content: include_bytes!("chunk-UGOFDBLD.js"),
     },
     ConsoleFile {
         path: "console/icon.svg",
@@ -25,10 +31,10 @@
         content: include_bytes!("index.html"),
     },
     ConsoleFile {
-        path: "console/lag_chart-LAQIDISC.js",
+        path: "console/lag_chart-WJGIDUT4.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("lag_chart-LAQIDISC.js"),
+        content: include_bytes!("lag_chart-WJGIDUT4.js"),
     },
     ConsoleFile {
         path: "console/licences.txt",
@@ -37,15 +43,21 @@
         content: include_bytes!("licences.txt"),
     },
     ConsoleFile {
+        path: "console/other_pages-J623LFDP.js",
+        media_type: "text/javascript; charset=utf-8",
+        caching: CachePolicy::Forever,
+        content: include_bytes!("other_pages-J623LFDP.js"),
+    },
+    ConsoleFile {
         path: "console/start.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Revalidate,
         content: include_bytes!("start.js"),
     },
     ConsoleFile {
-        path: "console/style-K6RDABOG.css",
+        path: "console/style-ZF5ZBYPO.css",
         media_type: "text/css; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("style-K6RDABOG.css"),
+        content: include_bytes!("style-ZF5ZBYPO.css"),
     },
 ]

@@ -1,27 +1,33 @@
 import { render } from "preact";
-import { useRoute } from "./lib/route.ts";
-import { Access } from "./pages/access.tsx";
-import { Client, Clients } from "./pages/clients.tsx";
+import { useMay } from "./api/permissions.ts";
+import { usePoll } from "./api/poll.ts";
+import { PLACES } from "./lib/places.ts";
+import { type Route, useRoute } from "./lib/route.ts";
+import { usePreferences } from "./lib/settings.ts";
 import { Group } from "./pages/group.tsx";
 import { Groups } from "./pages/groups.tsx";
-import { MirrorLinks } from "./pages/mirror_links.tsx";
-import { Node } from "./pages/node.tsx";
-import { Nodes } from "./pages/nodes.tsx";
 import { Overview } from "./pages/overview.tsx";
-import { Schemas } from "./pages/schemas.tsx";
-import { Settings } from "./pages/settings.tsx";
-import { Subject } from "./pages/subject.tsx";
-import { TieredTopics } from "./pages/tiered_topics.tsx";
 import { Topic } from "./pages/topic.tsx";
 import { Topics } from "./pages/topics.tsx";
-import { Transaction, Transactions } from "./pages/transactions.tsx";
 import { Frame, Title } from "./parts/frame.tsx";
-import { Empty } from "./parts/notice.tsx";
+import { Empty, Trouble } from "./parts/notice.tsx";
 
 function Page() {
   const { path, query } = useRoute();
   const [place, name] = path;
   const rest = path.slice(1);
+  // Every page shows its times again when the time zone changes.
+  usePreferences();
+  const may = useMay();
+  const listed = PLACES.find((each) => each.path[0] === place);
+  if (listed?.needs && may(...listed.needs) === false) {
+    return (
+      <>
+        <Title of={listed.name} />
+        <Empty title={`This page needs the ${listed.needs[0]} permission on the cluster`} />
+      </>
+    );
+  }
   switch (place) {
     case undefined:
       return <Overview />;
@@ -29,34 +35,16 @@ function Page() {
       return name ? <Topic key={name} path={rest} query={query} /> : <Topics query={query} />;
     case "groups":
       return name ? <Group key={name} path={rest} query={query} /> : <Groups query={query} />;
-    case "transactions":
-      return name ? <Transaction key={name} id={name} /> : <Transactions query={query} />;
-    case "copies":
-      return (
-        <>
-          <Title of="Copies" />
-          <MirrorLinks />
-          <TieredTopics />
-        </>
-      );
-    case "clients":
-      return name ? <Client key={name} id={name} query={query} /> : <Clients query={query} />;
-    case "schemas":
-      return name ? <Subject key={name} subject={name} query={query} /> : <Schemas query={query} />;
-    case "nodes":
-      return name ? <Node key={name} path={rest} query={query} /> : <Nodes />;
-    case "settings":
-      return <Settings query={query} />;
-    case "access":
-      return <Access path={rest} query={query} />;
     default:
-      return (
-        <>
-          <Title of="Page not found" />
-          <Empty title="The link may be from a different version of the console" />
-        </>
-      );
+      return <LazyPage path={path} query={query} />;
   }
+}
+
+function LazyPage(route: Route) {
+  const { data, error } = usePoll("other pages", () => import("./other_pages.tsx"), Number.POSITIVE_INFINITY);
+  if (data) return <data.OtherPage {...route} />;
+  // After an upgrade, the broker no longer has this version's files.
+  return error ? <Trouble what="The page could not be loaded" error={error} again={() => location.reload()} /> : null;
 }
 
 function App() {

@@ -47,3 +47,16 @@ test("offsets are reset as the preview said", async () => {
   const { offsets } = await call("Committed", { groupId: GROUP });
   assert.deepEqual(offsets.map(({ offset }) => offset).sort(), ["6", "7", "8"]);
 });
+
+test("a group's page names the cause of its lag, and skips one record", async () => {
+  await call("Commit", { groupId: "sorting", offsets: [{ topic: "parcels", partition: 1, offset: "4" }] });
+  await visit("/groups/sorting", async (page) => {
+    await page.getByRole("heading", { name: "Likely cause: no member" }).waitFor();
+    await page.getByRole("button", { name: "Skip a record of parcels 1" }).click();
+    await page.getByRole("dialog").getByText("parcel 4").waitFor();
+    await page.getByRole("button", { name: "Skip offset 4" }).click();
+    await page.getByText("Skipped offset 4").waitFor();
+  });
+  const { offsets } = await call("Committed", { groupId: "sorting" });
+  assert.equal(offsets[0].offset, "5");
+});

@@ -98,3 +98,38 @@ test("live shows what is written now", async () => {
     await page.getByText("just now").first().waitFor().finally(() => clearInterval(writing));
   });
 });
+
+test("fields become columns, and a saved filter brings them back", async () => {
+  await createTopic("events");
+  const event = (status, at) => `${JSON.stringify({ version: 3, status, buyer: { id: at } })}\n`;
+  await produceLines("events", ["PAID", "OPEN", "PAID"].map(event));
+  await visit("/topics/events", async (page) => {
+    await page.getByRole("columnheader", { name: "buyer.id" }).waitFor();
+    await page.getByRole("button", { name: "Columns" }).click();
+    await page.getByLabel("version").check();
+    await page.getByRole("button", { name: "Done" }).click();
+    await page.getByRole("searchbox").fill('json.status == "PAID"');
+    await page.keyboard.press("Enter");
+    await page.getByRole("button", { name: "Save this filter" }).click();
+    await page.getByLabel("Name").fill("Paid");
+    await page.keyboard.press("Enter");
+    await page.getByRole("link", { name: "Records" }).click();
+    await page.reload();
+    await page.getByRole("button", { name: "Paid", exact: true }).click();
+    await page.getByText(", 2 found").waitFor();
+    await page.getByRole("columnheader", { name: "version" }).waitFor();
+    await page.getByRole("row").nth(1).getByRole("link").click();
+    await page.getByRole("button", { name: "Contents of buyer" }).click();
+    assert.match(await page.getByRole("region", { name: "Value" }).innerText(), /"buyer": \{\}/);
+  });
+});
+
+test("a retention is typed and shown with its unit", async () => {
+  await visit("/topics/strange/settings", async (page) => {
+    await page.getByRole("button", { name: "Change retention.ms" }).click();
+    await page.getByLabel("Value").fill("3d");
+    await page.getByRole("button", { name: "Save" }).click();
+    await page.getByRole("link", { name: "3d" }).waitFor();
+    await page.getByText("(259200000)").waitFor();
+  });
+});

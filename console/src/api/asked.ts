@@ -1,11 +1,14 @@
 // Queries that several pages share, each under one cache key.
+
 import { withControllers } from "../lib/health.ts";
 import { call, get } from "./client.ts";
+import { useMay, usePollIf } from "./permissions.ts";
 import { type PollState, usePoll } from "./poll.ts";
 import type {
   DescribeClusterResponse,
   DescribeHealthResponse,
   ListDeletedTopicsResponse,
+  ListGroupLagResponse,
   ListGroupsResponse,
   ListTopicsResponse,
   TopicDescription,
@@ -26,7 +29,12 @@ export const useSession = (): PollState<Session> => usePoll("session", (signal) 
 
 /** Polled most often, so that a failed leader is shown within seconds. */
 export function useHealth(): PollState<DescribeHealthResponse> {
-  const health = usePoll("health", (signal) => call("DescribeHealth", {}, { signal }), 2_000);
+  const health = usePollIf(
+    useMay()("DESCRIBE", "cluster"),
+    "health",
+    (signal) => call("DescribeHealth", {}, { signal }),
+    2_000,
+  );
   const cluster = useCluster();
   if (!health.data || !cluster.data || cluster.error) return health;
   return { ...health, data: withControllers(health.data, cluster.data.controllers, cluster.data.earlierLogEnd) };
@@ -36,7 +44,7 @@ export function useHealth(): PollState<DescribeHealthResponse> {
 let lastLogEnd: string | undefined;
 
 export const useCluster = (): PollState<DescribeClusterResponse & { earlierLogEnd: string | undefined }> =>
-  usePoll("cluster", async (signal) => {
+  usePollIf(useMay()("DESCRIBE", "cluster"), "cluster", async (signal) => {
     const cluster = await call("DescribeCluster", {}, { signal });
     const earlierLogEnd = lastLogEnd;
     lastLogEnd = cluster.controllers.find(({ active }) => active)?.logEndOffset;
@@ -55,6 +63,9 @@ export const useDeletedTopics = (): PollState<ListDeletedTopicsResponse> =>
 
 export const useGroups = (): PollState<ListGroupsResponse> =>
   usePoll("groups", (signal) => call("ListGroups", {}, { signal }));
+
+export const useGroupLags = (): PollState<ListGroupLagResponse> =>
+  usePoll("lags", (signal) => call("ListGroupLag", {}, { signal }));
 
 export function useTopic(name: string): PollState<TopicDescription | undefined> {
   return usePoll(`topic/${name}`, async (signal) => {

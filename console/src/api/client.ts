@@ -18,6 +18,7 @@ const RECORDS: Partial<Record<Method, true>> = {
   Fetch: true,
   Search: true,
   Resend: true,
+  Redrive: true,
   Commit: true,
   Committed: true,
 };

@@ -112,6 +112,14 @@ export function usePoll<T>(key: string, load: Loader<T>, every = 5_000): PollSta
   return question.known;
 }
 
+let singleUses = 0;
+
+/** Loads once for this component, and never from the cache. A dry run must describe the present. */
+export function useOnce<T>(load: Loader<T>): PollState<T> {
+  const [key] = useState(() => `once/${singleUses++}`);
+  return usePoll(key, load, Number.POSITIVE_INFINITY);
+}
+
 /** Immediately refreshes the displayed queries that may have changed. */
 export function refresh(prefix = ""): void {
   for (const [key, question] of questions) {

@@ -322,12 +322,15 @@ export interface AdminMethods {
   AdoptTieredObjects: { request: AdoptTieredObjectsRequest; response: AdoptTieredObjectsResponse; kind: "single" };
   RestoreClusterState: { request: RestoreClusterStateRequest; response: RestoreClusterStateResponse; kind: "single" };
   VerifyTierBackup: { request: VerifyTierBackupRequest; response: VerifyTierBackupResponse; kind: "single" };
+  UploadTierBackup: { request: UploadTierBackupRequest; response: UploadTierBackupResponse; kind: "single" };
   ClaimTierStore: { request: ClaimTierStoreRequest; response: ClaimTierStoreResponse; kind: "single" };
   ListGroups: { request: ListGroupsRequest; response: ListGroupsResponse; kind: "single" };
   DescribeGroup: { request: DescribeGroupRequest; response: DescribeGroupResponse; kind: "single" };
   DescribeGroupLag: { request: DescribeGroupLagRequest; response: DescribeGroupLagResponse; kind: "single" };
+  ListGroupLag: { request: ListGroupLagRequest; response: ListGroupLagResponse; kind: "single" };
   AdminDeleteGroups: { request: AdminDeleteGroupsRequest; response: AdminDeleteGroupsResponse; kind: "single" };
   ResetGroupOffsets: { request: ResetGroupOffsetsRequest; response: ResetGroupOffsetsResponse; kind: "single" };
+  SkipRecord: { request: SkipRecordRequest; response: SkipRecordResponse; kind: "single" };
   AdminListOffsets: { request: AdminListOffsetsRequest; response: AdminListOffsetsResponse; kind: "single" };
   ListTransactions: { request: ListTransactionsRequest; response: ListTransactionsResponse; kind: "single" };
   DescribeTransaction: { request: DescribeTransactionRequest; response: DescribeTransactionResponse; kind: "single" };
@@ -336,12 +339,14 @@ export interface AdminMethods {
   ListAcls: { request: ListAclsRequest; response: ListAclsResponse; kind: "single" };
   AddAcls: { request: AddAclsRequest; response: AddAclsResponse; kind: "single" };
   RemoveAcls: { request: RemoveAclsRequest; response: RemoveAclsResponse; kind: "single" };
+  DescribePermissions: { request: DescribePermissionsRequest; response: DescribePermissionsResponse; kind: "single" };
   ExplainAccess: { request: ExplainAccessRequest; response: ExplainAccessResponse; kind: "single" };
   ListUsers: { request: ListUsersRequest; response: ListUsersResponse; kind: "single" };
   SetPassword: { request: SetPasswordRequest; response: SetPasswordResponse; kind: "single" };
   RemoveUser: { request: RemoveUserRequest; response: RemoveUserResponse; kind: "single" };
   ListQuotas: { request: ListQuotasRequest; response: ListQuotasResponse; kind: "single" };
   AlterQuotas: { request: AlterQuotasRequest; response: AlterQuotasResponse; kind: "single" };
+  ListClients: { request: ListClientsRequest; response: ListClientsResponse; kind: "single" };
   DescribeClientMetrics: { request: DescribeClientMetricsRequest; response: DescribeClientMetricsResponse; kind: "single" };
 }
 
@@ -449,6 +454,7 @@ export interface DescribeListenerResponse {
   brokers: AdvertisedBroker[];
   clockMs: string;
   staleMetadata: boolean;
+  principal: string;
 }
 
 export interface AdvertisedBroker {
@@ -1079,6 +1085,8 @@ export interface ShareDelivery {
   oldestMemberId: string;
   oldestLockRemainingMs: string;
   deadLetterError: string;
+  waiting: string;
+  oldestRetryInMs: string;
 }
 
 export interface EmptyTopicRequest {
@@ -1122,6 +1130,7 @@ export interface TopicConsumerGroup {
 
 export interface DescribeGroupLagRequest {
   groupId: string;
+  refresh: boolean;
 }
 
 export type LagTrend = "TREND_UNKNOWN" | "CATCHING_UP" | "STEADY" | "FALLING_BEHIND" | "STUCK";
@@ -1132,6 +1141,36 @@ export interface DescribeGroupLagResponse {
   trend: LagTrend;
   samples: LagSample[];
   partitions: PartitionLag[];
+  diagnosis?: LagDiagnosis;
+}
+
+export type LagCause = "CAUSE_UNKNOWN" | "NO_MEMBER" | "STUCK_PARTITION" | "REBALANCES" | "OPEN_TRANSACTION" | "QUOTA" | "HOT_PARTITION" | "TOO_SLOW";
+
+export interface LagDiagnosis {
+  cause: LagCause;
+  title: string;
+  explanation: string;
+  nextStep: string;
+  topic: string;
+  partition: number;
+  offset: string;
+}
+
+export type ListGroupLagRequest = Record<string, never>;
+
+export interface ListGroupLagResponse {
+  groups: GroupLagSummary[];
+  unavailable: string[];
+}
+
+export interface GroupLagSummary {
+  groupId: string;
+  members: number;
+  topics: string[];
+  records: string;
+  seconds: number;
+  trend: LagTrend;
+  diagnosis?: LagDiagnosis;
 }
 
 export interface LagSample {
@@ -1192,6 +1231,22 @@ export interface ResetOffset {
   error?: KafkaError;
 }
 
+export interface SkipRecordRequest {
+  groupId: string;
+  topic: string;
+  partition: number;
+  offset?: string;
+  execute: boolean;
+  removeMembers: boolean;
+}
+
+export interface SkipRecordResponse {
+  error?: KafkaError;
+  offset: string;
+  deadLetter: boolean;
+  members: number;
+}
+
 export interface AdminListOffsetsRequest {
   queries: OffsetQuery[];
 }
@@ -1215,6 +1270,7 @@ export interface OffsetAnswer {
   partition: number;
   offset?: string;
   error?: KafkaError;
+  timestampMs?: string;
 }
 
 export type AdminDescribeQuorumRequest = Record<string, never>;
@@ -1676,6 +1732,23 @@ export interface VerifyTierBackupResponse {
   aliveMs: string;
   omitted: string[];
   accessRulesError: string;
+  abortsTransactions: boolean;
+}
+
+export interface UploadTierBackupRequest {
+  topics: string[];
+  pending: PendingUpload[];
+}
+
+export interface UploadTierBackupResponse {
+  pending: PendingUpload[];
+  problems: string[];
+}
+
+export interface PendingUpload {
+  topic: string;
+  partition: number;
+  endOffset: string;
 }
 
 export type TierClaimMode = "TIER_CLAIM_MODE_UNSPECIFIED" | "TIER_CLAIM_MODE_KEEP_UPLOADS" | "TIER_CLAIM_MODE_DISCARD_UPLOADS" | "TIER_CLAIM_MODE_REPLACE_STORE";
@@ -1686,11 +1759,43 @@ export interface ClaimTierStoreRequest {
 
 export type ClaimTierStoreResponse = Record<string, never>;
 
+export interface ListClientsRequest {
+  onlyFetchThrottled: boolean;
+}
+
+export interface ListClientsResponse {
+  clients: ConnectedClient[];
+  unavailable: string[];
+}
+
+export interface ConnectedClient {
+  brokerId: number;
+  clientId: string;
+  host: string;
+  principal: string;
+  software: string;
+  connections: number;
+  connectedSeconds: number;
+  fetchThrottled: boolean;
+}
+
+export interface DescribePermissionsRequest {
+  topic: string;
+  groupId: string;
+}
+
+export interface DescribePermissionsResponse {
+  cluster: string[];
+  topic: string[];
+  group: string[];
+}
+
 export interface RecordsMethods {
   Produce: { request: ProduceRequest; response: ProduceResponse; kind: "single" };
   Fetch: { request: FetchRequest; response: FetchResponse; kind: "stream" };
   Search: { request: SearchRequest; response: SearchResponse; kind: "stream" };
   Resend: { request: ResendRequest; response: ResendResponse; kind: "single" };
+  Redrive: { request: RedriveRequest; response: RedriveResponse; kind: "single" };
   Commit: { request: CommitRequest; response: CommitResponse; kind: "single" };
   Committed: { request: CommittedRequest; response: CommittedResponse; kind: "single" };
 }
@@ -1863,6 +1968,30 @@ export interface ResendResponse {
   partition: number;
   offset: string;
   timestampMs: string;
+}
+
+export interface RedriveRequest {
+  topic: string;
+  ranges: SearchRange[];
+  execute: boolean;
+  again: boolean;
+}
+
+export interface RedriveResponse {
+  records: RedrivenRecord[];
+  remaining: SearchRange[];
+  handledBefore: string;
+  error: string;
+}
+
+export interface RedrivenRecord {
+  partition: number;
+  offset: string;
+  toTopic: string;
+  toPartition: number;
+  toOffset?: string;
+  fromCopy: boolean;
+  problem: string;
 }
 
 export interface CommitRequest {

@@ -1,3 +1,5 @@
+import { preferences } from "./settings.ts";
+
 const grouped = new Intl.NumberFormat("en");
 
 export type Integer = number | string | bigint;
@@ -40,23 +42,26 @@ export function duration(seconds: number): string {
 
 const two = (value: number): string => String(value).padStart(2, "0");
 
-/** Formats local time as `2026-12-24 18:30:00.125`. A timestamp out of range is shown as a number. */
-export function time(ms: number | string): string {
-  const date = new Date(Number(ms));
-  if (Number(ms) < 0) return "no timestamp";
-  if (Number.isNaN(date.getTime()) || date.getFullYear() > 9999) return `${ms} ms`;
-  const day = `${date.getFullYear()}-${two(date.getMonth() + 1)}-${two(date.getDate())}`;
-  return `${day} ${clock(date)}.${String(date.getMilliseconds()).padStart(3, "0")}`;
+/** How many minutes the chosen time zone is ahead of UTC at this time. */
+const zoneMinutes = (ms: number): number => (preferences().zone === "utc" ? 0 : -new Date(ms).getTimezoneOffset());
+
+/** The chosen time zone at this time, such as `UTC` or `UTC+05:30`. */
+export function zone(ms: number): string {
+  const ahead = zoneMinutes(ms);
+  const minutes = Math.abs(ahead);
+  return ahead === 0 ? "UTC" : `UTC${ahead < 0 ? "-" : "+"}${two(Math.floor(minutes / 60))}:${two(minutes % 60)}`;
 }
 
-export function clock(date: Date): string {
-  return `${two(date.getHours())}:${two(date.getMinutes())}:${two(date.getSeconds())}`;
+/** Formats a time as `2026-12-24 18:30:00.125 UTC+01:00`. A timestamp out of range is shown as a number. */
+export function time(timestamp: number | string): string {
+  const ms = Number(timestamp);
+  if (ms < 0) return "no timestamp";
+  const shifted = new Date(ms + zoneMinutes(ms) * 60_000);
+  if (!(shifted.getUTCFullYear() <= 9999)) return `${timestamp} ms`;
+  return `${shifted.toISOString().slice(0, -1).replace("T", " ")} ${zone(ms)}`;
 }
 
-/** For `<input type="datetime-local">`. */
-export function localInput(ms: number): string {
-  return time(ms).slice(0, 19).replace(" ", "T");
-}
+export const clock = (date: Date): string => time(date.getTime()).slice(11, 19);
 
 export function list(items: (string | number)[]): string {
   return items.length < 2 ? items.join("") : `${items.slice(0, -1).join(", ")} and ${items.at(-1)}`;

@@ -59,8 +59,9 @@ export function withControllers(
 
 const CAUSES = ["no-controller", "fenced-broker", "silent-broker", "silent-controller", "offline-disk", "full-disk"];
 
-/** Sorts problems so that causes come before their effects. */
+/** Sorts problems by severity, and then causes before their effects. */
 export function inOrder(problems: HealthProblem[]): HealthProblem[] {
-  const isCause = ({ kind }: HealthProblem): boolean => CAUSES.includes(kind);
-  return [...problems.filter(isCause), ...problems.filter((problem) => !isCause(problem))];
+  const rank = ({ kind, level }: HealthProblem): number =>
+    (level === "OK" ? 4 : level === "WARNING" ? 2 : 0) + (CAUSES.includes(kind) ? 0 : 1);
+  return [...problems].sort((one, other) => rank(one) - rank(other));
 }

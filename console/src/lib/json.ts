@@ -5,7 +5,10 @@ export interface JsonToken {
   text: string;
 }
 
-const TOKEN = /\s*("(?:[^"\\]|\\.)*"|-?[0-9][0-9.eE+-]*|true|false|null|[{}[\],:])/y;
+const TOKEN = /\s*("(?:[^"\\]|\\.)*"|-?[0-9][0-9.eE+-]*|true|false|null|[{}[\],:])/gy;
+
+/** The tokens of JSON text, up to the first thing that is not one. */
+export const tokens = (text: string): string[] => Array.from(text.matchAll(TOKEN), (match) => match[1] ?? "");
 
 export function isJson(text: string): boolean {
   if (!/^\s*[[{"]/.test(text)) return false;
@@ -27,10 +30,8 @@ export function layOut(text: string): JsonToken[] {
   const line = (): void => {
     pieces.push({ kind: "mark", text: `\n${"  ".repeat(Math.min(depth, DEEPEST))}` });
   };
-  TOKEN.lastIndex = 0;
   let opened = false;
-  for (let match = TOKEN.exec(text); match !== null; match = TOKEN.exec(text)) {
-    const token = match[1] ?? "";
+  for (const token of tokens(text)) {
     const closes = token === "}" || token === "]";
     if (closes) depth--;
     if (opened !== closes) line();

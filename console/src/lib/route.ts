@@ -31,6 +31,10 @@ export function to(path: (string | number)[], query: Query = {}): string {
   return `#/${path.map((part) => encodeURIComponent(part)).join("/")}${search && `?${search}`}`;
 }
 
+/** The page of one record, beside the records that follow it. */
+export const toRecord = (topic: string, partition: number, offset: string): string =>
+  to(["topics", topic, "records", partition, offset], { from: "offset", at: offset, p: String(partition) });
+
 export function go(address: string): void {
   location.hash = address;
 }

@@ -4,9 +4,10 @@ import { useEffect, useState } from "preact/hooks";
 export interface Preferences {
   theme: "system" | "light" | "dark";
   keys: "on" | "off";
+  zone: "local" | "utc";
 }
 
-const now: Preferences = { theme: "system", keys: "on" };
+const now: Preferences = { theme: "system", keys: "on", zone: "local" };
 const watchers = new Set<() => void>();
 
 function recall(): void {
@@ -14,6 +15,7 @@ function recall(): void {
     const theme = localStorage.getItem("ottla.theme");
     if (theme === "light" || theme === "dark") now.theme = theme;
     if (localStorage.getItem("ottla.keys") === "off") now.keys = "off";
+    if (localStorage.getItem("ottla.zone") === "utc") now.zone = "utc";
   } catch {
     // Keep the defaults.
   }

@@ -1,6 +1,8 @@
 // Parses the record selection from a page's URL.
+
 import type { ApiRequest } from "../api/client.ts";
 import { parseRanges } from "./format.ts";
+import { parseMoment } from "./moment.ts";
 import type { Query } from "./route.ts";
 
 export type From = "newest" | "oldest" | "offset" | "time" | "live";
@@ -11,11 +13,6 @@ export interface RecordSelection {
 }
 
 const PAGE = 50;
-
-/** Parses a local time, or milliseconds since 1970. */
-function toMs(text: string): number {
-  return /^\d{11,}$/.test(text) ? Number(text) : new Date(text).getTime();
-}
 
 /** Returns the request, or an error message if the URL is invalid. */
 export function wanted(topic: string, partitions: number[], query: Query): RecordSelection | { fault: string } {
@@ -39,8 +36,8 @@ export function wanted(topic: string, partitions: number[], query: Query): Recor
     request.ranges = chosen.map((partition) => ({ partition, fromOffset: query.at ?? "0" }));
   }
   if (from === "time") {
-    const ms = toMs(query.at ?? "");
-    if (Number.isNaN(ms)) return { fault: "Enter a time such as 2026-12-24 18:30" };
+    const ms = parseMoment(query.at ?? "");
+    if (typeof ms !== "number") return ms;
     request.fromTimestampMs = String(ms);
   }
   return { from, request };

@@ -5,9 +5,10 @@ import { useSession } from "../api/asked.ts";
 import { call, rejection } from "../api/client.ts";
 import { usePoll } from "../api/poll.ts";
 import type { AdminAcl, AdminQuotas, QuotaEntity, ScramUser } from "../api/proto.ts";
-import { count, counted } from "../lib/format.ts";
+import { counted } from "../lib/format.ts";
 import { type Query, refine } from "../lib/route.ts";
 import { plain } from "../lib/text.ts";
+import { withUnit } from "../lib/units.ts";
 import { Title } from "../parts/frame.tsx";
 import { ChangeButton } from "../parts/inputs.tsx";
 import { Command, Empty, QueryResult } from "../parts/notice.tsx";
@@ -194,7 +195,7 @@ const QUOTAS: Column<AdminQuotas>[] = [
     cell: (quota) =>
       Object.entries(quota.values).map(([name, value]) => (
         <div key={name}>
-          {name} <b>{count(value)}</b>
+          {name} <b>{withUnit(name, String(value))}</b>
         </div>
       )),
   },

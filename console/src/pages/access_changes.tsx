@@ -1,10 +1,12 @@
 // The dialogs that change ACLs, users and quotas.
+
 import { useState } from "preact/hooks";
 import { useSession } from "../api/asked.ts";
 import { call, rejection } from "../api/client.ts";
 import { refresh } from "../api/poll.ts";
 import type { AdminAcl, AdminQuotas, KafkaError, QuotaEntity } from "../api/proto.ts";
 import { canDeriveKeys, scramKeys } from "../lib/scram.ts";
+import { toKafka, unitHint, withUnit } from "../lib/units.ts";
 import { Dialog, Form } from "../parts/dialog.tsx";
 import { Confirm, SelectField, TextField } from "../parts/inputs.tsx";
 import { Command } from "../parts/notice.tsx";
@@ -179,20 +181,26 @@ export function EditQuotas({ quotas, title, close }: { quotas?: AdminQuotas; tit
   const [kind, setKind] = useState("user");
   const [names, setNames] = useState({ user: "", clientId: "", ip: "" });
   const old = quotas?.values ?? {};
-  const [texts, setTexts] = useState(Object.fromEntries(Object.entries(old).map(([key, value]) => [key, `${value}`])));
+  const [texts, setTexts] = useState(
+    Object.fromEntries(Object.entries(old).map(([key, value]) => [key, withUnit(key, `${value}`)])),
+  );
   const parts = (kind === "both" ? ["user", "clientId"] : [kind]) as (keyof typeof names)[];
   const entity: QuotaEntity = quotas?.entity ?? Object.fromEntries(parts.map((part) => [part, names[part].trim()]));
   const keys = entity.ip === undefined ? CLIENT_QUOTAS : ["connection_creation_rate"];
   const given = keys.filter((key) => texts[key]?.trim());
-  const invalid = given.find((key) => !(Number(texts[key]) > 0 && Number.isFinite(Number(texts[key]))));
+  const amount = (key: string): number => {
+    const value = Number(toKafka(key, texts[key] ?? ""));
+    if (!(value > 0 && Number.isFinite(value))) throw new Error(`${key} must be a positive number`);
+    return value;
+  };
   const run = async (): Promise<void> => {
-    const set = Object.fromEntries(given.map((key) => [key, Number(texts[key])]));
+    const set = Object.fromEntries(given.map((key) => [key, amount(key)]));
     const remove = keys.filter((key) => key in old && !given.includes(key));
     const { error } = await call("AlterQuotas", { entity, set, remove }, TIMEOUT);
     finish([error], "quotas", "Saved the quotas");
     close();
   };
-  const waits = invalid ? `${invalid} must be a positive number` : !quotas && given.length === 0 ? "Enter a quota" : "";
+  const waits = !quotas && given.length === 0 ? "Enter a quota" : "";
   const labels = { user: "User", clientId: "Client id", ip: "IP address" };
   return (
     <Dialog title={title} close={close}>
@@ -215,6 +223,7 @@ export function EditQuotas({ quotas, title, close }: { quotas?: AdminQuotas; tit
           <TextField
             key={key}
             name={key}
+            hint={unitHint(key) && `Per second: bytes, or ${unitHint(key)}`}
             value={texts[key] ?? ""}
             set={(text) => setTexts({ ...texts, [key]: text })}
           />

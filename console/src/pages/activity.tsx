@@ -10,7 +10,7 @@ import { Empty, Missing, QueryResult } from "../parts/notice.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
 
-const useActivity = (topic: string): PollState<DescribeActivityResponse> =>
+export const useActivity = (topic: string): PollState<DescribeActivityResponse> =>
   usePoll(`activity/${topic}`, (signal) => call("DescribeActivity", { topic }, { signal }), 10_000);
 
 function Charts({ samples }: { samples: ActivitySample[] }) {

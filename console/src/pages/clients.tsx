@@ -1,4 +1,5 @@
 // The metrics that clients push to brokers (KIP-714), and the subscriptions that request them.
+
 import { call } from "../api/client.ts";
 import { usePoll } from "../api/poll.ts";
 import type { ClientMetricsInstance, ClientMetricsSubscription, ClientMetricValue } from "../api/proto.ts";
@@ -6,8 +7,9 @@ import { count, counted, duration } from "../lib/format.ts";
 import { type Query, refine, to } from "../lib/route.ts";
 import { Title } from "../parts/frame.tsx";
 import { Command, Empty, Missing, QueryResult } from "../parts/notice.tsx";
-import { type Column, Table } from "../parts/table.tsx";
+import { type Column, Table, textColumn } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
+import { Connections } from "./connections.tsx";
 
 const useClients = (clientInstanceId: string) =>
   usePoll(`clients/${clientInstanceId}`, (signal) => call("DescribeClientMetrics", { clientInstanceId }, { signal }));
@@ -17,10 +19,6 @@ const softwareOf = (client: ClientMetricsInstance) => `${client.softwareName} ${
 const pushOf = (client: ClientMetricsInstance) =>
   `${duration(client.ageMs / 1000)} ago${client.terminated ? ", closed" : ""}`;
 const silent = (brokers: number[]) => brokers.map((id) => `broker ${id} does not respond`);
-
-function textColumn<Row>(title: string, text: (row: Row) => string, more: Partial<Column<Row>> = {}): Column<Row> {
-  return { name: title.toLowerCase(), title, by: text, cell: (row) => <Text of={text(row)} />, ...more };
-}
 
 const CLIENTS: Column<ClientMetricsInstance>[] = [
   textColumn("Client", nameOf, {
@@ -72,6 +70,8 @@ export function Clients({ query }: { query: Query }) {
   return (
     <>
       <Title of="Clients" />
+      <Filter query={query} what="clients" />
+      <Connections query={query} />
       <QueryResult of={useClients("")} what="Clients">
         {({ clients, subscriptions, unavailableBrokers }) => {
           const rows = clients.filter((client) => isWanted(nameOf(client), query));
@@ -79,16 +79,13 @@ export function Clients({ query }: { query: Query }) {
             <>
               <Missing of={silent(unavailableBrokers)} what="Clients" />
               {clients.length > 0 ? (
-                <>
-                  <Filter query={query} what="clients" />
-                  <Table
-                    caption={counted(rows.length, "client")}
-                    columns={CLIENTS}
-                    rows={rows}
-                    id={(client) => `${client.brokerId}/${client.clientInstanceId}`}
-                    sort={query.sort}
-                  />
-                </>
+                <Table
+                  caption={`${counted(rows.length, "client")} with pushed metrics`}
+                  columns={CLIENTS}
+                  rows={rows}
+                  id={(client) => `${client.brokerId}/${client.clientInstanceId}`}
+                  sort={query.sort}
+                />
               ) : (
                 <Empty title="No client has pushed metrics">
                   <p>Clients push the metrics that a subscription requests. Running ones notice it within 5 minutes:</p>

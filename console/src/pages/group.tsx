@@ -1,7 +1,7 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { useSession } from "../api/asked.ts";
 import { call, rejection } from "../api/client.ts";
+import { type May, useMay } from "../api/permissions.ts";
 import { refresh, usePoll } from "../api/poll.ts";
 import type {
   AssignedTopic,
@@ -9,39 +9,43 @@ import type {
   DescribeGroupResponse,
   GroupMember,
   GroupOffset,
+  LagDiagnosis,
   LagSample,
   PartitionLag,
 } from "../api/proto.ts";
-import { clock, count, counted, duration, ranges } from "../lib/format.ts";
-import { go, type Query, to } from "../lib/route.ts";
+import { clock, count, counted, duration, ranges, zone } from "../lib/format.ts";
+import { go, type Query, to, toRecord } from "../lib/route.ts";
 import { Configs } from "../parts/configs.tsx";
 import { Dialog, Form } from "../parts/dialog.tsx";
 import { Title } from "../parts/frame.tsx";
+import { ChangeButton } from "../parts/inputs.tsx";
+import { causeTone } from "../parts/lag.tsx";
 import { Empty, QueryResult } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
-import { Trend } from "../parts/state.tsx";
+import { Icon, Trend } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Tabs } from "../parts/tabs.tsx";
-import { Text } from "../parts/text.tsx";
+import { Prose, Text } from "../parts/text.tsx";
 import { InFlight, Tasks } from "./group_work.tsx";
-import { GroupState, useLag } from "./groups.tsx";
+import { GroupState } from "./groups.tsx";
 import { Reset } from "./reset.tsx";
+import { SkipButton } from "./skip.tsx";
 
-const tabsOf = (type: string | undefined): Record<string, string> => ({
+const tabsOf = (type: string | undefined, may: May): Record<string, string> => ({
   lag: "Lag",
   ...(type === "share" && { "in-flight": "In flight" }),
   members: "Members",
   ...(type === "streams" && { tasks: "Tasks" }),
-  reset: "Reset offsets",
-  settings: "Settings",
+  ...(may("READ", "group") !== false && { reset: "Reset offsets" }),
+  ...(may("DESCRIBE_CONFIGS", "group") !== false && { settings: "Settings" }),
 });
 
 export function Group({ path, query }: { path: string[]; query: Query }) {
   const [id = "", part = "lag"] = path;
-  const isReadOnly = useSession().data?.access === "read";
+  const may = useMay({ group: id });
   const [isDeleting, startDeleting] = useState(false);
   const known = usePoll(`group/${id}`, (signal) => call("DescribeGroup", { groupId: id }, { signal }));
-  const tabs = tabsOf(known.data?.groupType);
+  const tabs = tabsOf(known.data?.groupType, may);
   const page = (group: DescribeGroupResponse) => {
     if (part === "in-flight" && part in tabs) return <InFlight of={group} />;
     if (part === "tasks" && part in tabs) return <Tasks of={group} />;
@@ -55,9 +59,11 @@ export function Group({ path, query }: { path: string[]; query: Query }) {
     <>
       <Title of={id} up={{ name: "Groups", path: ["groups"] }}>
         {known.data && !rejection(known.data.error) && <GroupState of={known.data.state} />}
-        <button type="button" disabled={isReadOnly} onClick={() => startDeleting(true)}>
-          Delete…
-        </button>
+        {may("DELETE", "group") && (
+          <ChangeButton isQuiet run={() => startDeleting(true)}>
+            Delete…
+          </ChangeButton>
+        )}
       </Title>
       <Tabs names={tabs} open={part in tabs ? part : "lag"} path={["groups", id]} />
       <QueryResult of={known} what="The group">
@@ -100,7 +106,11 @@ function Delete({ group, members, close }: { group: string; members: number; clo
 
 interface Row extends GroupOffset {
   measured?: PartitionLag | undefined;
+  groupId: string;
+  member?: GroupMember | undefined;
 }
+
+const hostOf = (member: GroupMember | undefined): string => member?.clientHost.replace(/^\//, "") ?? "–";
 
 const COLUMNS: Column<Row>[] = [
   {
@@ -119,7 +129,7 @@ const COLUMNS: Column<Row>[] = [
     title: "Time lag",
     kind: "number",
     by: (row) => row.measured?.seconds ?? 0,
-    cell: (row) => (row.measured ? duration(row.measured.seconds) : "…"),
+    cell: (row) => (row.measured ? duration(row.lag === "0" ? 0 : Math.round(row.measured.seconds)) : "…"),
   },
   {
     name: "records",
@@ -137,38 +147,47 @@ const COLUMNS: Column<Row>[] = [
       row.committedOffset === undefined ? (
         "none"
       ) : (
-        <a
-          href={to(["topics", row.topic, "records", row.partition, row.committedOffset], {
-            from: "offset",
-            at: row.committedOffset,
-            p: String(row.partition),
-          })}
-        >
-          {row.committedOffset}
-        </a>
+        <a href={toRecord(row.topic, row.partition, row.committedOffset)}>{row.committedOffset}</a>
       ),
   },
   { name: "end", title: "End offset", kind: "number", from: "middle", cell: (row) => row.endOffset ?? "?" },
   {
-    name: "member",
-    title: "Member",
-    from: "large",
-    by: (row) => row.memberId,
-    cell: (row) => (row.memberId ? <Text of={row.memberId} /> : <span class="soft">unassigned</span>),
+    name: "client",
+    title: "Client",
+    from: "small",
+    by: (row) => row.member?.clientId ?? "",
+    cell: ({ member }) =>
+      member ? <Text of={member.clientId || member.memberId} /> : <span class="soft">unassigned</span>,
+  },
+  {
+    name: "host",
+    title: "Host",
+    from: "middle",
+    by: (row) => hostOf(row.member),
+    cell: (row) => <Text of={hostOf(row.member)} />,
+  },
+  {
+    name: "skip",
+    title: <span class="hidden">Actions</span>,
+    cell: ({ groupId, topic, partition, lag }) => lag !== "0" && <SkipButton at={{ groupId, topic, partition }} />,
   },
 ];
 
 /** A share group has start offsets instead of commits, and its members share partitions. */
-const SHARE_COLUMNS = COLUMNS.filter(({ name }) => name !== "member").map((column) =>
+const SHARE_COLUMNS = COLUMNS.filter(({ name }) => name !== "client" && name !== "host").map((column) =>
   column.name === "committed" ? { ...column, title: "Start offset" } : column,
 );
 
 function Lag({ group, query }: { group: DescribeGroupResponse; query: Query }) {
-  const lag = useLag(group.groupId);
+  const { groupId } = group;
+  const lag = usePoll(`lag/${groupId}`, (signal) => call("DescribeGroupLag", { groupId }, { signal }));
+  const members = new Map(group.members.map((member) => [member.memberId, member]));
   const isShare = group.groupType === "share";
   const measured = new Map(lag.data?.partitions.map((each) => [`${each.topic}/${each.partition}`, each]));
   const rows: Row[] = group.offsets.map((offset) => ({
     ...offset,
+    groupId,
+    member: members.get(offset.memberId),
     measured: measured.get(`${offset.topic}/${offset.partition}`),
   }));
   return (
@@ -201,7 +220,11 @@ function Hour({ of }: { of: DescribeGroupLagResponse }) {
   return (
     <section class="hour">
       <p class="sentence">
-        {isUpToDate ? "No lag" : `Lag: ${duration(now.seconds)}, ${counted(now.records, "record")}`}
+        {isUpToDate
+          ? now.records === "0"
+            ? "No lag"
+            : "No record is known to be overdue"
+          : `${counted(now.records, "record")} behind; the oldest has waited ${duration(now.seconds)}`}
         {(!isUpToDate || of.trend !== "STEADY") && (
           <>
             {" "}
@@ -209,6 +232,7 @@ function Hour({ of }: { of: DescribeGroupLagResponse }) {
           </>
         )}
       </p>
+      {of.diagnosis && <Diagnosis groupId={of.groupId} of={of.diagnosis} />}
       {of.samples.length > 1 && <Chart samples={of.samples} />}
       {of.samples.length > 1 && (
         <details>
@@ -217,6 +241,41 @@ function Hour({ of }: { of: DescribeGroupLagResponse }) {
         </details>
       )}
     </section>
+  );
+}
+
+function Diagnosis({ groupId, of }: { groupId: string; of: LagDiagnosis }) {
+  const { cause, topic, partition, offset } = of;
+  const maySeeTransactions = useMay()("DESCRIBE", "cluster");
+  return (
+    <div class={`diagnosis ${causeTone(of)}`}>
+      <Icon tone={causeTone(of)} />
+      <div>
+        {of.title && <h2>Likely cause: {of.title}</h2>}
+        <p>
+          <Text of={of.explanation} />
+        </p>
+        <p>
+          <Prose of={of.nextStep} />
+        </p>
+        <div class="buttons">
+          {cause === "OPEN_TRANSACTION" && maySeeTransactions ? (
+            <a class="button" href={to(["transactions"])}>
+              Show transactions
+            </a>
+          ) : (
+            topic && (
+              <a class="button" href={toRecord(topic, partition, offset)}>
+                Show offset {offset}
+              </a>
+            )
+          )}
+          {cause === "STUCK_PARTITION" && topic && (
+            <SkipButton at={{ groupId, topic, partition }}>Skip this record…</SkipButton>
+          )}
+        </div>
+      </div>
+    </div>
   );
 }
 
@@ -238,7 +297,7 @@ function Samples({ of }: { of: LagSample[] }) {
       <table>
         <thead>
           <tr>
-            <th scope="col">Time</th>
+            <th scope="col">Time ({zone(Date.now())})</th>
             <th scope="col" class="number">
               Time lag
             </th>
@@ -266,7 +325,7 @@ const assigned = (topics: AssignedTopic[]): string =>
 
 const MEMBER_COLUMNS: Column<GroupMember>[] = [
   { name: "client", title: "Client", cell: (member) => <Text of={member.clientId || member.memberId} /> },
-  { name: "host", title: "Host", cell: (member) => <Text of={member.clientHost} /> },
+  { name: "host", title: "Host", cell: (member) => <Text of={hostOf(member)} /> },
   { name: "reads", title: "Assignment", kind: "wide", cell: (member) => assigned(member.assignment) },
   { name: "instance", title: "Instance id", from: "large", cell: (member) => <Text of={member.instanceId || "–"} /> },
   { name: "member", title: "Member id", from: "large", cell: (member) => <Text of={member.memberId} /> },

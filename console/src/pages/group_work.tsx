@@ -9,13 +9,14 @@ import type {
   ShareDelivery,
 } from "../api/proto.ts";
 import { count, counted, duration } from "../lib/format.ts";
-import { to } from "../lib/route.ts";
+import { toRecord } from "../lib/route.ts";
 import { Empty } from "../parts/notice.tsx";
 import { State } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
+import { SkipButton } from "./skip.tsx";
 
-type Row = Pick<GroupOffset, "topic" | "partition"> & ShareDelivery;
+type Row = Pick<GroupOffset, "topic" | "partition"> & ShareDelivery & { groupId: string };
 
 function Status({ of }: { of: Row }) {
   if (of.deadLetterError) {
@@ -35,22 +36,19 @@ const IN_FLIGHT_COLUMNS: Column<Row>[] = [
     name: "oldest",
     title: "Oldest record",
     kind: "number",
-    cell: (row) => (
-      <a
-        href={to(["topics", row.topic, "records", row.partition, row.oldestOffset], {
-          from: "offset",
-          at: row.oldestOffset,
-          p: String(row.partition),
-        })}
-      >
-        {row.oldestOffset}
-      </a>
-    ),
+    cell: (row) => <a href={toRecord(row.topic, row.partition, row.oldestOffset)}>{row.oldestOffset}</a>,
   },
-  { name: "deliveries", title: "Its deliveries", kind: "number", cell: (row) => row.oldestDeliveryCount },
+  {
+    name: "deliveries",
+    title: "Its deliveries",
+    kind: "number",
+    from: "small",
+    cell: (row) => row.oldestDeliveryCount,
+  },
   {
     name: "holder",
     title: "Held by",
+    from: "small",
     kind: "wide",
     cell: (row) =>
       row.oldestMemberId ? (
@@ -59,17 +57,33 @@ const IN_FLIGHT_COLUMNS: Column<Row>[] = [
           <span class="soft">for up to {duration(Number(row.oldestLockRemainingMs) / 1000)}</span>
         </>
       ) : (
-        <span class="soft">nobody ({row.oldestState})</span>
+        <span class="soft">
+          {row.oldestState === "waiting"
+            ? `retry in ${duration(Number(row.oldestRetryInMs) / 1000)}`
+            : `nobody (${row.oldestState})`}
+        </span>
       ),
   },
   { name: "acquired", title: "Acquired", kind: "number", from: "middle", cell: (row) => count(row.acquired) },
-  { name: "available", title: "To redeliver", kind: "number", from: "large", cell: (row) => count(row.available) },
+  {
+    name: "available",
+    title: "To redeliver",
+    kind: "number",
+    from: "large",
+    cell: (row) => count(BigInt(row.available) + BigInt(row.waiting)),
+  },
   { name: "archiving", title: "To dead-letter", kind: "number", from: "large", cell: (row) => count(row.archiving) },
+  {
+    name: "skip",
+    title: <span class="hidden">Actions</span>,
+    from: "small",
+    cell: ({ groupId, topic, partition }) => <SkipButton at={{ groupId, topic, partition }} />,
+  },
 ];
 
 export function InFlight({ of }: { of: DescribeGroupResponse }) {
   const rows = of.offsets.flatMap(({ topic, partition, delivery }) =>
-    delivery ? [{ topic, partition, ...delivery }] : [],
+    delivery ? [{ groupId: of.groupId, topic, partition, ...delivery }] : [],
   );
   if (rows.length === 0) return <Empty title="No records are in flight" />;
   return (

@@ -1,67 +1,34 @@
-import { useGroups } from "../api/asked.ts";
-import { call } from "../api/client.ts";
-import { usePoll } from "../api/poll.ts";
+import { useGroupLags, useGroups } from "../api/asked.ts";
 import type { GroupSummary } from "../api/proto.ts";
-import { count, counted, duration } from "../lib/format.ts";
+import { counted } from "../lib/format.ts";
 import { type Query, refine, to } from "../lib/route.ts";
 import { plain } from "../lib/text.ts";
 import { Title } from "../parts/frame.tsx";
+import { type GroupWithLag, LAG_COLUMNS } from "../parts/lag.tsx";
 import { Command, Empty, Missing, QueryResult } from "../parts/notice.tsx";
-import { State, type Tone, Trend } from "../parts/state.tsx";
+import { State } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
 
-const TONES: Record<string, Tone> = { stable: "ok", empty: "none", dead: "bad" };
-
+/** Kafka's state describes only the membership. A stuck group is Stable too, so that state is not shown as good. */
 export function GroupState({ of }: { of: string }) {
-  return <State tone={TONES[of.toLowerCase()] ?? "warn"}>{of}</State>;
+  return of === "Stable" || of === "Empty" ? <span class="badge">{of}</span> : <State tone="warn">{of}</State>;
 }
 
-export const useLag = (group: string) =>
-  usePoll(`lag/${group}`, (signal) => call("DescribeGroupLag", { groupId: group }, { signal }), 10_000);
+/** A classic group may belong to something other than consumers, such as Kafka Connect. */
+const typeOf = ({ groupType, protocolType }: GroupSummary): string =>
+  ["", "consumer", groupType].includes(protocolType) ? groupType : `${groupType} (${protocolType})`;
 
-/** Loaded when the row becomes visible, because there may be thousands of groups. */
-function Lag({ group }: { group: string }) {
-  const { data, error } = useLag(group);
-  const now = data?.samples.at(-1);
-  if (error && !data) return <span class="soft">unknown</span>;
-  if (!data) return <span class="soft">…</span>;
-  if (!now) return <span class="soft">not measured</span>;
-  return (
-    <span class="lag">
-      {now.caughtUp || now.records === "0" ? "none" : `${duration(now.seconds)}, ${count(now.records)}`}{" "}
-      <Trend of={data.trend} />
-    </span>
-  );
-}
-
-const COLUMNS: Column<GroupSummary>[] = [
-  {
-    name: "group",
-    title: "Group",
-    kind: "wide",
-    by: (group) => group.groupId,
-    cell: (group) => (
-      <a href={to(["groups", group.groupId])}>
-        <Text of={group.groupId} />
-      </a>
-    ),
-  },
+const COLUMNS: Column<GroupSummary & GroupWithLag>[] = [
+  ...LAG_COLUMNS,
   {
     name: "state",
     title: "State",
-    from: "small",
+    from: "middle",
     by: (group) => group.state,
     cell: (group) => <GroupState of={group.state} />,
   },
-  { name: "lag", title: "Lag (time, records)", cell: (group) => <Lag group={group.groupId} /> },
-  {
-    name: "protocol",
-    title: "Protocol",
-    from: "middle",
-    by: (group) => group.groupType,
-    cell: (group) => [...new Set([group.groupType, group.protocolType])].filter(Boolean).join(", "),
-  },
+  { name: "type", title: "Type", from: "large", by: typeOf, cell: (group) => <Text of={typeOf(group)} /> },
   {
     name: "coordinator",
     title: "Coordinator",
@@ -74,6 +41,8 @@ const COLUMNS: Column<GroupSummary>[] = [
 
 export function Groups({ query }: { query: Query }) {
   const known = useGroups();
+  const measured = useGroupLags();
+  const lags = new Map(measured.data?.groups.map((lag) => [lag.groupId, lag]));
   const wanted = (query.q ?? "").toLowerCase();
   return (
     <>
@@ -89,10 +58,16 @@ export function Groups({ query }: { query: Query }) {
       </div>
       <QueryResult of={known} what="Groups">
         {(data) => {
-          const rows = data.groups.filter(({ groupId }) => groupId.toLowerCase().includes(wanted));
+          const rows = data.groups
+            .filter(({ groupId }) => groupId.toLowerCase().includes(wanted))
+            .map((group) => ({ ...group, lag: lags.get(group.groupId) }));
           return (
             <>
               <Missing of={data.unavailable} what="Groups" />
+              <Missing
+                of={measured.error ? [measured.error.message] : (measured.data?.unavailable ?? [])}
+                what="Lags"
+              />
               {rows.length > 0 ? (
                 <Table
                   caption={counted(rows.length, "group")}

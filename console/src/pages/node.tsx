@@ -1,12 +1,15 @@
+import { useCluster } from "../api/asked.ts";
 import type { AsideReplica, BrokerLogDirectory } from "../api/proto.ts";
 import { bytes, count, counted, time } from "../lib/format.ts";
 import type { Query } from "../lib/route.ts";
 import { Configs } from "../parts/configs.tsx";
+import { Figures } from "../parts/figures.tsx";
 import { Title } from "../parts/frame.tsx";
 import { QueryResult } from "../parts/notice.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Tabs } from "../parts/tabs.tsx";
 import { Text } from "../parts/text.tsx";
+import { Connections } from "./connections.tsx";
 import { Disk, useBroker } from "./nodes.tsx";
 
 const DIRECTORIES: Column<BrokerLogDirectory>[] = [
@@ -62,18 +65,35 @@ function Directories({ id }: { id: number }) {
 
 export function Node({ path, query }: { path: string[]; query: Query }) {
   const [id = "", part = "disks"] = path;
+  const broker = useCluster().data?.brokers.find(({ brokerId }) => String(brokerId) === id);
   return (
     <>
       <Title of={`Broker ${id}`} up={{ name: "Nodes", path: ["nodes"] }} />
+      {broker && (
+        <Figures
+          isCompact
+          of={[
+            ["State", broker.fenced ? "fenced" : broker.inControlledShutdown ? "shutting down" : "running"],
+            ["Leaders", count(broker.leaders)],
+            ["Replicas", count(broker.replicas)],
+            ["Rack", broker.rack || undefined],
+            ["Version", broker.version.split("+")[0]],
+            ...Object.entries(broker.listeners),
+          ]}
+        />
+      )}
       <Tabs
-        names={{ disks: "Disks", settings: "Settings" }}
+        names={{ disks: "Disks and clients", settings: "Settings" }}
         open={part === "settings" ? part : "disks"}
         path={["nodes", id]}
       />
       {part === "settings" ? (
         <Configs scope="ADMIN_CONFIG_SCOPE_BROKER" name={id} query={query} />
       ) : (
-        <Directories id={Number(id)} />
+        <>
+          <Directories id={Number(id)} />
+          <Connections broker={Number(id)} query={query} />
+        </>
       )}
     </>
   );

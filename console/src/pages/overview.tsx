@@ -1,38 +1,116 @@
-import { useHealth, useTopics } from "../api/asked.ts";
-import type { DescribeHealthResponse, HealthProblem, TopicSummary } from "../api/proto.ts";
+import { useGroupLags, useHealth, useTopics } from "../api/asked.ts";
+import { useMay } from "../api/permissions.ts";
+import type { DescribeHealthResponse, GroupLagSummary, HealthProblem, TopicSummary } from "../api/proto.ts";
 import { bytes, count, counted, perSecond } from "../lib/format.ts";
 import { headline, inOrder } from "../lib/health.ts";
-import { to } from "../lib/route.ts";
+import { to, useRoute } from "../lib/route.ts";
 import { sizeOf } from "../lib/topic_summary.ts";
+import { type Figure, Figures } from "../parts/figures.tsx";
 import { Title } from "../parts/frame.tsx";
+import { LAG_COLUMNS } from "../parts/lag.tsx";
 import { Command, Empty, Missing, QueryResult } from "../parts/notice.tsx";
 import { PartitionMap } from "../parts/partition_map.tsx";
 import { Icon, toneOf } from "../parts/state.tsx";
+import { Table } from "../parts/table.tsx";
 import { Prose } from "../parts/text.tsx";
 import { Activity } from "./activity.tsx";
+import { TopicTable } from "./topics.tsx";
+
+const isOwn = ({ name }: TopicSummary): boolean => !name.startsWith("__");
+
+/** The number of groups that the overview lists. */
+const MAX_GROUPS = 7;
+
+const hasCause = ({ diagnosis }: GroupLagSummary): boolean => Boolean(diagnosis?.title);
+
+/** As in `ottla doctor`, a group that may be unused is listed, but does not change the headline. */
+const isBehind = ({ diagnosis }: GroupLagSummary): boolean =>
+  diagnosis !== undefined && !["NO_MEMBER", "CAUSE_UNKNOWN"].includes(diagnosis.cause);
 
 export function Overview() {
+  return useMay()("DESCRIBE", "cluster") === false ? <ApplicationOverview /> : <ClusterOverview />;
+}
+
+/** The overview of a user who may not describe the cluster. */
+function ApplicationOverview() {
+  const sort = useRoute().query.sort;
+  return (
+    <>
+      <Title of="Your groups and topics" />
+      <GroupLags />
+      <h2>Topics</h2>
+      <QueryResult of={useTopics()} what="Topics">
+        {({ topics }) =>
+          topics.some(isOwn) ? (
+            <TopicTable rows={topics.filter(isOwn)} sort={sort} />
+          ) : (
+            <Empty title="Your ACLs cover no existing topic" />
+          )
+        }
+      </QueryResult>
+      <p class="soft">The cluster's health and nodes need the DESCRIBE permission on the cluster.</p>
+    </>
+  );
+}
+
+function GroupLags() {
+  return (
+    <QueryResult of={useGroupLags()} what="Consumer lag">
+      {({ groups, unavailable }) => {
+        const first = [...groups]
+          .sort((one, other) => Number(hasCause(other)) - Number(hasCause(one)))
+          .slice(0, MAX_GROUPS);
+        return (
+          groups.length > 0 && (
+            <section class="lags">
+              <h2>Consumer lag</h2>
+              {groups.length > first.length && <a href={to(["groups"], { sort: "-time" })}>All groups</a>}
+              <Missing of={unavailable} what="Lags" />
+              <Table
+                caption="The groups that are furthest behind"
+                columns={LAG_COLUMNS.map(({ by, ...unsorted }) => unsorted)}
+                rows={first.map((lag) => ({ groupId: lag.groupId, lag }))}
+                id={(row) => row.groupId}
+              />
+            </section>
+          )
+        );
+      }}
+    </QueryResult>
+  );
+}
+
+function ClusterOverview() {
   const health = useHealth();
   const topics = useTopics();
+  const behind = useGroupLags().data?.groups.filter(isBehind) ?? [];
+  const who =
+    behind.length === 1 ? `group ${behind[0]?.groupId.slice(0, 80)} is` : `${count(behind.length)} groups are`;
+  const isOnlyLag = health.data?.level === "OK" && behind.length > 0;
   const tone = health.data ? toneOf(health.data.level) : "none";
   return (
     <>
       <div class={`health ${tone}`}>
-        <Icon tone={tone} />
-        <Title of={health.data ? headline(health.data) : "Overview"} />
+        <Icon tone={isOnlyLag ? "warn" : tone} />
+        <Title
+          of={
+            isOnlyLag ? `The cluster is healthy, but ${who} behind.` : health.data ? headline(health.data) : "Overview"
+          }
+        />
       </div>
       <QueryResult of={health} what="The cluster's health">
         {(data) => (
           <>
             <Problems of={[...data.problemsByCause, ...data.notes]} />
-            <Figures of={data} />
+            <ClusterFigures of={data} topics={topics.data?.topics.filter(isOwn)} />
             <Missing of={data.unavailable} what="Statistics" />
           </>
         )}
       </QueryResult>
+      <GroupLags />
       <QueryResult of={topics} what="Topics">
         {({ topics: all }) => {
-          const own = all.filter(({ name }) => !name.startsWith("__"));
+          const own = all.filter(isOwn);
           return own.length === 0 ? <FirstTopic /> : <TopicsAtWork all={all} own={own} />;
         }}
       </QueryResult>
@@ -52,9 +130,9 @@ function FirstTopic() {
 }
 
 function TopicsAtWork({ all, own }: { all: TopicSummary[]; own: TopicSummary[] }) {
+  const hasChoiceOfLeaders = useHealth().data?.brokers !== 1;
   return (
     <>
-      <PartitionMap topics={all} />
       <Activity topic="" />
       <div class="columns">
         <Ranking
@@ -66,6 +144,7 @@ function TopicsAtWork({ all, own }: { all: TopicSummary[]; own: TopicSummary[] }
         />
         <Ranking title="Largest topics" topics={own} by={sizeOf} shown={bytes} none="No records are stored yet." />
       </div>
+      {hasChoiceOfLeaders && <PartitionMap topics={all} />}
     </>
   );
 }
@@ -154,15 +233,15 @@ function ProblemList({ of }: { of: HealthProblem[] }) {
   );
 }
 
-function Figures({ of }: { of: DescribeHealthResponse }) {
+function ClusterFigures({ of, topics }: { of: DescribeHealthResponse; topics: TopicSummary[] | undefined }) {
   const disk = of.fullestDisk;
   const used = disk && Number(disk.totalBytes) > 0 ? 1 - Number(disk.usableBytes) / Number(disk.totalBytes) : undefined;
-  const figures: [string, string, string?][] = [
+  const figures: Figure[] = [
     ["Bytes in", perSecond(of.bytesInPerSecond, "bytes")],
     ["Bytes out", perSecond(of.bytesOutPerSecond, "bytes")],
     ["Size of all replicas", bytes(of.sizeBytes)],
-    ["Topics", count(of.topics), to(["topics"])],
-    ["Partitions", count(of.partitions)],
+    ["Topics", topics ? count(topics.length) : "…", to(["topics"])],
+    ["Partitions", topics ? count(topics.reduce((sum, topic) => sum + topic.partitions, 0)) : "…"],
     ["Brokers", `${of.brokers - of.fencedBrokers.length} of ${of.brokers}`, to(["nodes"])],
     ["Active controller", of.activeController < 0 ? "none" : String(of.activeController), to(["nodes"])],
   ];
@@ -173,14 +252,5 @@ function Figures({ of }: { of: DescribeHealthResponse }) {
       to(["nodes", disk.brokerId]),
     ]);
   }
-  return (
-    <dl class="figures">
-      {figures.map(([name, value, address]) => (
-        <div key={name}>
-          <dt>{name}</dt>
-          <dd>{address ? <a href={address}>{value}</a> : value}</dd>
-        </div>
-      ))}
-    </dl>
-  );
+  return <Figures of={figures} />;
 }

@@ -1,6 +1,7 @@
 import { useState } from "preact/hooks";
 import { useSession, useTopics } from "../api/asked.ts";
 import { type ApiRequest, call, stream } from "../api/client.ts";
+import { useMay } from "../api/permissions.ts";
 import { usePoll } from "../api/poll.ts";
 import type { FetchedRecord, RecordHeader } from "../api/proto.ts";
 import { decode } from "../lib/decode.ts";
@@ -13,6 +14,7 @@ import { copy, QueryResult } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { Text } from "../parts/text.tsx";
 import { Brief, Value } from "../parts/value.tsx";
+import { isDeadLetter, RedriveButton } from "./redrive.tsx";
 
 interface PartitionRef {
   topic: string;
@@ -109,6 +111,7 @@ function downloadOf({ topic, partition, offset }: PartitionRef, part: "key" | "v
 
 function Opened({ place, record }: { place: PartitionRef; record: FetchedRecord }) {
   const isReadOnly = useSession().data?.access === "read";
+  const mayWrite = useMay()("WRITE", "topic");
   const [isSending, send] = useState(false);
   const isInternal = place.topic.startsWith("__");
   const words = isInternal ? coordinatorRecord(place.topic, bytesOf(record.key), bytesOf(record.value)) : null;
@@ -122,7 +125,15 @@ function Opened({ place, record }: { place: PartitionRef; record: FetchedRecord 
         >
           Copy link
         </button>
-        {!isInternal && (
+        {mayWrite && isDeadLetter(record) && (
+          <RedriveButton
+            topic={place.topic}
+            ranges={[
+              { partition: place.partition, fromOffset: place.offset, untilOffset: String(BigInt(place.offset) + 1n) },
+            ]}
+          />
+        )}
+        {mayWrite && !isInternal && (
           <button type="button" disabled={isReadOnly} onClick={() => send(true)}>
             Resend…
           </button>
@@ -176,9 +187,9 @@ function Headers({ of, leftOut }: { of: RecordHeader[]; leftOut: number }) {
 
 function Resend({ place, record, close }: { place: PartitionRef; record: FetchedRecord; close: () => void }) {
   const topics = useTopics().data?.topics ?? [];
-  const [target, setTarget] = useState(place.topic);
-  const [without, leave] = useState<string[]>([]);
+  const [target, setTarget] = useState(isDeadLetter(record) ? "" : place.topic);
   const names = [...new Set(record.headers.map(({ key }) => key))];
+  const [without, leave] = useState(names.filter((name) => name.startsWith("__dlq.")));
   const run = async (): Promise<void> => {
     const request = { ...place, toTopic: target, withoutHeaders: without };
     const written = await call("Resend", request, { timeoutMs: 35_000 });

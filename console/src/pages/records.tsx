@@ -1,19 +1,27 @@
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { useMirror } from "../api/asked.ts";
+import { useMay } from "../api/permissions.ts";
 import type { TopicDescription } from "../api/proto.ts";
-import { bytes, count, counted, localInput, time } from "../lib/format.ts";
-import { type Row, rowId, shownRecord, sizeOf } from "../lib/record.ts";
+import { useLatestVersion } from "../api/registry.ts";
+import { avroTimeFields, SchemaTimes } from "../lib/field_times.ts";
+import { fieldsOf, joinColumns, splitColumns, suggestedFields } from "../lib/fields.ts";
+import { count, counted, duration } from "../lib/format.ts";
+import { anHourAgo } from "../lib/moment.ts";
+import { rowId } from "../lib/record.ts";
 import { type Query, refine, to } from "../lib/route.ts";
-import { oneLine } from "../lib/text.ts";
+import { useSaved } from "../lib/saved.ts";
+import { preferences } from "../lib/settings.ts";
 import { type Search, useSearch } from "../lib/use_search.ts";
 import { type Tail, useTail } from "../lib/use_tail.ts";
 import { type From, wanted } from "../lib/wanted.ts";
 import { Command, Empty, Trouble } from "../parts/notice.tsx";
 import { State } from "../parts/state.tsx";
-import { type Column, Table } from "../parts/table.tsx";
-import { Brief } from "../parts/value.tsx";
+import { Table } from "../parts/table.tsx";
 import { Export } from "./export.tsx";
 import { OneRecord } from "./record.tsx";
+import { ColumnChooser, recordColumns } from "./record_columns.tsx";
+import { isDeadLetter, RedriveButton } from "./redrive.tsx";
+import { SavedFilters } from "./saved_filters.tsx";
 
 interface RecordsProps {
   topic: TopicDescription;
@@ -22,50 +30,19 @@ interface RecordsProps {
   query: Query;
 }
 
-const columns = (topic: string, query: Query): Column<Row>[] => [
-  {
-    name: "offset",
-    title: "Offset",
-    kind: "number",
-    cell: ({ partition, record }) => (
-      <a href={to(["topics", topic, "records", partition, record.offset], query)}>
-        <span class="hidden">partition </span>
-        <span class="partition">{partition}:</span>
-        {record.offset}
-      </a>
-    ),
-  },
-  {
-    name: "time",
-    title: "Time",
-    from: "middle",
-    cell: ({ record }) => <span class="soft">{time(record.timestampMs)}</span>,
-  },
-  { name: "key", title: "Key", cell: ({ record }) => <Brief of={shownRecord(topic, record).key} /> },
-  {
-    name: "value",
-    title: "Value",
-    kind: "wide",
-    cell: ({ record }) => {
-      const { value } = shownRecord(topic, record);
-      return <Brief of={{ ...value, text: oneLine(value.text.slice(0, 400)) }} />;
-    },
-  },
-  {
-    name: "size",
-    title: "Size",
-    kind: "number",
-    from: "large",
-    cell: ({ record }) => bytes(sizeOf(record.key, record.keyBytes) + sizeOf(record.value, record.valueBytes)),
-  },
-];
+/** The number of listed records whose fields are offered as columns. */
+const SAMPLE = 200;
 
 export function Records({ topic, path, query }: RecordsProps) {
   const numbers = topic.partitions.map(({ partition }) => partition).sort((a, b) => a - b);
-  const asked = wanted(topic.name, numbers, query);
+  const [round, again] = useState(0);
+  // A time such as "2h ago" must not move, and restart the search, with each render.
+  const asked = useMemo(
+    () => wanted(topic.name, numbers, query),
+    [numbers.length, query.from, query.at, query.p, query.q, preferences().zone, round],
+  );
   const isFault = "fault" in asked;
   const isLive = !isFault && asked.from === "live";
-  const [round, again] = useState(0);
   const key = JSON.stringify([topic.topicId, isFault ? asked : asked.request, round]);
   const search = useSearch(isLive ? "" : key, isFault || isLive ? null : asked.request);
   const chosen = isFault ? [] : (asked.request.ranges ?? []).map(({ partition }) => partition ?? 0);
@@ -73,37 +50,68 @@ export function Records({ topic, path, query }: RecordsProps) {
   const [partition, offset] = path;
   const isOpen = partition !== undefined && offset !== undefined;
   const rows = isLive ? tail.rows : search.rows;
+  const [saved, save] = useSaved(topic.name);
+  const sample = rows.slice(0, SAMPLE).map(({ record }) => fieldsOf(topic.name, record));
+  // The first suggestion stays, so that columns do not change with each search or new record.
+  const suggested = useRef<string[]>([]);
+  if (suggested.current.length === 0) suggested.current = suggestedFields(sample);
+  const fields = splitColumns(query.cols || saved.cols || joinColumns(suggested.current));
+  const chooseColumns = (cols: string): void => {
+    save({ cols });
+    refine({ cols });
+  };
+  const schema = useLatestVersion(`${topic.name}-value`).data?.schema ?? "";
+  const times = useMemo(() => avroTimeFields(schema), [schema]);
+  const delay = topic.configs["ottla.delivery.delay.ms"];
+  const mayWrite = useMay()("WRITE", "topic");
   return (
-    <div class={isOpen ? "records open" : "records"}>
-      <div class="list">
-        <Wish query={query} partitions={numbers.length} again={() => again(round + 1)} />
-        {isFault && <p class="fault">{asked.fault}</p>}
-        <div class="results">
-          {isLive && <Live tail={tail} isFiltered={Boolean(query.q)} again={() => again(round + 1)} />}
-          {!isFault && !isLive && <Progress of={search} isFiltered={Boolean(query.q)} />}
-          {rows.length > 0 && <Export topic={topic.name} rows={rows} />}
+    <SchemaTimes.Provider value={times}>
+      <Wish query={query} partitions={numbers.length} again={() => again(round + 1)} />
+      <SavedFilters
+        filters={saved.filters}
+        current={{ q: query.q ?? "", cols: joinColumns(fields) }}
+        save={(filters) => save({ filters })}
+      />
+      <div class={isOpen ? "records open" : "records"}>
+        <div class="list">
+          {Number(delay) > 0 && (
+            <p class="soft">Records appear here after the delivery delay of {duration(Number(delay) / 1000)}.</p>
+          )}
+          {/\btime(stamp)? *[<>=]/.test(query.q ?? "") && (
+            <p class="soft">In a filter, a time without a zone is UTC.</p>
+          )}
+          {isFault && <p class="fault">{asked.fault}</p>}
+          <div class="results">
+            {isLive && <Live tail={tail} isFiltered={Boolean(query.q)} again={() => again(round + 1)} />}
+            {!isFault && !isLive && <Progress of={search} isFiltered={Boolean(query.q)} />}
+            {mayWrite && !query.q && !query.p && rows.some(({ record }) => isDeadLetter(record)) && (
+              <RedriveButton topic={topic.name} />
+            )}
+            <ColumnChooser records={sample} chosen={fields} choose={chooseColumns} />
+            {rows.length > 0 && <Export topic={topic.name} rows={rows} />}
+          </div>
+          {rows.length > 0 && (
+            <Table
+              caption={`Records of ${topic.name}`}
+              columns={recordColumns(topic.name, query, fields)}
+              rows={rows}
+              id={rowId}
+              marks={(row) => (rowId(row) === `${partition}/${offset}` ? "current" : undefined)}
+            />
+          )}
+          {!isFault && !isLive && <End of={search} topic={topic.name} query={query} />}
         </div>
-        {rows.length > 0 && (
-          <Table
-            caption={`Records of ${topic.name}`}
-            columns={columns(topic.name, query)}
-            rows={rows}
-            id={rowId}
-            marks={(row) => (rowId(row) === `${partition}/${offset}` ? "current" : undefined)}
+        {isOpen && (
+          <OneRecord
+            key={`${partition}/${offset}`}
+            topic={topic.name}
+            partition={Number(partition)}
+            offset={offset}
+            query={query}
           />
         )}
-        {!isFault && !isLive && <End of={search} topic={topic.name} query={query} />}
       </div>
-      {isOpen && (
-        <OneRecord
-          key={`${partition}/${offset}`}
-          topic={topic.name}
-          partition={Number(partition)}
-          offset={offset}
-          query={query}
-        />
-      )}
-    </div>
+    </SchemaTimes.Provider>
   );
 }
 
@@ -128,7 +136,7 @@ function Wish({ query, partitions, again }: { query: Query; partitions: number; 
     setChosen(query.p ?? "");
   }, [query.q, query.at, query.p]);
   const choose = (next: From): void => {
-    const start = next === "offset" ? "0" : next === "time" ? localInput(Date.now() - 3_600_000) : "";
+    const start = next === "offset" ? "0" : next === "time" ? anHourAgo() : "";
     refine({ from: next === "newest" ? "" : next, at: start });
   };
   const submit = (event: Event): void => {
@@ -158,9 +166,9 @@ function Wish({ query, partitions, again }: { query: Query; partitions: number; 
       )}
       {from === "time" && (
         <input
-          type="datetime-local"
-          step={1}
-          class="at"
+          type="text"
+          class="at moment"
+          placeholder="2026-12-24 18:30, or 2h ago"
           aria-label="Time"
           value={at}
           onInput={(event) => setAt(event.currentTarget.value)}
@@ -179,7 +187,7 @@ function Wish({ query, partitions, again }: { query: Query; partitions: number; 
       <input
         type="search"
         aria-label="Filter"
-        placeholder="Text, or key = k1 and json.total > 5"
+        placeholder='Text, or json.status == "PAID" && json.total > 5'
         value={filter}
         spellcheck={false}
         onInput={(event) => setFilter(event.currentTarget.value)}
@@ -197,12 +205,12 @@ function Wish({ query, partitions, again }: { query: Query; partitions: number; 
 
 const EXAMPLES: [string, string][] = [
   ['error   "two words"', "text in the key, the value or a header"],
-  ["key = k1   key != k1   key = null", "the whole key; also works for value"],
+  ["key = k1   key == k1   key != k1   key = null", "the whole key; also works for value"],
   ["value : error   value ~ err.*r", "substring; regular expression"],
   ["header.trace-id = abc", "a header"],
   ["json.customer.id >= 17   json.items.0.name = tea", "a field of a JSON, Avro or Protobuf value"],
   ["offset >= 1000   partition = 3   time < 2026-12-24T10:00:00Z", "offset, partition or timestamp"],
-  ["a and (b or not c)", "combined conditions"],
+  ["a and (b or not c)   a && (b || !c)", "combined conditions"],
 ];
 
 function Language() {

@@ -1,11 +1,14 @@
 // Resets a group's committed offsets, with a preview first.
+
 import { useState } from "preact/hooks";
 import { useSession } from "../api/asked.ts";
 import { type ApiRequest, asFailure, call, type Failure, rejection } from "../api/client.ts";
 import { refresh } from "../api/poll.ts";
 import type { DescribeGroupResponse, GroupMember, ResetOffset } from "../api/proto.ts";
-import { count, localInput } from "../lib/format.ts";
+import { count, parseRanges, time } from "../lib/format.ts";
+import { anHourAgo, parseMoment } from "../lib/moment.ts";
 import { Field, Form } from "../parts/dialog.tsx";
+import { TextField } from "../parts/inputs.tsx";
 import { Trouble } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { type Column, Table } from "../parts/table.tsx";
@@ -33,8 +36,8 @@ export function whereTo(target: Target, typed: string): Where | { fault: string 
     case "latest":
       return { latest: {} };
     case "time": {
-      const ms = new Date(typed).getTime();
-      return Number.isNaN(ms) ? { fault: "Enter a date and time" } : { timestampMs: String(ms) };
+      const ms = parseMoment(typed);
+      return typeof ms === "number" ? { timestampMs: String(ms) } : ms;
     }
     case "offset":
       return /^\d{1,19}$/.test(typed) ? { offset: typed } : { fault: "Enter an offset of 0 or more" };
@@ -74,12 +77,17 @@ export function Reset({ group }: { group: DescribeGroupResponse }) {
   const isReadOnly = useSession().data?.access === "read";
   const [target, choose] = useState<Target>("earliest");
   const [typed, type] = useState("");
-  const [topic, setTopic] = useState("");
+  const [chosenTopic, setTopic] = useState("");
+  const [numbers, setNumbers] = useState("");
   const [plan, setPlan] = useState<Plan>();
   const [outcome, setOutcome] = useState<ResetOffset[]>();
   const [doubt, setDoubt] = useState<Failure>();
   const topics = [...new Set(group.offsets.map((each) => each.topic))];
-  const where = whereTo(target, typed);
+  const topic = topics.length === 1 ? topics[0] : chosenTopic;
+  const ofTopic = group.offsets.filter((each) => each.topic === topic).map(({ partition }) => partition);
+  const partitions = numbers.trim() ? (parseRanges(numbers) ?? []) : ofTopic;
+  const where =
+    topic && partitions.length === 0 ? { fault: "Enter partitions such as 0, 2-4" } : whereTo(target, typed);
   const changed = (change: () => void): void => {
     change();
     setPlan(undefined);
@@ -89,7 +97,6 @@ export function Reset({ group }: { group: DescribeGroupResponse }) {
 
   const preview = async (): Promise<void> => {
     if ("fault" in where) return;
-    const partitions = group.offsets.filter((each) => each.topic === topic).map(({ partition }) => partition);
     const request = { groupId: group.groupId, ...where, ...(topic && { topics: [{ topic, partitions }] }) };
     const response = await call("ResetGroupOffsets", { ...request, execute: false }, { timeoutMs: 35_000 });
     const error = rejection(response.error);
@@ -132,7 +139,7 @@ export function Reset({ group }: { group: DescribeGroupResponse }) {
                 onChange={() =>
                   changed(() => {
                     choose(key as Target);
-                    type(key === "time" ? localInput(Date.now() - 3_600_000) : "");
+                    type(key === "time" ? anHourAgo() : "");
                   })
                 }
               />
@@ -141,14 +148,12 @@ export function Reset({ group }: { group: DescribeGroupResponse }) {
           ))}
         </fieldset>
         {target === "time" && (
-          <Field name="Time">
-            <input
-              type="datetime-local"
-              step={1}
-              value={typed}
-              onInput={(event) => changed(() => type(event.currentTarget.value))}
-            />
-          </Field>
+          <TextField
+            name="Time"
+            hint={"timestampMs" in where ? time(where.timestampMs ?? "") : ""}
+            value={typed}
+            set={(text) => changed(() => type(text))}
+          />
         )}
         {(target === "offset" || target === "shift") && (
           <Field name={target === "offset" ? "Offset" : "Records (negative to rewind)"}>
@@ -164,6 +169,14 @@ export function Reset({ group }: { group: DescribeGroupResponse }) {
               ))}
             </select>
           </Field>
+        )}
+        {topic && (
+          <TextField
+            name="Partitions"
+            hint="Such as 0, 2-4. Empty means all."
+            value={numbers}
+            set={(text) => changed(() => setNumbers(text))}
+          />
         )}
       </Form>
       {doubt && (
@@ -198,7 +211,10 @@ function Busy({ members }: { members: GroupMember[] }) {
   return (
     <div class="empty">
       <h2>Stop the group's consumers first</h2>
-      <p>Offsets can be reset only while the group is empty. These members are active:</p>
+      <p>
+        Offsets can be reset only while the group is empty. To pass a single record, use Skip on the Lag tab. These
+        members are active:
+      </p>
       <ul>
         {members.slice(0, 20).map((member) => (
           <li key={member.memberId}>

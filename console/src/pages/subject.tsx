@@ -1,13 +1,16 @@
 // One subject: its versions, the differences between them, and its compatibility level.
+
 import { useMemo, useState } from "preact/hooks";
 import { refresh } from "../api/poll.ts";
 import { registry, type SchemaVersion, subjectPath, TYPE_NAMES, useRegistry } from "../api/registry.ts";
 import { diff } from "../lib/diff.ts";
 import { counted } from "../lib/format.ts";
+import { isJson } from "../lib/json.ts";
 import { go, type Query, refine, to } from "../lib/route.ts";
 import { Dialog, Form } from "../parts/dialog.tsx";
 import { Title } from "../parts/frame.tsx";
 import { ChangeButton, Confirm, SelectField } from "../parts/inputs.tsx";
+import { Json, Protobuf } from "../parts/json.tsx";
 import { QueryResult } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { Text } from "../parts/text.tsx";
@@ -89,7 +92,11 @@ function Version({ subject, number, base }: { subject: string; number: number; b
           <section class="schema" aria-label={base === undefined ? "Schema text" : "Differences"} tabIndex={0}>
             {base === undefined ? (
               <pre>
-                <Text of={readable(version)} />
+                {isJson(version.schema) ? (
+                  <Json key={version.id} text={version.schema} />
+                ) : (
+                  <Protobuf text={readable(version)} />
+                )}
               </pre>
             ) : (
               <Compared base={base} after={version} />

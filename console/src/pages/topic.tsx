@@ -1,7 +1,8 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
-import { useDeletedTopics, useMirror, useSession, useTopic } from "../api/asked.ts";
+import { useDeletedTopics, useMirror, useTopic } from "../api/asked.ts";
 import { call, Failure, rejection } from "../api/client.ts";
+import { useMay } from "../api/permissions.ts";
 import { refresh } from "../api/poll.ts";
 import type { TopicDescription, TopicSummary } from "../api/proto.ts";
 import { counted, duration, ranges } from "../lib/format.ts";
@@ -21,21 +22,23 @@ import { Produce } from "./produce.tsx";
 import { Records } from "./records.tsx";
 import { TieredPartitions } from "./tiered_topics.tsx";
 import { Partitions } from "./topic_partitions.tsx";
-
-const TABS = {
-  records: "Records",
-  activity: "Activity",
-  groups: "Groups",
-  partitions: "Partitions",
-  settings: "Settings",
-};
+import { Summary } from "./topic_summary.tsx";
 
 export function Topic({ path, query }: { path: string[]; query: Query }) {
-  const [name = "", tab = "records"] = path;
+  const [name = "", asked = ""] = path;
   const known = useTopic(name);
   const mirror = useMirror(name);
-  const tabs = mirror ? TABS : { ...TABS, produce: "Produce" };
-  const isReadOnly = useSession().data?.access === "read";
+  const may = useMay({ topic: name });
+  const tabs = {
+    ...(may("READ", "topic") !== false && { records: "Records" }),
+    activity: "Activity",
+    groups: "Groups",
+    partitions: "Partitions",
+    ...(may("DESCRIBE_CONFIGS", "topic") !== false && { settings: "Settings" }),
+    ...(may("WRITE", "topic") !== false && !mirror && { produce: "Produce" }),
+  };
+  const tab = asked in tabs ? asked : "records" in tabs ? "records" : "activity";
+  const exists = known.data !== undefined && !rejection(known.data.error);
   const [isDeleting, startDeleting] = useState(false);
   const [isEmptying, startEmptying] = useState(false);
   // Counts the attempts to empty the topic, after each of which the records are loaded again.
@@ -66,19 +69,31 @@ export function Topic({ path, query }: { path: string[]; query: Query }) {
     if (tab === "activity") return <Activity topic={name} />;
     if (tab === "groups") return <TopicGroups topic={name} query={query} />;
     if (tab === "settings") return <Configs scope="ADMIN_CONFIG_SCOPE_TOPIC" name={name} query={query} />;
-    if (tab === "produce" && !mirror) return <Produce topic={topic} />;
+    if (tab === "produce") return <Produce topic={topic} />;
     return <Records key={emptied} topic={topic} path={path.slice(2)} query={query} />;
   };
   return (
     <>
       <Title of={name} up={{ name: "Topics", path: ["topics"] }}>
-        {!mirror && <ChangeButton run={() => startEmptying(true)}>Empty…</ChangeButton>}
-        <button type="button" disabled={isReadOnly} onClick={() => startDeleting(true)}>
-          Delete…
-        </button>
+        {may("DELETE", "topic") && (
+          <>
+            {!mirror && (
+              <ChangeButton isQuiet run={() => startEmptying(true)}>
+                Empty…
+              </ChangeButton>
+            )}
+            <ChangeButton isQuiet run={() => startDeleting(true)}>
+              Delete…
+            </ChangeButton>
+          </>
+        )}
       </Title>
+      {exists && known.data && <Summary topic={known.data} />}
+      {may("READ", "topic") === false && exists && (
+        <p class="buttons soft">To see the records, you need the READ permission on this topic.</p>
+      )}
       {mirror && <MirrorNotice of={mirror} />}
-      <Tabs names={tabs} open={tab in tabs ? tab : "records"} path={["topics", name]} />
+      <Tabs names={tabs} open={tab} path={["topics", name]} />
       <QueryResult of={known} what={`Topic ${name}`}>
         {(topic) => {
           const error = rejection(topic?.error);

@@ -1,9 +1,10 @@
 import { useState } from "preact/hooks";
 import { useSession } from "../api/asked.ts";
 import { call, rejection } from "../api/client.ts";
-import { refresh, usePoll } from "../api/poll.ts";
+import { useMay, usePollIf } from "../api/permissions.ts";
+import { type PollState, refresh, usePoll } from "../api/poll.ts";
 import type { OffsetAnswer, PartitionDescription, TopicDescription } from "../api/proto.ts";
-import { count, counted } from "../lib/format.ts";
+import { bytes, counted } from "../lib/format.ts";
 import { type Query, to } from "../lib/route.ts";
 import { Dialog, Field, Form } from "../parts/dialog.tsx";
 import { QueryResult } from "../parts/notice.tsx";
@@ -14,6 +15,7 @@ import { type Column, Table } from "../parts/table.tsx";
 interface Row extends PartitionDescription {
   first?: string;
   end?: string;
+  size?: string | undefined;
 }
 
 const brokers = (ids: number[]) =>
@@ -34,7 +36,16 @@ function Condition({ of }: { of: Row }) {
   );
 }
 
-const columns = (topic: string): Column<Row>[] => [
+const SIZE: Column<Row> = {
+  name: "size",
+  title: "Size",
+  kind: "number",
+  from: "small",
+  by: (row) => Number(row.size ?? -1),
+  cell: (row) => (row.size === undefined ? "?" : bytes(row.size)),
+};
+
+const columns = (topic: string, hasSizes: boolean): Column<Row>[] => [
   {
     name: "partition",
     title: "Partition",
@@ -55,8 +66,13 @@ const columns = (topic: string): Column<Row>[] => [
     cell: (row) => (row.leader < 0 ? "none" : brokers([row.leader])),
   },
   { name: "replicas", title: "Replicas", from: "middle", cell: (row) => brokers(row.replicas) },
-  { name: "isr", title: "ISR", from: "middle", cell: (row) => brokers(row.isr) },
-  { name: "elr", title: "ELR", from: "large", cell: (row) => (row.elr.length > 0 ? brokers(row.elr) : "–") },
+  { name: "isr", title: "In sync", from: "middle", cell: (row) => brokers(row.isr) },
+  {
+    name: "elr",
+    title: "Eligible leaders",
+    from: "large",
+    cell: (row) => (row.elr.length > 0 ? brokers(row.elr) : "–"),
+  },
   { name: "first", title: "Start offset", kind: "number", from: "middle", cell: (row) => row.first ?? "…" },
   {
     name: "end",
@@ -65,6 +81,7 @@ const columns = (topic: string): Column<Row>[] => [
     by: (row) => Number(row.end ?? 0),
     cell: (row) => row.end ?? "…",
   },
+  ...(hasSizes ? [SIZE] : []),
   {
     name: "epoch",
     title: "Leader epoch",
@@ -75,8 +92,10 @@ const columns = (topic: string): Column<Row>[] => [
   },
 ];
 
-function offsetsOf(answers: OffsetAnswer[]): Map<number, { first?: string; end?: string }> {
-  const found = new Map<number, { first?: string; end?: string }>();
+type Offsets = Map<number, { first: string; end: string }>;
+
+function offsetsOf(answers: OffsetAnswer[]): Offsets {
+  const found: Offsets = new Map();
   // There are two results per partition, in the order of the queries.
   for (let at = 0; at + 1 < answers.length; at += 2) {
     const [first, end] = [answers[at], answers[at + 1]];
@@ -85,28 +104,54 @@ function offsetsOf(answers: OffsetAnswer[]): Map<number, { first?: string; end?:
   return found;
 }
 
-export function Partitions({ topic, query }: { topic: TopicDescription; query: Query }) {
-  const isReadOnly = useSession().data?.access === "read";
-  const [isAdding, add] = useState(false);
+export function useOffsets(topic: TopicDescription): PollState<Offsets> {
   const queries = topic.partitions.flatMap(({ partition }) => [
     { topic: topic.name, partition, earliest: {} },
     { topic: topic.name, partition, latest: {} },
   ]);
-  const offsets = usePoll(`offsets/${topic.name}/${queries.length}`, async (signal) =>
+  return usePoll(`offsets/${topic.name}/${queries.length}`, async (signal) =>
     offsetsOf((await call("AdminListOffsets", { queries }, { signal })).answers),
   );
+}
+
+/** The size of each partition on its leader's disk. A leader that does not respond is left out. */
+async function leaderSizes(topic: TopicDescription, signal: AbortSignal): Promise<Map<number, string>> {
+  const leaders = new Set(topic.partitions.map(({ leader }) => leader).filter((leader) => leader >= 0));
+  const calls = [...leaders].map((brokerId) => {
+    const partitions = topic.partitions.filter(({ leader }) => leader === brokerId).map(({ partition }) => partition);
+    return call("DescribeBroker", { brokerId, sizesOf: [{ topic: topic.name, partitions }] }, { signal });
+  });
+  const sizes = (await Promise.allSettled(calls)).flatMap((result) =>
+    result.status === "fulfilled" ? result.value.sizes : [],
+  );
+  return new Map(sizes.map(({ partition, sizeBytes }) => [partition, sizeBytes]));
+}
+
+export function Partitions({ topic, query }: { topic: TopicDescription; query: Query }) {
+  const isReadOnly = useSession().data?.access === "read";
+  const [isAdding, add] = useState(false);
+  const offsets = useOffsets(topic);
+  const may = useMay({ topic: topic.name });
+  const sizes = usePollIf(
+    may("DESCRIBE", "cluster"),
+    `sizes/${topic.name}`,
+    (signal) => leaderSizes(topic, signal),
+    15_000,
+  ).data;
   const rows: Row[] = topic.partitions.map((partition) => ({
     ...partition,
+    size: sizes?.get(partition.partition),
     ...offsets.data?.get(partition.partition),
   }));
   return (
     <>
-      <div class="tools">
-        <span class="soft">{held(rows)}</span>
-        <button type="button" disabled={isReadOnly} onClick={() => add(true)}>
-          Add partitions…
-        </button>
-      </div>
+      {may("ALTER", "topic") && (
+        <div class="tools">
+          <button type="button" disabled={isReadOnly} onClick={() => add(true)}>
+            Add partitions…
+          </button>
+        </div>
+      )}
       {offsets.error && (
         <QueryResult of={offsets} what="Offsets">
           {() => null}
@@ -114,7 +159,7 @@ export function Partitions({ topic, query }: { topic: TopicDescription; query: Q
       )}
       <Table
         caption={counted(rows.length, "partition")}
-        columns={columns(topic.name)}
+        columns={columns(topic.name, sizes !== undefined)}
         rows={rows}
         id={(row) => String(row.partition)}
         sort={query.sort}
@@ -125,13 +170,14 @@ export function Partitions({ topic, query }: { topic: TopicDescription; query: Q
 }
 
 /** Compacted topics and transactions have offsets without a record. */
-function held(rows: Row[]): string {
+export function retainedOffsets(partitions: Offsets | undefined): bigint | undefined {
+  if (!partitions) return undefined;
   let offsets = 0n;
-  for (const { first, end } of rows) {
-    if (!first || !end || first === "?" || end === "?") return "";
+  for (const { first, end } of partitions.values()) {
+    if (first === "?" || end === "?") return undefined;
     offsets += BigInt(end) - BigInt(first);
   }
-  return `${count(offsets)} offsets retained`;
+  return offsets;
 }
 
 function Add({ topic, close }: { topic: TopicDescription; close: () => void }) {

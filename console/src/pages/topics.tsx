@@ -1,12 +1,14 @@
 import { useState } from "preact/hooks";
 import { useSession, useTopics } from "../api/asked.ts";
 import { call, rejection } from "../api/client.ts";
+import { useMay, usePollIf } from "../api/permissions.ts";
 import { refresh } from "../api/poll.ts";
 import type { TopicSummary } from "../api/proto.ts";
 import { bytes, count, counted, perSecond } from "../lib/format.ts";
 import { go, type Query, refine, to } from "../lib/route.ts";
 import { plain } from "../lib/text.ts";
 import { conditionOf, sizeOf } from "../lib/topic_summary.ts";
+import { toKafka } from "../lib/units.ts";
 import { Dialog, Field, Form } from "../parts/dialog.tsx";
 import { Title } from "../parts/frame.tsx";
 import { Command, Empty, Missing, QueryResult } from "../parts/notice.tsx";
@@ -88,8 +90,22 @@ const COLUMNS: Column<TopicSummary>[] = [
   },
 ];
 
+export function TopicTable({ rows, sort }: { rows: TopicSummary[]; sort: string | undefined }) {
+  return (
+    <Table
+      caption={counted(rows.length, "topic")}
+      columns={COLUMNS}
+      rows={rows}
+      id={(topic) => topic.name}
+      sort={sort}
+    />
+  );
+}
+
 export function Topics({ query }: { query: Query }) {
   const known = useTopics();
+  const may = useMay();
+  const mayCreate = may("CREATE", "cluster") || may("CREATE", "topic");
   const isReadOnly = useSession().data?.access === "read";
   const wanted = (query.q ?? "").toLowerCase();
   const fits = ({ name }: TopicSummary): boolean =>
@@ -97,9 +113,11 @@ export function Topics({ query }: { query: Query }) {
   return (
     <>
       <Title of="Topics">
-        <button type="button" class="primary" disabled={isReadOnly} onClick={() => refine({ new: "1" })}>
-          Create a topic
-        </button>
+        {mayCreate !== false && (
+          <button type="button" class="primary" disabled={isReadOnly} onClick={() => refine({ new: "1" })}>
+            Create a topic
+          </button>
+        )}
       </Title>
       <div class="tools">
         <input
@@ -125,13 +143,7 @@ export function Topics({ query }: { query: Query }) {
           return (
             <>
               <Missing of={data.unavailable} what="Sizes and rates" />
-              <Table
-                caption={counted(rows.length, "topic")}
-                columns={COLUMNS}
-                rows={rows}
-                id={(topic) => topic.name}
-                sort={query.sort}
-              />
+              <TopicTable rows={rows} sort={query.sort} />
             </>
           );
         }}
@@ -170,10 +182,19 @@ function Create({ close }: { close: () => void }) {
   const [replicas, setReplicas] = useState("");
   const [settings, setSettings] = useState("");
   const configs = parseSettings(settings);
+  const broker = { scope: "ADMIN_CONFIG_SCOPE_BROKER", name: String(useSession().data?.brokerId ?? "") } as const;
+  const defaults = usePollIf(
+    useMay()("DESCRIBE_CONFIGS", "cluster") && broker.name !== "",
+    `configs/${broker.scope}/${broker.name}`,
+    (signal) => call("DescribeConfigs", broker, { signal }),
+    15_000,
+  );
+  const hint = (key: string): string =>
+    `Default: ${defaults.data?.configs.find((each) => each.name === key)?.value ?? "the cluster's"}`;
   const run = async (): Promise<void> => {
     const topic = {
       name,
-      configs: configs ?? {},
+      configs: Object.fromEntries(Object.entries(configs ?? {}).map(([key, value]) => [key, toKafka(key, value)])),
       ...(partitions && { partitions: Number(partitions) }),
       ...(replicas && { replicationFactor: Number(replicas) }),
     };
@@ -203,7 +224,7 @@ function Create({ close }: { close: () => void }) {
           />
         </Field>
         <div class="fields">
-          <Field name="Partitions" hint="Default: num.partitions">
+          <Field name="Partitions" hint={hint("num.partitions")}>
             <input
               type="number"
               min="1"
@@ -211,14 +232,14 @@ function Create({ close }: { close: () => void }) {
               onInput={(event) => setPartitions(event.currentTarget.value)}
             />
           </Field>
-          <Field name="Replication factor" hint="Default: default.replication.factor">
+          <Field name="Replication factor" hint={hint("default.replication.factor")}>
             <input type="number" min="1" value={replicas} onInput={(event) => setReplicas(event.currentTarget.value)} />
           </Field>
         </div>
         <Field name="Settings" hint="One key=value per line. Other settings use the cluster's defaults.">
           <textarea
             rows={3}
-            placeholder="cleanup.policy=compact"
+            placeholder={"retention.ms=7d\nretention.bytes=10GiB"}
             value={settings}
             spellcheck={false}
             onInput={(event) => setSettings(event.currentTarget.value)}

@@ -3,11 +3,13 @@
 import { useEffect, useState } from "preact/hooks";
 import { useSession } from "../api/asked.ts";
 import { asFailure, call, isAbort, rejection } from "../api/client.ts";
+import { useMay } from "../api/permissions.ts";
 import { refresh, usePoll } from "../api/poll.ts";
 import type { AdminConfigScope, ConfigDescription } from "../api/proto.ts";
 import { counted } from "../lib/format.ts";
 import { type Query, refine } from "../lib/route.ts";
-import { appliesTo, bySubject } from "../lib/setting_groups.ts";
+import { appliesTo, byImportance, bySubject } from "../lib/setting_groups.ts";
+import { toKafka, unitHint, withUnit } from "../lib/units.ts";
 import { Dialog, Field, Form } from "./dialog.tsx";
 import { Empty, QueryResult } from "./notice.tsx";
 import { say } from "./said.tsx";
@@ -46,6 +48,9 @@ interface ConfigsProps extends ConfigResource {
 
 export function Configs({ scope, name, query, groupType, changes = { scope, name } }: ConfigsProps) {
   const isReadOnly = useSession().data?.access === "read";
+  const resource =
+    scope === "ADMIN_CONFIG_SCOPE_TOPIC" ? "topic" : scope === "ADMIN_CONFIG_SCOPE_GROUP" ? "group" : "cluster";
+  const mayChange = useMay({ [resource]: name })("ALTER_CONFIGS", resource);
   const key = `configs/${scope}/${name}`;
   const known = usePoll(key, (signal) => call("DescribeConfigs", { scope, name }, { signal }), 15_000);
   const [edited, edit] = useState<ConfigDescription>();
@@ -79,12 +84,16 @@ export function Configs({ scope, name, query, groupType, changes = { scope, name
           if (error) return <Empty title={error.message} />;
           const rows = data.configs.filter(fits);
           if (rows.length === 0) return <Empty title="No matching settings" />;
-          const change = isReadOnly ? undefined : edit;
-          if (scope !== "ADMIN_CONFIG_SCOPE_BROKER") return <List rows={rows} edit={change} />;
-          return bySubject(rows).map(([subject, settings]) => {
+          const change = isReadOnly || !mayChange ? undefined : edit;
+          if (resource === "group") return <List rows={rows} edit={change} />;
+          return (resource === "topic" ? byImportance(rows) : bySubject(rows)).map(([subject, settings], at) => {
             const changed = settings.filter(({ source }) => source !== "DEFAULT_CONFIG").length;
             return (
-              <details key={subject} class="setting-group" open={Boolean(wanted || query.changed)}>
+              <details
+                key={subject}
+                class="setting-group"
+                open={Boolean(wanted || query.changed) || (resource === "topic" && at === 0)}
+              >
                 <summary>
                   <b>{subject}</b>{" "}
                   <span class="soft">
@@ -99,6 +108,17 @@ export function Configs({ scope, name, query, groupType, changes = { scope, name
         }}
       </QueryResult>
       {edited && <Edit {...changes} config={edited} close={() => edit(undefined)} />}
+    </>
+  );
+}
+
+function ShownValue({ of: { name, value } }: { of: ConfigDescription }) {
+  if (value === "") return <span class="soft">empty</span>;
+  const isUnlimited = value === "9223372036854775807" || (value === "-1" && /retention\.(ms|bytes)$/.test(name));
+  const shown = isUnlimited ? "no limit" : withUnit(name, value);
+  return (
+    <>
+      <Text class="code" of={shown} /> {shown !== value && <small>({value})</small>}
     </>
   );
 }
@@ -127,7 +147,7 @@ function List({ rows, edit }: { rows: ConfigDescription[]; edit: ((config: Confi
                 </small>
               </th>
               <td>
-                {config.value === "" ? <span class="soft">empty</span> : <Text class="code" of={config.value} />}
+                <ShownValue of={config} />
                 {edit && !config.readOnly && (
                   <button type="button" onClick={() => edit(config)} aria-label={`Change ${config.name}`}>
                     Change
@@ -154,7 +174,7 @@ function useValidation({ scope, name }: ConfigResource, key: string, value: stri
     const asking = new AbortController();
     const timer = setTimeout(async () => {
       try {
-        const request = { scope, name, set: { [key]: value }, validateOnly: true };
+        const request = { scope, name, set: { [key]: toKafka(key, value) }, validateOnly: true };
         say(rejection((await call("AdminAlterConfigs", request, { signal: asking.signal })).error)?.message ?? "");
       } catch (error) {
         if (!isAbort(error)) say(asFailure(error).message);
@@ -169,8 +189,10 @@ function useValidation({ scope, name }: ConfigResource, key: string, value: stri
 }
 
 function Edit({ scope, name, config, close }: ConfigResource & { config: ConfigDescription; close: () => void }) {
-  const [value, type] = useState(config.value);
-  const validation = useValidation({ scope, name }, config.name, value, value !== config.value);
+  const initial = withUnit(config.name, config.value);
+  const example = unitHint(config.name);
+  const [value, type] = useState(initial);
+  const validation = useValidation({ scope, name }, config.name, value, value !== initial);
   const alter = async (change: { set?: Record<string, string>; delete?: string[] }): Promise<void> => {
     const error = rejection((await call("AdminAlterConfigs", { scope, name, ...change })).error);
     if (error) throw error;
@@ -183,8 +205,16 @@ function Edit({ scope, name, config, close }: ConfigResource & { config: ConfigD
       <p>
         <Prose of={config.documentation} />
       </p>
-      <Form does="Save" waits={validation} run={() => alter({ set: { [config.name]: value } })} close={close}>
-        <Field name="Value" hint={`Current source: ${SOURCES[config.source] ?? config.source}`}>
+      <Form
+        does="Save"
+        waits={validation}
+        run={() => alter({ set: { [config.name]: toKafka(config.name, value) } })}
+        close={close}
+      >
+        <Field
+          name="Value"
+          hint={`${example && `A number, or ${example}. `}Current source: ${SOURCES[config.source] ?? config.source}`}
+        >
           <input type="text" value={value} spellcheck={false} onInput={(event) => type(event.currentTarget.value)} />
         </Field>
       </Form>

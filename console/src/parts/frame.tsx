@@ -1,11 +1,12 @@
 // The frame around every page: navigation, cluster health and the current user.
+
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef } from "preact/hooks";
-import { useHealth, useSession } from "../api/asked.ts";
-import { call, type Failure } from "../api/client.ts";
-import { usePoll } from "../api/poll.ts";
+import { useCluster, useHealth, useSession } from "../api/asked.ts";
+import type { Failure } from "../api/client.ts";
+import { usePermissionsError } from "../api/permissions.ts";
 import { headline } from "../lib/health.ts";
-import { PLACES } from "../lib/places.ts";
+import { usePlaces } from "../lib/places.ts";
 import { to } from "../lib/route.ts";
 import { plain } from "../lib/text.ts";
 import { Keys, openDialog } from "./keys.tsx";
@@ -15,6 +16,7 @@ import { Text } from "./text.tsx";
 
 function Bar({ here }: { here: string }) {
   const session = useSession().data;
+  const places = usePlaces();
   return (
     <header class="bar">
       <button type="button" class="skip" onClick={skip}>
@@ -27,7 +29,7 @@ function Bar({ here }: { here: string }) {
         Ottla
       </a>
       <nav aria-label="Pages">
-        {PLACES.map(({ name, path }) => (
+        {places.map(({ name, path }) => (
           <a key={name} href={to(path)} aria-current={here === (path[0] ?? "") ? "page" : undefined}>
             {name}
           </a>
@@ -58,7 +60,9 @@ function skip(): void {
 
 /** A health banner for pages other than the overview, shown only while there is a problem. */
 function Health({ isOverview }: { isOverview: boolean }) {
-  const { data, error } = useHealth();
+  const { data, error: healthError } = useHealth();
+  const permissionsError = usePermissionsError();
+  const error = data ? healthError : (healthError ?? permissionsError);
   const others = useOthers();
   if (error?.isSilence) return <Unreachable error={error} others={others} />;
   const isWorthSaying = data && data.level !== "OK" && !isOverview;
@@ -81,7 +85,7 @@ interface Other {
 
 /** The other brokers that serve the console. They are loaded early, because this broker may go down. */
 function useOthers(): Other[] {
-  const known = usePoll("others", (signal) => call("DescribeCluster", {}, { signal }), 60_000);
+  const known = useCluster();
   return (known.data?.brokers ?? [])
     .filter((broker) => !broker.fenced)
     .map((broker) => ({ id: broker.brokerId, address: clientAddress(broker.listeners) }))

@@ -47,10 +47,20 @@ export function SelectField({
 }
 
 /** A button that starts a change. It is disabled while the console is read-only. */
-export function ChangeButton({ run, label, children }: { run: () => void; label?: string; children: string }) {
+export function ChangeButton({
+  run,
+  label,
+  isQuiet,
+  children,
+}: {
+  run: () => void;
+  label?: string;
+  isQuiet?: boolean;
+  children: string;
+}) {
   const isReadOnly = useSession().data?.access === "read";
   return (
-    <button type="button" disabled={isReadOnly} aria-label={label} onClick={run}>
+    <button type="button" class={isQuiet ? "quiet" : undefined} disabled={isReadOnly} aria-label={label} onClick={run}>
       {children}
     </button>
   );

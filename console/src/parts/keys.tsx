@@ -61,7 +61,7 @@ export function openDialog(which: "palette" | "help"): void {
 }
 
 function Help({ close }: { close: () => void }) {
-  const { keys, theme } = usePreferences();
+  const { keys, theme, zone } = usePreferences();
   return (
     <Dialog title="Shortcuts and appearance" close={close}>
       <dl class="keys">
@@ -103,6 +103,14 @@ function Help({ close }: { close: () => void }) {
           </label>
         ))}
       </fieldset>
+      <label class="check">
+        <input
+          type="checkbox"
+          checked={zone === "utc"}
+          onChange={(event) => setPreferences("zone", event.currentTarget.checked ? "utc" : "local")}
+        />
+        Show times in UTC
+      </label>
       <p class="soft">
         <a href="console/licences.txt">Licences</a> of the libraries that the console uses
       </p>

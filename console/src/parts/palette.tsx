@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { useGroups, useTopics } from "../api/asked.ts";
-import { PLACES } from "../lib/places.ts";
+import { usePlaces } from "../lib/places.ts";
 import { go, to } from "../lib/route.ts";
 import { plain } from "../lib/text.ts";
 import { Dialog } from "./dialog.tsx";
@@ -25,7 +25,7 @@ function useTargets(typed: string): Target[] {
   const topics = useTopics().data?.topics ?? [];
   const groups = useGroups().data?.groups ?? [];
   const all: Target[] = [
-    ...PLACES.map(({ name, path }) => ({ name, kind: "page", address: to(path) })),
+    ...usePlaces().map(({ name, path }) => ({ name, kind: "page", address: to(path) })),
     ...topics.map(({ name }) => ({ name, kind: "topic", address: to(["topics", name]) })),
     ...groups.map(({ groupId }) => ({ name: groupId, kind: "group", address: to(["groups", groupId]) })),
   ];

@@ -9,13 +9,14 @@ import { QueryResult } from "./notice.tsx";
 const MAX_PARTITIONS = 800;
 const MAX_TOPICS = 80;
 
-/** Selects the topics to show: those with problems first, up to a limit. */
+/** Selects the topics to show: those with problems first, up to a limit. Internal topics appear only with a problem. */
 export function worthShowing(topics: TopicSummary[]): string[] {
   const rank = (topic: TopicSummary): number =>
     (topic.offline > 0 ? 0 : topic.underReplicated > 0 ? 2 : 4) + (topic.name.startsWith("__") ? 1 : 0);
+  const shown = topics.filter((topic) => !topic.name.startsWith("__") || topic.offline + topic.underReplicated > 0);
   const chosen: string[] = [];
   let partitions = 0;
-  for (const topic of [...topics].sort((one, other) => rank(one) - rank(other))) {
+  for (const topic of shown.sort((one, other) => rank(one) - rank(other))) {
     partitions += topic.partitions;
     if (chosen.length > 0 && (partitions > MAX_PARTITIONS || chosen.length >= MAX_TOPICS)) break;
     chosen.push(topic.name);
@@ -72,7 +73,7 @@ export function PartitionMap({ topics }: { topics: TopicSummary[] }) {
   const names = worthShowing(topics);
   // The key includes the names, so that a created or deleted topic starts a new query.
   const known = usePoll(`map/${names.join(" ")}`, (signal) => call("DescribeTopics", { names }, { signal }));
-  const left = topics.length - names.length;
+  const left = topics.filter(({ name }) => !name.startsWith("__") && !names.includes(name)).length;
   return (
     <section class="map">
       <h2>Partition leaders</h2>

@@ -1,7 +1,9 @@
 // A virtualized HTML table. Only visible rows are rendered, and screen readers get the total row count.
+
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { refine } from "../lib/route.ts";
+import { Text } from "./text.tsx";
 
 export interface Column<Row> {
   name: string;
@@ -16,6 +18,14 @@ export interface Column<Row> {
   from?: "small" | "middle" | "large";
 }
 
+export function textColumn<Row>(
+  title: string,
+  text: (row: Row) => string,
+  more: Partial<Column<Row>> = {},
+): Column<Row> {
+  return { name: title.toLowerCase(), title, by: text, cell: (row) => <Text of={text(row)} />, ...more };
+}
+
 interface TableProps<Row> {
   /** The table's accessible name. */
   caption: string;
@@ -27,7 +37,9 @@ interface TableProps<Row> {
   marks?: (row: Row) => string | undefined;
 }
 
-const ROW = 34;
+/** The height of a row, which a style sheet may change with the table's width. */
+const rowHeight = (body: Element | null): number =>
+  body?.querySelector<HTMLElement>("tr:not(.gap)")?.offsetHeight || 34;
 /** Smaller tables are rendered completely, so that the browser's search works. */
 const FEW = 150;
 
@@ -52,8 +64,9 @@ function useWindow(total: number) {
     const look = (): void => {
       frame = 0;
       const above = -(body.current?.getBoundingClientRect().top ?? 0);
-      const first = Math.max(0, Math.floor(above / ROW / 10) * 10 - 20);
-      const last = Math.ceil((above + innerHeight) / ROW / 10) * 10 + 20;
+      const height = rowHeight(body.current);
+      const first = Math.max(0, Math.floor(above / height / 10) * 10 - 20);
+      const last = Math.ceil((above + innerHeight) / height / 10) * 10 + 20;
       see((before) => (before[0] === first && before[1] === last ? before : [first, last]));
     };
     const soon = (): void => {
@@ -105,7 +118,7 @@ export function Table<Row>({ caption, columns, rows, id, sort, marks }: TablePro
   const ordered = sorted(rows, columns, sort);
   const gap = (count: number) =>
     // biome-ignore lint/a11y/noAriaHiddenOnFocusable: a row without cells takes no focus
-    count > 0 && <tr aria-hidden="true" class="gap" style={{ height: `${count * ROW}px` }} />;
+    count > 0 && <tr aria-hidden="true" class="gap" style={{ height: `${count * rowHeight(body.current)}px` }} />;
   return (
     <div class="table">
       <table aria-rowcount={rows.length + 1}>

@@ -1,12 +1,13 @@
 // Renders keys and values: a preview in lists, and the full content in an open record.
+
 import { useState } from "preact/hooks";
 import type { DecodedPayload } from "../api/proto.ts";
 import { type SchemaType, TYPE_NAMES } from "../api/registry.ts";
 import { fromBase64, fromUtf8, hexDump } from "../lib/bytes.ts";
 import { type Decoded, decode, numbers, schemaId } from "../lib/decode.ts";
 import { bytes as inBytes } from "../lib/format.ts";
-import { layOut } from "../lib/json.ts";
 import { to } from "../lib/route.ts";
+import { Json } from "./json.tsx";
 import { copy } from "./notice.tsx";
 import { say } from "./said.tsx";
 import { Text } from "./text.tsx";
@@ -27,29 +28,7 @@ export function Brief({ of }: { of: Decoded }) {
 type View = "json" | "text" | "hex" | "integer";
 const NAMES: Record<View, string> = { json: "JSON", text: "Text", hex: "Bytes", integer: "Number" };
 
-/** The limits for syntax highlighting, which needs one DOM element per token. */
-const MAX_TOKENS = 20_000;
-const MAX_HIGHLIGHTED = 256 * 1024;
 const MAX_DUMP_BYTES = 64 * 1024;
-
-function Json({ text }: { text: string }) {
-  if (text.length > MAX_HIGHLIGHTED) return <Text of={text} />;
-  const pieces = layOut(text);
-  if (pieces.length > MAX_TOKENS) return <Text of={pieces.map((piece) => piece.text).join("")} />;
-  return (
-    <>
-      {pieces.map(({ kind, text: piece }, at) =>
-        kind === "mark" ? (
-          piece
-        ) : (
-          <span key={at} class={`json-${kind}`}>
-            <Text of={piece} />
-          </span>
-        ),
-      )}
-    </>
-  );
-}
 
 function viewsOf(bytes: Uint8Array, reading: Decoded["reading"], text: string | null): View[] {
   const views: View[] = [];

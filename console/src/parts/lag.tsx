@@ -1,0 +1,74 @@
+// How lists show a group's lag and the cause that its coordinator names.
+import type { GroupLagSummary, LagDiagnosis } from "../api/proto.ts";
+import { count, duration } from "../lib/format.ts";
+import { to } from "../lib/route.ts";
+import { State, type Tone, Trend } from "./state.tsx";
+import type { Column } from "./table.tsx";
+import { Text } from "./text.tsx";
+
+/** The time lag up to which the broker, too, considers a group to keep up. */
+const MAX_HEALTHY_SECONDS = 15;
+
+export function causeTone({ cause }: LagDiagnosis): Tone {
+  if (cause === "CAUSE_UNKNOWN") return "none";
+  return cause === "STUCK_PARTITION" || cause === "OPEN_TRANSACTION" ? "bad" : "warn";
+}
+
+function Progress({ of }: { of: GroupLagSummary }) {
+  if (!of.diagnosis || (!of.diagnosis.title && of.seconds <= MAX_HEALTHY_SECONDS))
+    return <State tone="ok">keeping up</State>;
+  return of.diagnosis.title ? (
+    <State tone={causeTone(of.diagnosis)}>{of.diagnosis.title}</State>
+  ) : (
+    <State tone="none">behind</State>
+  );
+}
+
+export interface GroupWithLag {
+  groupId: string;
+  lag?: GroupLagSummary | undefined;
+}
+
+export const LAG_COLUMNS: Column<GroupWithLag>[] = [
+  {
+    name: "group",
+    title: "Group",
+    kind: "wide",
+    by: ({ groupId }) => groupId,
+    cell: ({ groupId }) => (
+      <a href={to(["groups", groupId])}>
+        <Text of={groupId} />
+      </a>
+    ),
+  },
+  {
+    name: "progress",
+    title: "Progress",
+    by: ({ lag }) => lag?.diagnosis?.title ?? "",
+    cell: ({ lag }) => (lag ? <Progress of={lag} /> : <span class="soft">not measured</span>),
+  },
+  {
+    name: "time",
+    title: "Time lag",
+    kind: "number",
+    by: ({ lag }) => lag?.seconds ?? -1,
+    cell: ({ lag }) => (lag ? duration(Math.round(lag.seconds)) : "–"),
+  },
+  {
+    name: "lag",
+    title: "Records",
+    kind: "number",
+    from: "small",
+    by: ({ lag }) => Number(lag?.records ?? -1),
+    cell: ({ lag }) => (lag ? count(lag.records) : "–"),
+  },
+  { name: "trend", title: "Trend", from: "middle", cell: ({ lag }) => (lag ? <Trend of={lag.trend} /> : "–") },
+  {
+    name: "members",
+    title: "Members",
+    kind: "number",
+    from: "middle",
+    by: ({ lag }) => lag?.members ?? -1,
+    cell: ({ lag }) => lag?.members ?? "–",
+  },
+];
