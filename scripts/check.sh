@@ -30,8 +30,9 @@ changed=$( (git diff --name-only HEAD; git diff --name-only 'HEAD~1' 2>/dev/null
 # Each crate's tests run for a change in what it is built on too.
 packages=()
 in_dependency_order=(
+  human-units record-filter
   protocol-grpc protocol security schemas schema-worker metadata record-validation transport properties kafka-client mirror storage
-  replication tiering coordinator controller server import cli broker broker-{api,kafka,lifecycle} ottla
+  replication tiering coordinator controller server import cli broker broker-{api,kafka,rest,lifecycle} ottla
 )
 for manifest in crates/*/Cargo.toml; do
   crate=$(basename "$(dirname "$manifest")")
@@ -45,6 +46,7 @@ for crate in "${in_dependency_order[@]}"; do
   if [ "${1:-}" = --all ] || [ "${affected:-}" = all ] || grep -qx "$crate" <<<"$changed"; then
     packages+=(--package "$crate")
     case $crate in
+      human-units | record-filter) affected=all ;;
       security | schemas | metadata | transport | properties | kafka-client | record-validation | storage | server | cli | broker*) affected=all ;;
     esac
   fi

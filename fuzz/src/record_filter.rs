@@ -1,6 +1,6 @@
 //! A filter as anybody types it into a search, up to the first line break, and the record that it is asked about.
 
-use broker_api::records::filter::{FilterInput, MAX_CHARS, MAX_DEPTH, MAX_TERMS, RecordFilter};
+use record_filter::{FilterInput, MAX_CHARS, MAX_DEPTH, MAX_TERMS, RecordFilter};
 
 /// Reads the filter, and asks it about the rest.
 pub fn run(data: &[u8]) {

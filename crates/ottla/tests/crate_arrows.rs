@@ -7,6 +7,8 @@ use std::{collections::BTreeMap, process::Command};
 const ALLOWED: &[(&str, &[&str])] = &[
     ("protocol-grpc", &[]),
     ("protocol", &["protocol-grpc"]),
+    ("human-units", &[]),
+    ("record-filter", &["human-units"]),
     ("security", &[]),
     ("schemas", &[]),
     ("schema-worker", &["schemas"]),
@@ -43,6 +45,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "kafka-client",
             "mirror",
             "controller",
+            "human-units",
+            "record-filter",
             "schemas",
         ],
     ),
@@ -70,6 +74,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "coordinator",
             "kafka-client",
             "mirror",
+            "record-filter",
             "record-validation",
             "tiering",
             "schemas",
@@ -102,7 +107,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// Each of these crates may use the one before it, and all that one may use.
-const BROKER_LAYERS: [&str; 4] = ["broker", "broker-api", "broker-kafka", "broker-lifecycle"];
+const BROKER_LAYERS: [&str; 5] = [
+    "broker",
+    "broker-api",
+    "broker-kafka",
+    "broker-rest",
+    "broker-lifecycle",
+];
 
 /// Crates under `tests/` and `bench/` may use any crate of the product; no product crate may use them, except for
 /// `harness` in tests.

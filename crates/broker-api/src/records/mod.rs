@@ -8,11 +8,11 @@
 mod batches;
 mod deadline;
 mod fetch;
-pub mod filter;
 mod leaders;
 mod partitioner;
 mod produce_many;
 mod producers;
+mod redrive;
 mod resend;
 mod search;
 mod selection;
@@ -29,7 +29,8 @@ use protocol::grpc::v1::records_server::{Records, RecordsServer};
 use protocol::grpc::v1::{
     Acks as WireAcks, CommitRequest, CommitResponse, CommittedRequest, CommittedResponse,
     Compression as WireCompression, FetchRequest, FetchResponse, IsolationLevel, ProduceManyResponse,
-    ProduceRequest, ProduceResponse, ResendRequest, ResendResponse, SearchRequest, SearchResponse,
+    ProduceRequest, ProduceResponse, ProducedRecord, RedriveRequest, RedriveResponse, ResendRequest,
+    ResendResponse, SearchRequest, SearchResponse,
 };
 use replication::Acks;
 use security::quota::QuotaKey;
@@ -50,11 +51,15 @@ use producers::IdempotentProducerPool;
 use search::RecordSearchLimits;
 use write::RecordsToProduce;
 
+pub use fetch::{BatchDecodeError, PartiallyReadBatch, RecordChunk, confirmed_view, find as find_offsets};
+pub use status::kafka_error_of;
+pub use write::{is_caused_by_other_record, topic_to_write};
+
 /// The maximum request size in bytes, which matches gRPC's usual default.
 const REQUEST_BYTES: usize = 4 << 20;
 /// The maximum number of records in one message, so that it cannot occupy a thread for long. Far larger counts are
 /// rejected before decoding, based on the memory that they would need (`protocol::grpc::codec`).
-const REQUEST_RECORDS: usize = 100_000;
+pub const REQUEST_RECORDS: usize = 100_000;
 /// The maximum total number of record headers in one message.
 const REQUEST_HEADERS: usize = 200_000;
 /// The minimum memory overhead of a message, in bytes.
@@ -131,21 +136,33 @@ impl RecordsService {
         }
     }
 
-    async fn produce_once(&self, request: Request<ProduceRequest>) -> Result<ProduceResponse, Status> {
-        let of_client = deadline::of_client(request.metadata());
-        let service = self.service(&request);
-        let request = request.into_inner();
+    /// Writes records for the caller of `service`, and returns one result per record. After an error, nothing was written.
+    pub async fn produce_for(
+        &self,
+        service: &CallerScopedBrokerService,
+        request: ProduceRequest,
+        of_client: Option<Instant>,
+    ) -> Result<Vec<ProducedRecord>, Status> {
         let weight = check(&request)?;
         let deadline = deadline::of_attempt(request.timeout_ms, of_client);
-        within_quota(&service, request.encoded_len(), deadline).await?;
+        within_quota(service, request.encoded_len(), deadline).await?;
         let _room = self.room(weight, deadline).await?;
         let mut producer = None;
         let records = self
-            .write(&service, writing(request, deadline)?, &mut producer)
+            .write(service, writing(request, deadline)?, &mut producer)
             .await?;
         if let Some(producer) = producer {
             self.producers.return_to_pool(producer);
         }
+        Ok(records)
+    }
+
+    async fn produce_once(&self, request: Request<ProduceRequest>) -> Result<ProduceResponse, Status> {
+        let of_client = deadline::of_client(request.metadata());
+        let service = self.service(&request);
+        let records = self
+            .produce_for(&service, request.into_inner(), of_client)
+            .await?;
         let mut errors = records.iter().filter_map(|record| record.error.as_ref());
         if let Some(first) = errors.next() {
             let failed = 1 + errors.count();
@@ -306,6 +323,10 @@ impl Records for RecordsService {
 
     async fn resend(&self, request: Request<ResendRequest>) -> Result<Response<ResendResponse>, Status> {
         self.measured("Records.Resend", self.copy_record(request)).await
+    }
+
+    async fn redrive(&self, request: Request<RedriveRequest>) -> Result<Response<RedriveResponse>, Status> {
+        self.measured("Records.Redrive", self.redrive_part(request)).await
     }
 
     async fn commit(&self, request: Request<CommitRequest>) -> Result<Response<CommitResponse>, Status> {

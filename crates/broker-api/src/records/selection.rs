@@ -7,12 +7,12 @@ use protocol::batch::BatchHeader;
 use protocol::grpc::v1::{DecodedPayload, FetchedRecord};
 use protocol::records::RecordView;
 use protocol::{ErrorCode, PartitionIndex};
+use record_filter::{FilterInput, RecordFilter, decoded_bytes};
 use schemas::payload::{FramedPayload, RecordPart};
 use tokio_util::sync::DropGuard;
 use tonic::Status;
 
 use super::fetch::{BatchDecodeError, BatchRecordIterator, fetched, timestamp};
-use super::filter::{FilterInput, RecordFilter};
 use super::status;
 use broker::service::schemas::RecordDecoder;
 
@@ -37,7 +37,7 @@ pub(super) struct RecordSelection {
     decoder: Option<RecordDecoder>,
 }
 
-/// The bytes that a filter sees: the JSON of a decoded payload, a JSON string's own text, or else the raw bytes.
+/// The bytes that a filter sees: those of the decoded payload, or else the raw bytes.
 fn filter_bytes<'a>(raw: Option<&'a [u8]>, decoded: Option<&'a DecodedPayload>) -> Option<Cow<'a, [u8]>> {
     let Some(json) = decoded
         .map(|decoded| &decoded.json)
@@ -45,11 +45,7 @@ fn filter_bytes<'a>(raw: Option<&'a [u8]>, decoded: Option<&'a DecodedPayload>) 
     else {
         return raw.map(Cow::Borrowed);
     };
-    let text = json
-        .starts_with('"')
-        .then(|| serde_json::from_str::<String>(json).ok())
-        .flatten();
-    Some(text.map_or_else(|| json.as_bytes().into(), |text| text.into_bytes().into()))
+    Some(decoded_bytes(json))
 }
 
 fn truncated(mut decoded: DecodedPayload, limit: usize) -> Box<DecodedPayload> {

@@ -186,3 +186,112 @@ fn common_regular_expressions_fit_the_size_limit() {
     assert!(matches(r#"key ~ "(?i)^ORDER-\w+$""#, &record()));
     assert!(!matches(r#"value ~ "\w+@\w+\.\w{2,10}""#, &record()));
 }
+
+#[test]
+fn common_spellings_of_operators_have_their_usual_meaning() {
+    for (filter, expected) in [
+        (r#"key == "order-17""#, true),
+        ("key==='order-17'", true),
+        ("key !== order-17", false),
+        ("key <> a", true),
+        ("key=order-17&&partition==3", true),
+        ("key = order-17 && partition = 4", false),
+        ("key=a||key=order-17", true),
+        ("order || nothing && nothing", true),
+        ("!(key == a) && !nothing", true),
+        ("key =~ ^order", true),
+        ("key !~ ^order", false),
+        ("json.items[1].price == 17", true),
+        ("json['a b']['c.d'] < 0", true),
+        (r#"json.name == 'A "b"'"#, true),
+        ("time == 2026-12-24 11:00 +01:00 order", true),
+        ("time > 2026-12-24 9:59 && time < '2026-12-24 10:01'", true),
+    ] {
+        assert_eq!(matches(filter, &record()), expected, "{filter}");
+    }
+}
+
+#[test]
+fn an_unknown_operator_is_never_data() {
+    for filter in [
+        "json.a == json.b",
+        "json.a == x|y",
+        "json.a == [x,y]",
+        "json.a > 1,000",
+        "json.a > 10*2",
+        "json.ok == True",
+        "status contains a",
+        "value.status:a",
+        "offset => 1",
+        "json.id =< 1",
+        "key := a",
+        "key = = a",
+        "key ~= a",
+        "key ~* a",
+        "key ≠ a",
+        "key ^= a",
+        "json.id^=1",
+        "json.id$=1",
+        "json.id % 2 = 0",
+        "json.id > 1 + 1",
+        "json.a?.b = 1",
+        "json.items[*].price = 17",
+        "json.ok",
+        "!json.ok",
+        "json.name contains b",
+        "json.id is not null",
+        "key LIKE a%",
+        "key not in (a, b)",
+        "offset between 1 and 2",
+        "status in ('a')",
+        "status eq a",
+        "status==a",
+        "status >5",
+        "value.status == a",
+        "$.id=1",
+        "key = a & key = b",
+        "key = a | key = b",
+        "key=a&value=b",
+        "key = a, value = b",
+        "key = a xor key = b",
+        "a &&",
+        "|| a",
+        "a &&& b",
+        "key = order-*",
+        "key =~ /order/",
+        "key == “a”",
+        "time > 1798106400",
+        "time > 2026-12-24 10:00 CET",
+    ] {
+        RecordFilter::parse(filter).expect_err(filter);
+    }
+}
+
+#[test]
+fn ordinary_text_is_still_data() {
+    for text in [
+        "user is logged in",
+        "time out",
+        "user:17",
+        "a@b.org",
+        "<id>",
+        "it's",
+        "AT&T",
+        "-5",
+        "größe",
+    ] {
+        let record = FilterInput {
+            value: Some(text.as_bytes()),
+            ..record()
+        };
+        assert!(matches(text, &record), "{text}");
+    }
+    for key in ["YQ==", "a|b", "a=b", "-1", "+49"] {
+        let record = FilterInput {
+            key: Some(key.as_bytes()),
+            ..record()
+        };
+        assert!(matches(&format!("key = {key}"), &record), "{key}");
+    }
+    assert!(matches("'x=y'", &record()));
+}

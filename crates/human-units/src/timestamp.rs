@@ -2,36 +2,56 @@
 
 use std::sync::LazyLock;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use chrono::DateTime;
 use regex::Regex;
 
-const SECOND: i64 = 1000;
-const MINUTE: i64 = 60 * SECOND;
-const HOUR: i64 = 60 * MINUTE;
+use crate::quantity::split_quantity;
+
+pub(crate) const SECOND: i64 = 1000;
+pub(crate) const MINUTE: i64 = 60 * SECOND;
+pub(crate) const HOUR: i64 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR;
 /// The maximum number of digits in a fraction of a second. Digits beyond milliseconds are ignored.
 const FRACTION: usize = 9;
 
-/// Parses a number of milliseconds since 1970, or a time such as `2026-11-21T08:30:00Z`, to milliseconds. A fraction of
-/// a second is optional. The zone is `Z` or an offset such as `+01:00`; without one the time is UTC, as in
-/// `kafka-consumer-groups`.
-pub(crate) fn time(text: &str) -> anyhow::Result<i64> {
-    let millis = text.parse().ok().or_else(|| date_and_time(text));
-    let millis = millis.with_context(|| {
-        format!(
-            "{text:?} is neither a time such as 2026-11-21T08:30:00Z or 2026-11-21T09:30:00.250+01:00 nor \
-             milliseconds"
-        )
-    })?;
+/// Parses a number of milliseconds since 1970, or a time such as `2026-11-21`, `2026-11-21 08:30` or
+/// `2026-11-21T08:30:00.250+01:00`, to milliseconds. A time without a zone is UTC, as in `kafka-consumer-groups`.
+pub fn time(text: &str) -> anyhow::Result<i64> {
+    let millis = match text.trim().parse() {
+        Ok(number) => plausible_millis(number)?,
+        Err(_) => date_and_time(text.trim()).with_context(|| {
+            format!(
+                "{text:?} is neither a time such as 2026-11-21, \"2026-11-21 08:30\" (UTC) or \
+                 2026-11-21T09:30:00+01:00, nor milliseconds since 1970"
+            )
+        })?,
+    };
     ensure!(millis >= 0, "{text} is before 1970");
     Ok(millis)
 }
 
-/// The accepted timestamp formats. `chrono` alone would also accept spaces, signs, short fields and leap seconds.
+/// Rejects a timestamp that is almost certainly in another unit than milliseconds. Seconds would be a time in 1970.
+pub fn plausible_millis(number: i64) -> anyhow::Result<i64> {
+    let (unit, meant) = match number {
+        100_000_000..100_000_000_000 => ("seconds", number * 1000),
+        1_000_000_000_000_000..4_000_000_000_000_000 => ("microseconds", number / 1000),
+        1_000_000_000_000_000_000..4_000_000_000_000_000_000 => ("nanoseconds", number / 1_000_000),
+        _ => return Ok(number),
+    };
+    bail!(
+        "{number} looks like {unit}, but timestamps are milliseconds since 1970: write {meant}, or a time such as {}",
+        format(meant)
+    )
+}
+
+/// The accepted timestamp formats. The year comes first, because `01/02/2026` is ambiguous. `chrono` alone would also
+/// accept signs, short fields and leap seconds.
 static TIME_SYNTAX: LazyLock<Regex> = LazyLock::new(|| {
-    let local = r"[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-5][0-9](?:\.[0-9]{1,9})?";
-    Regex::new(&format!("^({local})(?:Z|([+-][0-9]{{2}})(?::?([0-5][0-9]))?)?$")).expect("a valid pattern")
+    let date = r"(\d{4}[-/]\d\d[-/]\d\d)";
+    let clock = r"(\d?\d:\d\d)(:[0-5]\d(?:[.,]\d{1,9})?)?";
+    let zone = r"(?:Z|UTC|GMT|(?:UTC|GMT)?([+-]\d\d)(?::?([0-5]\d))?)";
+    Regex::new(&format!("(?i-u)^{date}(?:[T ]{clock}(?: ?{zone})?)?$")).expect("a valid pattern")
 });
 /// The largest UTC offset that Java accepts, in seconds.
 const MAX_UTC_OFFSET: i32 = 18 * 3600;
@@ -39,13 +59,19 @@ const MAX_UTC_OFFSET: i32 = 18 * 3600;
 fn date_and_time(text: &str) -> Option<i64> {
     let parts = TIME_SYNTAX.captures(text)?;
     let part = |index, default| parts.get(index).map_or(default, |part| part.as_str());
-    let time =
-        DateTime::parse_from_rfc3339(&format!("{}{}:{}", &parts[1], part(2, "+00"), part(3, "00"))).ok()?;
+    let (date, seconds) = (parts[1].replace('/', "-"), part(3, ":00").replace(',', "."));
+    let text = format!(
+        "{date}T{:0>5}{seconds}{}:{}",
+        part(2, "00:00"),
+        part(4, "+00"),
+        part(5, "00")
+    );
+    let time = DateTime::parse_from_rfc3339(&text).ok()?;
     (time.offset().local_minus_utc().abs() <= MAX_UTC_OFFSET).then(|| time.timestamp_millis())
 }
 
 /// Formats milliseconds since 1970 as a UTC time to the second, or as a number if they are out of range.
-pub(super) fn format(millis: i64) -> String {
+pub fn format(millis: i64) -> String {
     let time = DateTime::from_timestamp_millis(millis);
     time.map_or_else(
         || millis.to_string(),
@@ -53,9 +79,9 @@ pub(super) fn format(millis: i64) -> String {
     )
 }
 
-/// Parses a duration to milliseconds. It is written as `90s`, `30m`, `2h30m`, `7d` or `250ms`, or in ISO 8601 as
-/// `PT2H30M` or `P7D`.
-pub(crate) fn duration(text: &str) -> anyhow::Result<i64> {
+/// Parses a duration to milliseconds. It is written as `90s`, `30m`, `2h30m`, `1.5h`, `7 days` or `250ms`, or in
+/// ISO 8601 as `PT2H30M` or `P7D`.
+pub fn duration(text: &str) -> anyhow::Result<i64> {
     let iso = text.strip_prefix(['P', 'p']);
     let millis = iso.map_or_else(|| with_units(text), |parts| iso_8601(&parts.to_ascii_uppercase()));
     millis.with_context(|| format!("{text:?} is not a duration such as 90s, 30m, 2h30m, 7d, PT2H30M or P7D"))
@@ -66,22 +92,38 @@ fn with_units(text: &str) -> Option<i64> {
     let mut rest = text;
     let mut total = 0_i64;
     while !rest.is_empty() {
-        let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
-        let letters = rest[digits..].bytes().take_while(u8::is_ascii_lowercase).count();
-        let (number, after) = rest.split_at(digits);
-        let (unit, after) = after.split_at(letters);
-        let unit = match unit {
-            "ms" => 1,
-            "s" => SECOND,
-            "m" => MINUTE,
-            "h" => HOUR,
-            "d" => DAY,
-            _ => return None,
-        };
-        total = total.checked_add(whole(number)?.checked_mul(unit)?)?;
+        let (millis, after) = split_quantity(rest, millis_of)?;
+        total = total.checked_add(millis)?;
         rest = after;
     }
     (!text.is_empty()).then_some(total)
+}
+
+fn millis_of(unit: &str) -> Option<i64> {
+    Some(match unit.to_ascii_lowercase().as_str() {
+        // It often means months.
+        _ if unit == "M" => return None,
+        "ms" | "millisecond" | "milliseconds" => 1,
+        "s" | "sec" | "secs" | "second" | "seconds" => SECOND,
+        "m" | "min" | "mins" | "minute" | "minutes" => MINUTE,
+        "h" | "hr" | "hrs" | "hour" | "hours" => HOUR,
+        "d" | "day" | "days" => DAY,
+        "w" | "week" | "weeks" => 7 * DAY,
+        _ => return None,
+    })
+}
+
+/// Formats a positive duration as in `2h30m`, if it has whole seconds.
+pub(crate) fn format_duration(millis: i64) -> Option<String> {
+    let parts = [
+        (millis / DAY, 'd'),
+        (millis % DAY / HOUR, 'h'),
+        (millis % HOUR / MINUTE, 'm'),
+        (millis % MINUTE / SECOND, 's'),
+    ];
+    let parts = parts.iter().filter(|(count, _)| *count > 0);
+    let parts: Vec<String> = parts.map(|(count, unit)| format!("{count}{unit}")).collect();
+    (millis % SECOND == 0).then(|| parts.concat())
 }
 
 /// Parses the part of an ISO 8601 duration after the `P`: days, then `T` with hours, minutes and seconds, as in Java's
@@ -144,6 +186,10 @@ mod tests {
     fn milliseconds_and_iso_times_are_parsed() {
         for (text, expected) in [
             ("1700000000000", 1_700_000_000_000),
+            ("2023-11-14", 1_699_920_000_000),
+            ("2023-11-14 22:13", 1_699_999_980_000),
+            ("2023/11/14 1:00 +01:00", 1_699_920_000_000),
+            ("2023-11-14 22:13:20,250 UTC", 1_700_000_000_250),
             ("1970-01-01T00:00:00Z", 0),
             ("2023-11-14T22:13:20Z", 1_700_000_000_000),
             ("2023-11-14T23:13:20+01:00", 1_700_000_000_000),
@@ -159,8 +205,11 @@ mod tests {
         }
         for bad in [
             "2023-02-29T00:00:00Z",
-            "2023-11-14",
-            "2023-11-14T22:13",
+            "1700000000",
+            "1700000000000000",
+            "1700000000000000000",
+            "01/02/2023",
+            "2023-11-14 1:00 PM",
             "2023-11-14T22:13:20.",
             "2023-11-14T22:13:20.Z",
             "2023-11-14T22:13:20ZZ",
@@ -207,7 +256,7 @@ mod tests {
             "",
             "90",
             "m",
-            "1w",
+            "1y",
             "9999999999999999d",
             "P",
             "PT",

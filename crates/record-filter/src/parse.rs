@@ -1,10 +1,13 @@
 //! The parser for record filters.
 
 use std::cmp::Ordering;
+use std::sync::LazyLock;
 
-use chrono::DateTime;
+use human_units::timestamp;
+use regex::Regex;
 
 use super::FilterExpression;
+use super::foreign_syntax::{self, unknown_operator};
 use super::json::{JsonCondition, JsonPath};
 use super::term::{
     BytesCondition, BytesField, ComparisonOperator, FilterCondition, NumericField, SearchPattern,
@@ -27,42 +30,35 @@ pub struct FilterError {
     pub why: String,
 }
 
-/// The list of fields, for error messages.
-const FIELDS: &str = "key, value, header.NAME, json.FIELD, offset, partition or time";
+/// The characters of comparison operators. A run of them is one operator, so that the end of an unknown one is never a value.
+const OPERATOR_CHARS: &str = "=!<>:~";
+const QUOTES: [char; 2] = ['"', '\''];
 
-/// The comparison operators. Longer ones come first, so that `<=` is not parsed as `<`.
-const OPERATORS: [(&str, FilterOperator); 8] = [
-    (
-        "!=",
-        FilterOperator::Compare(ComparisonOperator::Equal, Negation::Opposite),
-    ),
-    (
-        "<=",
-        FilterOperator::Compare(ComparisonOperator::LessOrEqual, Negation::AsIs),
-    ),
-    (
-        ">=",
-        FilterOperator::Compare(ComparisonOperator::GreaterOrEqual, Negation::AsIs),
-    ),
-    (
-        "=",
-        FilterOperator::Compare(ComparisonOperator::Equal, Negation::AsIs),
-    ),
-    (
-        "<",
-        FilterOperator::Compare(ComparisonOperator::Less, Negation::AsIs),
-    ),
-    (
-        ">",
-        FilterOperator::Compare(ComparisonOperator::Greater, Negation::AsIs),
-    ),
-    (":", FilterOperator::Contains),
-    ("~", FilterOperator::Matches),
-];
+fn operator_of(sign: &str) -> Option<(FilterOperator, Negation)> {
+    let operator = match sign {
+        "=" | "==" | "===" | "!=" | "!==" | "<>" => FilterOperator::Compare(ComparisonOperator::Equal),
+        "<" => FilterOperator::Compare(ComparisonOperator::Less),
+        "<=" => FilterOperator::Compare(ComparisonOperator::LessOrEqual),
+        ">" => FilterOperator::Compare(ComparisonOperator::Greater),
+        ">=" => FilterOperator::Compare(ComparisonOperator::GreaterOrEqual),
+        ":" => FilterOperator::Contains,
+        "~" | "=~" | "!~" => FilterOperator::Matches,
+        _ => return None,
+    };
+    let is_negated = sign.starts_with('!') || sign == "<>";
+    Some((
+        operator,
+        if is_negated {
+            Negation::Opposite
+        } else {
+            Negation::AsIs
+        },
+    ))
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FilterOperator {
-    Compare(ComparisonOperator, Negation),
+    Compare(ComparisonOperator),
     Contains,
     Matches,
 }
@@ -140,9 +136,12 @@ impl<'a> FilterParser<'a> {
             let joined = self.take_word(FilterKeyword::And);
             let ends = self.rest().is_empty()
                 || self.rest().starts_with(')')
-                || self.word() == Some(FilterKeyword::Or);
+                || matches!(self.word(), Some((FilterKeyword::Or, _)));
             if ends && !joined {
                 return Ok(only(parts, FilterExpression::All));
+            }
+            if !joined && let Some(why) = foreign_syntax::between_conditions(self.rest()) {
+                return Err(self.error(why));
             }
             parts.push(self.one()?);
         }
@@ -169,7 +168,7 @@ impl<'a> FilterParser<'a> {
             return Err(self.error(format!("it has more than {MAX_TERMS} terms")));
         }
         let term = match self.field()? {
-            Some((field, operator)) => self.comparison(field, operator)?,
+            Some(field) => self.comparison(field)?,
             None => FilterExpression::Term(FilterCondition::Text(SearchPattern::containing(&self.words()?))),
         };
         self.skip_space();
@@ -195,24 +194,25 @@ impl<'a> FilterParser<'a> {
     fn words(&mut self) -> Result<Vec<u8>, FilterError> {
         let began = self.at;
         let FilterLiteral { bytes, quoted, .. } = self.literal()?;
-        let is_bare_operator = !quoted && bytes.iter().all(|byte| b"=!<>:~".contains(byte));
-        if bytes.is_empty() || is_bare_operator {
+        if bytes.is_empty() {
             self.at = began;
             return Err(self.error(match self.rest().chars().next() {
                 None => "expected a condition after this".to_owned(),
-                Some(')') => "expected a condition before `)`".to_owned(),
-                Some('"') => "the quoted text is empty".to_owned(),
-                Some(_) => format!(
-                    "an operator must follow {FIELDS}; put text that contains operator characters \
-                 in quotes"
-                ),
+                Some(_) if quoted => "the quoted text is empty".to_owned(),
+                Some(sign) => format!("expected a condition before `{sign}`"),
             }));
+        }
+        if !quoted
+            && let Some((at, why)) =
+                foreign_syntax::in_search_text(&self.text[began..self.at], &self.text[began..])
+        {
+            return Err(self.error_at(began + at, why));
         }
         Ok(bytes)
     }
 
-    /// Parses a field and its operator. Consumes nothing if the input is only a word that resembles a field.
-    fn field(&mut self) -> Result<Option<(FilterField, FilterOperator)>, FilterError> {
+    /// Parses a field, up to its operator. Consumes nothing if the input is only a word that resembles a field.
+    fn field(&mut self) -> Result<Option<FilterField>, FilterError> {
         let began = self.at;
         let name = self.run(|sign| sign.is_ascii_alphabetic());
         let field = match name {
@@ -225,50 +225,80 @@ impl<'a> FilterParser<'a> {
                 let name = self.name(|_| false)?;
                 Some(FilterField::Bytes(BytesField::Header(name.into_bytes())))
             }
-            "json" if self.take(".") => {
-                let mut steps = vec![self.name(|sign| sign == '.')?];
-                while self.take(".") {
-                    steps.push(self.name(|sign| sign == '.')?);
-                }
-                Some(FilterField::Json(JsonPath::new(steps)))
-            }
+            "json" if self.rest().starts_with(['.', '[']) => Some(FilterField::Json(self.json_path()?)),
             _ => None,
         };
         self.skip_space();
-        let operator = OPERATORS.iter().find(|(sign, _)| self.rest().starts_with(sign));
-        if let (Some(field), Some(&(sign, operator))) = (field, operator) {
-            self.at += sign.len();
-            return Ok(Some((field, operator)));
+        let has_path = matches!(name, "header" | "json");
+        if field.is_some() && (has_path || self.rest().starts_with(|sign| OPERATOR_CHARS.contains(sign))) {
+            return Ok(field);
         }
         self.at = began;
         Ok(None)
     }
 
+    /// Parses steps such as `.items[0]."a b"`.
+    fn json_path(&mut self) -> Result<JsonPath, FilterError> {
+        let mut steps = Vec::new();
+        loop {
+            if self.take(".") {
+                steps.push(self.name(|sign| sign == '.')?);
+            } else if self.take("[") {
+                steps.push(self.name(|sign| !sign.is_ascii_digit())?);
+                if !self.take("]") {
+                    return Err(self.error("a `]` is missing"));
+                }
+            } else {
+                return Ok(JsonPath::new(steps));
+            }
+        }
+    }
+
     /// Parses one path segment, which must be quoted if it contains special characters.
     fn name(&mut self, ends: fn(char) -> bool) -> Result<String, FilterError> {
-        if self.rest().starts_with('"') {
+        if self.rest().starts_with(QUOTES) {
             let at = self.at;
             let name = String::from_utf8(self.quoted()?);
             return name.map_err(|_| self.error_at(at, "a name must be text"));
         }
-        let name = self.run(|sign| !sign.is_whitespace() && !"=!<>:~()\"".contains(sign) && !ends(sign));
+        let name =
+            self.run(|sign| !sign.is_whitespace() && !"=!<>:~()\"[&|*^?+%".contains(sign) && !ends(sign));
+        // `$=` means "ends with" in CSS.
+        if name.is_empty() || name.ends_with('$') {
+            return Err(
+                self.error("expected a name or an index; put a name with special characters in quotes")
+            );
+        }
         Ok(name.to_owned())
     }
 
-    fn comparison(
-        &mut self,
-        field: FilterField,
-        operator: FilterOperator,
-    ) -> Result<FilterExpression, FilterError> {
-        self.skip_space();
-        let literal = self.literal()?;
-        if literal.bytes.is_empty() && !literal.quoted {
-            return Err(self.error("a value is missing; an empty one is written \"\""));
-        }
-        let negation = match operator {
-            FilterOperator::Compare(_, negation) => negation,
-            FilterOperator::Contains | FilterOperator::Matches => Negation::AsIs,
+    fn comparison(&mut self, field: FilterField) -> Result<FilterExpression, FilterError> {
+        let began = self.at;
+        let sign = self.run(|sign| OPERATOR_CHARS.contains(sign));
+        let Some((operator, negation)) = operator_of(sign) else {
+            let is_joined = matches!(self.word(), Some((FilterKeyword::And | FilterKeyword::Or, _)));
+            let why = match (sign, self.bare_text()) {
+                ("", word) if word.is_empty() || is_joined => {
+                    "a field needs an operator and a value, as in json.paid = true or json.name : text"
+                        .to_owned()
+                }
+                ("", unknown) | (unknown, _) => unknown_operator(unknown),
+            };
+            return Err(self.error_at(began, why));
         };
+        self.skip_space();
+        let mut literal = self.literal()?;
+        if !literal.quoted {
+            if literal.bytes.is_empty() {
+                return Err(self.error("a value is missing; an empty one is written \"\""));
+            }
+            if let Some(why) = foreign_syntax::in_value(sign, &self.text[literal.at..self.at]) {
+                return Err(self.error_at(literal.at, why));
+            }
+            if matches!(field, FilterField::Number(NumericField::Time)) {
+                literal.bytes.extend(self.rest_of_time().bytes());
+            }
+        }
         let term = FilterExpression::Term(match field {
             FilterField::Bytes(part) => FilterCondition::Bytes(part, self.bytes_test(operator, literal)?),
             FilterField::Number(number) => self.number(number, operator, &literal)?,
@@ -280,18 +310,36 @@ impl<'a> FilterParser<'a> {
         })
     }
 
+    /// Consumes the time of day and the zone that follow a date after spaces, which would otherwise be search text.
+    fn rest_of_time(&mut self) -> String {
+        static PART: LazyLock<Regex> = LazyLock::new(|| {
+            Regex::new(r"^(?:[0-9]+:[0-9]|[+-][0-9]|UTC|GMT|(?:Z|[aApP][mM]|[A-Z]{1,2}[SDE]T)$)")
+                .expect("a valid pattern")
+        });
+        let mut text = String::new();
+        loop {
+            self.skip_space();
+            let part = self.bare_text();
+            if !PART.is_match(part) {
+                return text;
+            }
+            self.at += part.len();
+            text.extend([" ", part]);
+        }
+    }
+
     fn bytes_test(
         &self,
         operator: FilterOperator,
         literal: FilterLiteral,
     ) -> Result<BytesCondition, FilterError> {
         Ok(match operator {
-            FilterOperator::Compare(ComparisonOperator::Equal, _)
+            FilterOperator::Compare(ComparisonOperator::Equal)
                 if !literal.quoted && literal.bytes == b"null" =>
             {
                 BytesCondition::Null
             }
-            FilterOperator::Compare(ComparisonOperator::Equal, _) => BytesCondition::Equal(literal.bytes),
+            FilterOperator::Compare(ComparisonOperator::Equal) => BytesCondition::Equal(literal.bytes),
             FilterOperator::Compare(..) => {
                 let why = "keys, values and headers are compared with =, !=, : (contains) and ~ (regular expression)";
                 return Err(self.error_at(literal.at, why));
@@ -307,12 +355,15 @@ impl<'a> FilterParser<'a> {
         operator: FilterOperator,
         literal: FilterLiteral,
     ) -> Result<JsonCondition, FilterError> {
-        let FilterOperator::Compare(order, _) = operator else {
+        let FilterOperator::Compare(order) = operator else {
             return Ok(JsonCondition::Pattern(self.pattern(operator, &literal)?));
         };
         let FilterLiteral { bytes, quoted, at } = literal;
         let text = String::from_utf8(bytes)
             .map_err(|_| self.error_at(at, "JSON values can only be compared with text"))?;
+        if !quoted && let Some(why) = foreign_syntax::in_json_value(&text) {
+            return Err(self.error_at(at, why));
+        }
         Ok(if quoted {
             JsonCondition::text(order, text)
         } else {
@@ -339,30 +390,27 @@ impl<'a> FilterParser<'a> {
         operator: FilterOperator,
         literal: &FilterLiteral,
     ) -> Result<FilterCondition, FilterError> {
-        let FilterOperator::Compare(order, _) = operator else {
+        let FilterOperator::Compare(order) = operator else {
             return Err(self.error_at(
                 literal.at,
                 "numbers and times are compared with =, !=, <, <=, > and >=",
             ));
         };
         let text = String::from_utf8_lossy(&literal.bytes);
-        let than = text.parse().ok().or_else(|| match number {
-            NumericField::Time => moment(&text),
-            NumericField::Offset | NumericField::Partition => None,
-        });
-        let than = than.ok_or_else(|| {
-            let expected = match number {
-                NumericField::Time => "a time such as 2026-12-24T10:00:00Z, or milliseconds since 1970",
-                NumericField::Offset | NumericField::Partition => "a whole number",
-            };
-            self.error_at(literal.at, format!("{text:?} is not {expected}"))
-        })?;
+        let than = match (number, text.parse()) {
+            // A record without a timestamp has -1.
+            (NumericField::Time, Ok(0..) | Err(_)) => {
+                timestamp::time(&text).map_err(|error| error.to_string())
+            }
+            (_, parsed) => parsed.map_err(|_| format!("{text:?} is not a whole number")),
+        };
+        let than = than.map_err(|why| self.error_at(literal.at, why))?;
         Ok(FilterCondition::Number(number, order, than))
     }
 
     fn literal(&mut self) -> Result<FilterLiteral, FilterError> {
         let at = self.at;
-        if self.rest().starts_with('"') {
+        if self.rest().starts_with(QUOTES) {
             let bytes = self.quoted()?;
             return Ok(FilterLiteral {
                 bytes,
@@ -370,7 +418,11 @@ impl<'a> FilterParser<'a> {
                 at,
             });
         }
-        let bare = self.run(|sign| !sign.is_whitespace() && !"()\"".contains(sign));
+        if self.rest().starts_with(['`', '“', '”', '„', '‘', '’', '«']) {
+            return Err(self.error("use straight quotes, \" or '"));
+        }
+        let bare = self.bare_text();
+        self.at += bare.len();
         let bytes = bare.as_bytes().to_vec();
         if !bytes.is_empty() && self.rest().starts_with(['(', '"']) {
             return Err(self.error("put text that contains parentheses or quotes in quotes"));
@@ -382,15 +434,28 @@ impl<'a> FilterParser<'a> {
         })
     }
 
+    /// The unquoted word at the current position.
+    fn bare_text(&self) -> &'a str {
+        let rest = self.rest();
+        let end = rest.char_indices().find(|&(at, sign)| {
+            sign.is_whitespace()
+                || "()\"".contains(sign)
+                || rest[at..].starts_with("&&")
+                || rest[at..].starts_with("||")
+        });
+        end.map_or(rest, |(end, _)| &rest[..end])
+    }
+
     /// Parses a quoted string. `\"`, `\\`, `\n`, `\r`, `\t` and `\xFF` (a byte) are the usual escapes. Any other
     /// character keeps its backslash, as regular expressions need.
     fn quoted(&mut self) -> Result<Vec<u8>, FilterError> {
         let began = self.at;
         let mut bytes = Vec::new();
+        let quote = char::from(self.text.as_bytes()[began]);
         let mut signs = self.text[began + 1..].char_indices();
         while let Some((at, sign)) = signs.next() {
             match sign {
-                '"' => {
+                _ if sign == quote => {
                     self.at = began + 1 + at + 1;
                     return Ok(bytes);
                 }
@@ -408,7 +473,7 @@ impl<'a> FilterParser<'a> {
                         (Some('n'), _) => bytes.push(b'\n'),
                         (Some('r'), _) => bytes.push(b'\r'),
                         (Some('t'), _) => bytes.push(b'\t'),
-                        (Some(sign @ ('"' | '\\')), _) => bytes.push(sign as u8),
+                        (Some(sign), _) if sign == quote || sign == '\\' => bytes.push(sign as u8),
                         (Some(sign), _) => {
                             bytes.push(b'\\');
                             put(&mut bytes, sign);
@@ -446,27 +511,31 @@ impl<'a> FilterParser<'a> {
         there
     }
 
-    /// The keyword at the current position, if any.
-    fn word(&self) -> Option<FilterKeyword> {
-        let rest = self.rest();
-        let end = rest.find(|sign: char| sign.is_whitespace() || "()\"".contains(sign));
-        let word = &rest[..end.unwrap_or(rest.len())];
-        let words = [
-            ("and", FilterKeyword::And),
-            ("or", FilterKeyword::Or),
-            ("not", FilterKeyword::Not),
-        ];
-        let found = words.iter().find(|(name, _)| word.eq_ignore_ascii_case(name));
-        found.map(|&(_, word)| word)
+    /// The keyword at the current position, if any, and its length.
+    fn word(&self) -> Option<(FilterKeyword, usize)> {
+        match self.rest().as_bytes() {
+            [b'&', b'&', ..] => Some((FilterKeyword::And, 2)),
+            [b'|', b'|', ..] => Some((FilterKeyword::Or, 2)),
+            [b'!', b'=' | b'~', ..] => None,
+            [b'!', ..] => Some((FilterKeyword::Not, 1)),
+            _ => [
+                ("and", FilterKeyword::And),
+                ("or", FilterKeyword::Or),
+                ("not", FilterKeyword::Not),
+            ]
+            .into_iter()
+            .find(|(name, _)| self.bare_text().eq_ignore_ascii_case(name))
+            .map(|(name, word)| (word, name.len())),
+        }
     }
 
     fn take_word(&mut self, word: FilterKeyword) -> bool {
-        let there = self.word() == Some(word);
-        if there {
-            self.run(|sign| sign.is_ascii_alphabetic());
-            self.skip_space();
-        }
-        there
+        let Some((_, length)) = self.word().filter(|(found, _)| *found == word) else {
+            return false;
+        };
+        self.at += length;
+        self.skip_space();
+        true
     }
 
     fn error(&self, why: impl Into<String>) -> FilterError {
@@ -497,15 +566,6 @@ fn only(
 
 fn put(bytes: &mut Vec<u8>, sign: char) {
     bytes.extend_from_slice(sign.encode_utf8(&mut [0; 4]).as_bytes());
-}
-
-/// Parses an ISO 8601 time to milliseconds since the Unix epoch. Omitted trailing parts default to zero and UTC.
-fn moment(text: &str) -> Option<i64> {
-    let whole = ["", "Z", ":00Z", "T00:00:00Z"].iter().find_map(|end| {
-        let time = DateTime::parse_from_rfc3339(&format!("{text}{end}"));
-        time.ok()
-    })?;
-    Some(whole.timestamp_millis())
 }
 
 impl ComparisonOperator {

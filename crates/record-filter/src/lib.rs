@@ -5,15 +5,18 @@
 //! key = k1                   also `!=`; `key = null`; `value : part` contains, `value ~ regex`; also `header.NAME`
 //! json.customer.id >= 17     a field of a value that is JSON
 //! offset > 5 and partition = 0 and time < 2026-12-24T10:00:00Z
-//! not (a or b) c             adjacent terms are joined by `and`
+//! not (a or b) c             adjacent terms are joined by `and`; also `==`, `&&`, `||` and `!`
 //! ```
 //!
 //! Any client with read access can send a filter. Recursion is therefore limited to [`MAX_DEPTH`], and matching never
 //! backtracks, so its time is linear in the record's size.
 
+mod foreign_syntax;
 mod json;
 mod parse;
 mod term;
+
+use std::borrow::Cow;
 
 pub use parse::{FilterError, MAX_CHARS, MAX_DEPTH, MAX_TERMS};
 use term::FilterCondition;
@@ -58,6 +61,15 @@ impl RecordFilter {
     pub fn matches(&self, record: &FilterInput<'_>) -> bool {
         self.0.matches(record)
     }
+}
+
+/// The bytes that a filter sees of a key or value that was decoded with a schema: its JSON, or a JSON string's own text.
+pub fn decoded_bytes(json: &str) -> Cow<'_, [u8]> {
+    let text = json
+        .starts_with('"')
+        .then(|| serde_json::from_str::<String>(json).ok())
+        .flatten();
+    text.map_or_else(|| json.as_bytes().into(), |text| text.into_bytes().into())
 }
 
 impl FilterExpression {
