@@ -186,7 +186,7 @@ pub(super) fn named_topic(view: &AuthorizedMetadataView, name: String) -> TopicD
         Err(error) => (ErrorCode::InvalidTopicException, error.to_string()),
         Ok(_) => match view.topic_named(&name, Operation::Describe) {
             Ok(found) => return topic(view, &found),
-            Err(error @ ErrorCode::TopicAuthorizationFailed) => (error, "not authorized".to_owned()),
+            Err(error @ ErrorCode::TopicAuthorizationFailed) => (error, view.denial()),
             Err(error) => (error, "the topic does not exist".to_owned()),
         },
     };

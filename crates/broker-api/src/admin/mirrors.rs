@@ -46,7 +46,8 @@ pub(super) async fn delete(
     let (mirrors, view) = (mirrors.map_err(denied)?, service.view());
     if request.delete_topics {
         for topic in mirrors.unpromoted_topics(&request.name) {
-            view.authorize_topic(&topic, Operation::Delete).map_err(denied)?;
+            view.authorize_unnamed_topic(&topic, Operation::Delete)
+                .map_err(denied)?;
         }
     }
     Ok(mirrors.delete_link(&request).await?)

@@ -54,10 +54,8 @@ impl ConsoleApiError {
 
     /// Adds the missing permission to a `PERMISSION_DENIED` message.
     pub(super) fn lacking(mut self, permission: &MissingPermission) -> Self {
-        if self.code == Code::PermissionDenied
-            && let Some(permission) = permission.description()
-        {
-            self.message = format!("{}; the required permission is {permission}", self.message);
+        if self.code == Code::PermissionDenied {
+            self.message = permission.explain(&self.message);
         }
         self
     }

@@ -30,6 +30,13 @@ use broker::service::{AuthorizationGrant, AuthorizedMetadataView, CallerScopedBr
 
 /// The delay before retrying a rejected append.
 const PAUSE: Duration = Duration::from_millis(50);
+const BATCH_REJECTED: &str = "other records in the same batch were rejected";
+const EARLIER_BATCH_REJECTED: &str = "earlier records for this partition were not written";
+
+/// Whether a record was not written only because another one failed.
+pub fn is_caused_by_other_record(error: &KafkaError) -> bool {
+    [BATCH_REJECTED, EARLIER_BATCH_REJECTED].contains(&error.message.as_str())
+}
 
 /// Records that a gRPC client produces to one topic, with the options that apply to all of them.
 #[derive(Debug)]
@@ -127,7 +134,7 @@ impl RecordsService {
 }
 
 /// Looks up the topic, creating it if allowed. `last` is the highest partition index in the request.
-pub(super) async fn topic_to_write(
+pub async fn topic_to_write(
     service: &CallerScopedBrokerService,
     name: &str,
     last: Option<i32>,
@@ -145,7 +152,7 @@ pub(super) async fn topic_to_write(
     let found = find(&confirmed_view(service, name, last).await?);
     match found {
         Err(ErrorCode::UnknownTopicOrPartition) => {}
-        Err(error) => return Err(status::refused(error, "not authorized to write to the topic")),
+        Err(error) => return Err(status::refused(error, service.denial())),
         Ok(found) => return Ok(found),
     }
     let failures = service.create_missing_topics([name].into_iter()).await;
@@ -381,7 +388,7 @@ fn failed(
         let message = match faults.get(&index) {
             Some(&fault) => fault,
             None if faults.is_empty() => &rejection.message,
-            None => "other records in the same batch were rejected",
+            None => BATCH_REJECTED,
         };
         (
             placed.position,
@@ -389,10 +396,7 @@ fn failed(
         )
     });
     let of_rest = later.iter().map(|placed| {
-        let error = kafka_error(
-            rejection.error,
-            "earlier records for this partition were not written",
-        );
+        let error = kafka_error(rejection.error, EARLIER_BATCH_REJECTED);
         (placed.position, not_written(error))
     });
     of_batch.chain(of_rest).collect()

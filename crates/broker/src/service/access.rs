@@ -81,9 +81,9 @@ impl CallerScopedBrokerService {
     pub fn on(node: ServingNode, caller: Caller) -> Self {
         let authorizer = node.authorizer().cloned();
         let caller_authorizer = CallerAuthorizer {
+            missing_permission: authorizer.is_some().then(MissingPermission::default),
             authorizer,
             caller,
-            missing_permission: None,
         };
         Self {
             node,
@@ -93,8 +93,15 @@ impl CallerScopedBrokerService {
 
     /// Reports denied permissions to the request's [`MissingPermission`] extension, if it has one.
     pub fn notifying<T>(mut self, request: &tonic::Request<T>) -> Self {
-        self.caller_authorizer.missing_permission = request.extensions().get::<MissingPermission>().cloned();
+        if let Some(missing) = request.extensions().get::<MissingPermission>() {
+            self.caller_authorizer.missing_permission = Some(missing.clone());
+        }
         self
+    }
+
+    /// The message for the authorization that has just failed. It names the user and the missing ACL.
+    pub fn denial(&self) -> String {
+        self.caller_authorizer.denial()
     }
 
     /// Gives access to the broker's components. The grant proves that the caller was authorized.
@@ -208,10 +215,22 @@ impl CallerAuthorizer {
         let caller = &self.caller;
         let AclResource { resource_type, name } = resource;
         tracing::info!(target: AUDIT, %caller, %operation, %resource_type, ?name, "refused");
-        if let Some(missing_permission) = &self.missing_permission {
-            missing_permission.notify(operation, resource);
-        }
+        self.record_denial(operation, format_args!("{resource_type} {name:.255}"));
         Err(rejection(resource_type))
+    }
+
+    fn record_denial(&self, operation: Operation, resource: std::fmt::Arguments<'_>) {
+        if let Some(missing_permission) = &self.missing_permission {
+            let user = &self.caller.connection.identity;
+            missing_permission.notify(format!("{user} lacks the permission {operation} on {resource}"));
+        }
+    }
+
+    fn denial(&self) -> String {
+        const MESSAGE: &str = "not authorized";
+        self.missing_permission
+            .as_ref()
+            .map_or_else(|| MESSAGE.to_owned(), |missing| missing.explain(MESSAGE))
     }
 
     /// Checks a permission without writing to the audit log.
@@ -280,7 +299,7 @@ impl AuthorizedMetadataView {
             }
             TopicRef::Id(_) => {
                 let topic = topic.look_up(&self.image)?;
-                let grant = self.authorize_topic(topic.name.as_str(), operation)?;
+                let grant = self.authorize_unnamed_topic(topic.name.as_str(), operation)?;
                 Ok(AuthorizedTopic { topic, grant })
             }
         }
@@ -290,6 +309,32 @@ impl AuthorizedMetadataView {
     pub fn authorize_topic(&self, name: &str, operation: Operation) -> Result<AuthorizationGrant, ErrorCode> {
         let resource = of(ResourceType::Topic, name);
         self.caller_authorizer.authorize(&self.image, operation, resource)
+    }
+
+    /// Like [`Self::authorize_topic`], for a name that the caller has not sent. A denial reveals it only to a caller who
+    /// may describe the topic.
+    pub fn authorize_unnamed_topic(
+        &self,
+        name: &str,
+        operation: Operation,
+    ) -> Result<AuthorizationGrant, ErrorCode> {
+        self.authorize_topic(name, operation).inspect_err(|_| {
+            if !self.may_with_topic(name, Operation::Describe) {
+                self.caller_authorizer
+                    .record_denial(operation, format_args!("a topic that it may not describe"));
+            }
+        })
+    }
+
+    /// A denial without the resource's name, for a response that repeats it for each partition.
+    pub(crate) fn short_denial(&self, operation: Operation, resource_type: ResourceType) -> String {
+        let user = &self.caller_authorizer.caller.connection.identity;
+        format!("{user} lacks the permission {operation} on this {resource_type}")
+    }
+
+    /// See [`CallerScopedBrokerService::denial`].
+    pub fn denial(&self) -> String {
+        self.caller_authorizer.denial()
     }
 
     /// Like [`Self::topic`], but takes a topic name.

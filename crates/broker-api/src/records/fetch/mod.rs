@@ -26,7 +26,8 @@ use super::selection::RecordSelection;
 use super::{RecordsService, deadline, isolation, status};
 use broker::relay::code_of;
 use broker::service::{AuthorizedMetadataView, AuthorizedTopic, CallerScopedBrokerService, ForwardingPolicy};
-pub(super) use decode::{BatchDecodeError, BatchRecordIterator, fetched, open_walk, timestamp};
+pub use decode::{BatchDecodeError, PartiallyReadBatch, RecordChunk};
+pub(super) use decode::{BatchRecordIterator, fetched, open_walk, timestamp};
 pub(super) use prefetch::PrefetchBudget;
 use reader::{FetchStreamOptions, FetchStreamReader};
 
@@ -91,7 +92,7 @@ impl RecordsService {
 /// Returns the caller's view of the metadata, after catching up with the controller if `topic` or the partition with
 /// index `last` is unknown. Anything still missing from the view then really does not exist. Fails with UNAVAILABLE if
 /// this broker cannot confirm that.
-pub(super) async fn confirmed_view(
+pub async fn confirmed_view(
     service: &CallerScopedBrokerService,
     topic: &str,
     last: Option<i32>,
@@ -113,7 +114,7 @@ pub(super) fn topic_to_read<'a>(
 ) -> Result<AuthorizedTopic<'a>, Status> {
     view.topic_named(name, Operation::Read)
         .map_err(|error| match error {
-            ErrorCode::TopicAuthorizationFailed => status::refused(error, "not authorized to read the topic"),
+            ErrorCode::TopicAuthorizationFailed => status::refused(error, view.denial()),
             _ => status::refused(error, format!("topic {name:?} does not exist")),
         })
 }
@@ -160,7 +161,7 @@ async fn resolve(
 }
 
 /// Looks up offsets, retrying until every leader has responded or `deadline` passes.
-pub(super) async fn find(
+pub async fn find(
     service: &CallerScopedBrokerService,
     queries: Vec<OffsetQuery>,
     deadline: Instant,

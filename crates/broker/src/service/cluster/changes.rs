@@ -50,11 +50,6 @@ fn succeeded(error: Option<&KafkaError>) -> bool {
     error.is_none_or(|error| error.code == 0)
 }
 
-/// The error for one unauthorized item.
-fn of_item(code: ErrorCode) -> KafkaError {
-    kafka_error(code, "not authorized")
-}
-
 /// The error for a topic that follows those which used up the mutation quota.
 fn over_quota() -> KafkaError {
     kafka_error(
@@ -121,7 +116,7 @@ impl CallerScopedBrokerService {
         let mut rejected = remove_rejected_items(&mut request.topics, |topic| {
             (!all && view.authorize_topic(&topic.name, Operation::Create).is_err()).then(|| CreatedTopic {
                 name: topic.name.clone(),
-                error: Some(of_item(ErrorCode::TopicAuthorizationFailed)),
+                error: Some(kafka_error(ErrorCode::TopicAuthorizationFailed, view.denial())),
                 partitions: -1,
                 replication_factor: -1,
                 ..CreatedTopic::default()
@@ -227,7 +222,7 @@ impl CallerScopedBrokerService {
             let rejected = view.authorize_topic(&topic.name, Operation::Alter).err();
             rejected.map(|code| NamedError {
                 name: topic.name.clone(),
-                error: Some(of_item(code)),
+                error: Some(kafka_error(code, view.denial())),
             })
         });
         let added = |topic: &str| {
@@ -267,7 +262,10 @@ impl CallerScopedBrokerService {
         deadline: Instant,
     ) -> ServiceResult<AlterConfigsReply> {
         let mut rejected = remove_rejected_items(&mut request.resources, |resource| {
-            let denied = self.authorize_alteration(resource).err().map(of_item);
+            let denied = self
+                .authorize_alteration(resource)
+                .err()
+                .map(|code| kafka_error(code, self.denial()));
             denied
                 .or_else(|| self.unknown_cordon(resource))
                 .map(|error| AlterConfigsResult {
@@ -352,7 +350,7 @@ impl CallerScopedBrokerService {
             .map(str::trim)
             .filter(|topic| !topic.is_empty())
         {
-            view.authorize_topic(topic, Operation::Write)?;
+            view.authorize_unnamed_topic(topic, Operation::Write)?;
         }
         Ok(())
     }
@@ -478,13 +476,14 @@ fn rejected_deletion(view: &AuthorizedMetadataView, topic: &WireTopicRef) -> Opt
     let Err(code @ ErrorCode::TopicAuthorizationFailed) = view.topic(&reference, Operation::Delete) else {
         return None;
     };
+    let denial = view.denial();
     let seen = view.topic(&reference, Operation::Describe);
     // A caller who may describe the topic learns that it does not exist.
     let error = match seen {
         Err(unknown @ ErrorCode::UnknownTopicOrPartition) => {
             kafka_error(unknown, format!("topic {:?} does not exist", topic.name))
         }
-        _ => of_item(code),
+        _ => kafka_error(code, denial),
     };
     Some(DeletedTopic {
         name: match seen {

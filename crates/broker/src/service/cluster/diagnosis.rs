@@ -32,6 +32,7 @@ impl CallerScopedBrokerService {
         });
         let mechanisms = listener.sasl.iter().flat_map(|sasl| &sasl.mechanisms);
         Ok(DescribeListenerResponse {
+            principal: self.caller().connection.identity.to_string(),
             stale_metadata: self.broker(AuthorizationGrant::FREE).images.is_stale(),
             broker_id: self.broker_id().get(),
             cluster_id: image

@@ -199,7 +199,7 @@ impl CallerScopedBrokerService {
         let (topic, partition) =
             found.ok_or_else(|| ServiceError::NotFound(format!("partition {tp} does not exist")))?;
         self.view()
-            .authorize_topic(topic.name.as_str(), Operation::Delete)
+            .authorize_unnamed_topic(topic.name.as_str(), Operation::Delete)
             .map_err(denied)?;
         let (start, end) = (Offset(request.start_offset), Offset(request.end_offset));
         self.audit_change(

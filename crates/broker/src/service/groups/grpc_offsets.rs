@@ -46,7 +46,7 @@ impl CallerScopedBrokerService {
     ) -> Result<CommitResponse, KafkaError> {
         check_commit(&request)?;
         let grant = self.authorize_group(Operation::Read, &request.group_id);
-        let grant = grant.map_err(not_allowed)?;
+        let grant = grant.map_err(|code| kafka_error(code, self.denial()))?;
         let view = self.view();
         let offsets = std::mem::take(&mut request.offsets);
         let rejected: Vec<Option<CommitResult>> = offsets
@@ -56,7 +56,7 @@ impl CallerScopedBrokerService {
                 Some(CommitResult {
                     topic: offset.topic.clone(),
                     partition: offset.partition,
-                    error: Some(not_allowed(rejected)),
+                    error: Some(kafka_error(rejected, self.denial())),
                 })
             })
             .collect();
@@ -135,11 +135,11 @@ impl CallerScopedBrokerService {
     ) -> Result<CommittedResponse, KafkaError> {
         check_committed(&request)?;
         let grant = self.authorize_group(Operation::Describe, &request.group_id);
-        let grant = grant.map_err(not_allowed)?;
+        let grant = grant.map_err(|code| kafka_error(code, self.denial()))?;
         let view = self.view();
         for topic in &request.topics {
             let allowed = view.authorize_topic(&topic.topic, Operation::Describe);
-            allowed.map_err(not_allowed)?;
+            allowed.map_err(|code| kafka_error(code, self.denial()))?;
         }
         let requested = &request;
         let ask =
@@ -174,10 +174,6 @@ impl CallerScopedBrokerService {
             .retain(|offset| view.may_with_topic(&offset.topic, Operation::Describe));
         Ok(response)
     }
-}
-
-fn not_allowed(rejected: ErrorCode) -> KafkaError {
-    kafka_error(rejected, "not authorized")
 }
 
 /// Converts another broker's reply to a result.

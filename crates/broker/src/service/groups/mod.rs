@@ -16,6 +16,7 @@ mod reset;
 mod retry;
 mod share_admin;
 mod share_offsets;
+mod skip;
 mod streams;
 mod task_assignment;
 
@@ -261,7 +262,7 @@ fn may_commit<'a>(
 ) -> Result<(), KafkaError> {
     topics.try_for_each(|topic| match view.authorize_topic(topic, Operation::Read) {
         Ok(_) => Ok(()),
-        Err(refused) => Err(kafka_error(refused, format!("not authorized for topic {topic}"))),
+        Err(refused) => Err(kafka_error(refused, view.denial())),
     })
 }
 

@@ -10,7 +10,7 @@ use coordinator::transaction::{ProducerIdAndEpoch, TransactionPartitions, Transa
 use metadata::configs::verifies_partitions;
 use protocol::{ErrorCode, PartitionIndex, TopicName, batch::TransactionVersion};
 use replication::{Acks, PendingAppendHandle, TransactionVerification, TransactionVerificationStatus};
-use security::acl::Operation;
+use security::acl::{Operation, ResourceType};
 
 use crate::coordinators::transactions_served;
 use crate::partitions::append::{AppendError, AppendOptions, ValidatedBatch};
@@ -275,7 +275,7 @@ fn look_up<'a>(
 ) -> Result<AuthorizedTopic<'a>, AppendError> {
     view.topic(topic, Operation::Write).map_err(|error| match error {
         ErrorCode::TopicAuthorizationFailed => {
-            AppendError::new(error, "not authorized to write to the topic")
+            AppendError::new(error, view.short_denial(Operation::Write, ResourceType::Topic))
         }
         error => AppendError::new(error, format!("{error}: the topic is unknown to this broker")),
     })

@@ -2,6 +2,7 @@
 //! `_schemas`.
 
 mod decoder;
+mod encoder;
 pub mod follower;
 
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use security::acl::Operation;
 use tokio::time::{Instant, sleep, timeout_at};
 
 pub use decoder::RecordDecoder;
+pub use encoder::RecordEncoder;
 
 use super::{AuthorizationGrant, AuthorizedMetadataView, CallerScopedBrokerService};
 use crate::context::BrokerContext;
@@ -101,8 +103,10 @@ impl CallerScopedBrokerService {
         view: &AuthorizedMetadataView,
         request: &RestRequest,
     ) -> Result<AuthorizationGrant, RegistryError> {
-        let forbidden =
-            |needed: String| RegistryErrorCode::Forbidden.error(format!("The request needs the {needed}."));
+        let user = &self.caller().connection.identity;
+        let forbidden = |needed: String| {
+            RegistryErrorCode::Forbidden.error(format!("The request needs the {needed}, which {user} lacks."))
+        };
         // A request without permissions gets only the subjects that the caller may read.
         let mut grant = AuthorizationGrant::FREE;
         for permission in request.permissions() {

@@ -5,13 +5,13 @@ use metadata::configs::{self, DescribedConfig};
 use protocol::ErrorCode;
 use security::acl::Operation;
 
-use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult, denied};
+use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult};
 
 impl CallerScopedBrokerService {
     /// A resource's effective configuration, from this broker's metadata image and static configuration.
     pub fn describe_configs(&self, resource: &ConfigResource) -> ServiceResult<Vec<DescribedConfig>> {
         let grant = self.authorize_configs(Operation::DescribeConfigs, resource);
-        let grant = grant.map_err(denied)?;
+        let grant = grant.map_err(|code| ServiceError::Rejected(code, self.denial()))?;
         let (image, me) = (self.image(), self.broker_id());
         match resource {
             ConfigResource::Topic(name) if image.topic(name.as_str()).is_none() => {

@@ -64,7 +64,7 @@ impl CallerScopedBrokerService {
         let grant = if view.may_with_cluster(operation) {
             self.authorize_cluster(operation)
         } else {
-            view.authorize_topic(deleted.topic.name.as_str(), operation)
+            view.authorize_unnamed_topic(deleted.topic.name.as_str(), operation)
         };
         grant.map_err(denied)
     }

@@ -66,7 +66,7 @@ impl CallerScopedBrokerService {
                 described
             }
             Err(rejected) => DescribeTransactionResponse {
-                error: Some(kafka_error(rejected, "not authorized")),
+                error: Some(kafka_error(rejected, self.denial())),
                 ..DescribeTransactionResponse::default()
             },
         }
@@ -93,7 +93,7 @@ impl CallerScopedBrokerService {
         let grant = match self.authorize_cluster(Operation::Alter) {
             Ok(grant) => grant,
             Err(rejected) => {
-                let error = Some(kafka_error(rejected, "not authorized"));
+                let error = Some(kafka_error(rejected, self.denial()));
                 return AbortTransactionResponse { error };
             }
         };
