@@ -1,15 +1,18 @@
-//! A Kafka client's properties file, such as that of `--command-config`.
+//! A Kafka client's properties file, such as that of `--command-config`, in Java's or librdkafka's spelling.
 
 use std::collections::HashMap;
 use std::path::Path;
 
 use anyhow::Context;
+use encoding_rs::{UTF_8, WINDOWS_1252};
+use java_properties::PropertiesIter;
 use security::jaas::{LoginModule, module_for};
 use security::tls::{ClientTlsSettings, KeyStore, StorePasswords, TrustStore};
 use security::{Secret, SecurityProtocol};
 
 use super::providers::resolve_placeholders;
 use crate::jaas_file::{JAAS_FILE_KEY, JaasSource, jvm_options};
+use crate::librdkafka;
 
 /// The keys and values of a client properties file.
 pub type ClientProperties = HashMap<String, String>;
@@ -21,14 +24,29 @@ pub const DEFAULT_BOOTSTRAP_SERVER: &str = "localhost:9092";
 /// key is taken from the `KafkaClient` section of the JAAS file.
 pub fn read_client_properties(file: &Path) -> anyhow::Result<ClientProperties> {
     let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
-    let properties = java_properties::read(text)
-        .with_context(|| format!("{} is not a properties file", file.display()))?;
+    let properties = parse(&text).with_context(|| format!("{} is not a properties file", file.display()))?;
     let trim = |(key, value): (String, String)| (key, value.trim().to_owned());
     let mut properties = properties.into_iter().map(trim).collect();
     resolve_placeholders(&mut properties).with_context(|| file.display().to_string())?;
     let mut properties = properties.into_iter().map(trim).collect();
+    librdkafka::add_java_keys(&mut properties);
     add_jaas_login(&mut properties, &jvm_options(|name| std::env::var(name).ok()))?;
+    Ok(properties)
+}
+
+/// Editors save UTF-8, and Java's tools write Latin-1, whose other characters are hardly ever valid UTF-8.
+fn parse(bytes: &[u8]) -> anyhow::Result<ClientProperties> {
+    let text = match UTF_8.decode(bytes) {
+        (text, _, false) => text,
+        _ => WINDOWS_1252.decode(bytes).0,
+    };
+    let text: String = text
+        .split_inclusive(['\r', '\n'])
+        .map(librdkafka::escape_credentials)
+        .collect();
+    let mut properties = ClientProperties::new();
+    PropertiesIter::new_with_encoding(text.as_bytes(), UTF_8)
+        .read_into(|key, value| drop(properties.insert(key, value)))?;
     Ok(properties)
 }
 
@@ -81,7 +99,8 @@ pub fn security_protocol(properties: &ClientProperties) -> anyhow::Result<Securi
 /// Reads the credentials for PLAIN or SCRAM from `sasl.jaas.config`.
 pub fn user_and_password(properties: &ClientProperties) -> anyhow::Result<(String, Secret)> {
     let text = properties.get("sasl.jaas.config").context(
-        "sasl.jaas.config is not set: set it, or name a JAAS file whose KafkaClient section has this mechanism's module",
+        "sasl.jaas.config is not set: set it, or both sasl.username and sasl.password, or name a JAAS file whose \
+         KafkaClient section has this mechanism's module",
     )?;
     let module = LoginModule::parse(text).context("sasl.jaas.config")?;
     let option = |key: &str| {
@@ -102,6 +121,9 @@ pub fn tls_settings(properties: &ClientProperties) -> ClientTlsSettings {
     let file = |key: &str| value(properties, key).map(Into::into);
     let trust = file("ssl.truststore.location").map(TrustStore::File);
     let trust = trust.or_else(|| secret("ssl.truststore.certificates").map(TrustStore::Inline));
+    // With `probe`, librdkafka looks for the system's certificates.
+    let authorities = value(properties, "ssl.ca.location").filter(|path| *path != "probe");
+    let trust = trust.or_else(|| authorities.map(|path| TrustStore::File(path.into())));
     let algorithm = properties.get("ssl.endpoint.identification.algorithm");
     ClientTlsSettings {
         keys: match (
@@ -109,7 +131,12 @@ pub fn tls_settings(properties: &ClientProperties) -> ClientTlsSettings {
             secret("ssl.keystore.certificate.chain"),
         ) {
             (Some(key), Some(chain)) => Some(KeyStore::Inline { key, chain }),
-            _ => file("ssl.keystore.location").map(KeyStore::File),
+            _ => file("ssl.keystore.location").map(KeyStore::File).or_else(|| {
+                Some(KeyStore::SeparateFiles {
+                    key: file("ssl.key.location")?,
+                    chain: file("ssl.certificate.location")?,
+                })
+            }),
         },
         trust: trust.unwrap_or(TrustStore::System),
         passwords: StorePasswords {
@@ -122,7 +149,7 @@ pub fn tls_settings(properties: &ClientProperties) -> ClientTlsSettings {
 }
 
 /// Returns a property's value if it is set and not empty.
-fn value<'a>(properties: &'a ClientProperties, key: &str) -> Option<&'a str> {
+pub(crate) fn value<'a>(properties: &'a ClientProperties, key: &str) -> Option<&'a str> {
     properties
         .get(key)
         .map(String::as_str)
@@ -161,5 +188,55 @@ mod tests {
         assert!(login("SASL_SSL", "").contains(r#""username"="c""#));
         assert_eq!(login("SASL_SSL", "own"), "own");
         assert_eq!(login("SSL", ""), "");
+    }
+
+    fn read(bytes: &[u8]) -> ClientProperties {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, bytes).unwrap();
+        read_client_properties(file.path()).unwrap()
+    }
+
+    #[test]
+    fn librdkafka_keys_mean_the_same_as_those_of_java() {
+        let text = "metadata.broker.list=b:1\r\nsecurity.protocol=sasl_ssl\r\nsasl.mechanisms=PLAIN\r\nsasl.username=CORP\\ute\r\n\
+            sasl.password=ö\"; #\\\r\nssl.ca.location=/ca\r\nssl.key.location=/k\r\nssl.certificate.location=/c\r\n\
+            ssl.endpoint.identification.algorithm=none";
+        let properties = read(text.as_bytes());
+        assert_eq!(
+            [&properties["bootstrap.servers"], &properties["sasl.mechanism"]],
+            ["b:1", "PLAIN"]
+        );
+        assert_eq!(security_protocol(&properties).unwrap(), SecurityProtocol::SaslSsl);
+        let (user, password) = user_and_password(&properties).unwrap();
+        assert_eq!([user.as_str(), password.expose()], ["CORP\\ute", "ö\"; #\\"]);
+        let tls = tls_settings(&properties);
+        assert_eq!(tls.trust, TrustStore::File("/ca".into()));
+        assert_eq!(
+            tls.keys,
+            Some(KeyStore::SeparateFiles {
+                key: "/k".into(),
+                chain: "/c".into()
+            })
+        );
+        assert!(!tls.verify_host_name);
+        let both = read(b"sasl.username=a\nsasl.password=b\nsasl.jaas.config=java");
+        assert_eq!(both["sasl.jaas.config"], "java");
+    }
+
+    #[test]
+    fn the_encoding_does_not_change_a_value() {
+        let utf16: Vec<u8> = "\u{feff}a=jörg"
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect();
+        for bytes in [
+            "a=jörg".as_bytes(),
+            "\u{feff}a=jörg".as_bytes(),
+            b"a=j\xf6rg",
+            br"a=j\u00f6rg",
+            &utf16,
+        ] {
+            assert_eq!(read(bytes)["a"], "jörg");
+        }
     }
 }

@@ -8,4 +8,5 @@
 pub mod address;
 pub mod client_file;
 pub mod jaas_file;
+pub mod librdkafka;
 pub mod providers;
