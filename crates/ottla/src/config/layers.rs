@@ -43,6 +43,8 @@ const RESERVED: [&str; 7] = [
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConfigLayers {
     file: BTreeMap<String, String>,
+    /// The lines of the file with UTF-8 characters, which are misread as Latin-1.
+    utf8_lines: Vec<usize>,
     /// The configuration keys from the environment variables of Kafka's container images, such as `KAFKA_NODE_ID`.
     /// `None` if the node does not read those variables.
     container: Option<KafkaVariables>,
@@ -70,6 +72,12 @@ impl ConfigLayers {
             malformed()
         );
         let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
+        // The encoding stays Kafka's, because another one would change the paths and passwords of existing nodes.
+        let lines = (1..).zip(str::from_utf8(text).unwrap_or_default().lines());
+        self.utf8_lines = lines
+            .filter(|(_, line)| !line.is_ascii() && !line.trim_start().starts_with(['#', '!']))
+            .map(|(number, _)| number)
+            .collect();
         self.file = java_properties::read(text)
             .with_context(malformed)?
             .into_iter()
@@ -89,6 +97,13 @@ impl ConfigLayers {
         [&self.file, &self.environment, &self.command_line]
             .iter()
             .any(|layer| layer.contains_key(key))
+    }
+
+    /// Whether the file sets any of Kafka's or Ottla's keys.
+    pub(super) fn has_keys_in_file(&self) -> bool {
+        self.file
+            .keys()
+            .any(|key| config_kind(ConfigScope::Node, key).is_ok() || is_known_but_absent(key))
     }
 
     /// Adds values with the precedence of the properties file.
@@ -201,6 +216,9 @@ impl ConfigLayers {
         properties.strange_variables = self.strange_variables;
         properties.sources = draft.sources;
         properties.notices = draft.notices;
+        properties.notices.extend(self.utf8_lines.iter().map(|line| {
+            format!("line {line} has UTF-8 characters, but the file is read as Latin-1, as in Kafka: write ö as \\u00f6")
+        }));
         for blocker in &draft.bootstrap_blockers {
             properties.notices.push(format!(
                 "{blocker}. A controller does not start a new cluster like this"

@@ -66,6 +66,17 @@ fn layers_in(
     if !switch.unwrap_or(!is_complete) {
         return Ok(layers);
     }
+    // A failed template or a full disk leaves such a file, and the defaults are a new cluster without logins.
+    if let Some(file) = file
+        && switch.is_none()
+        && !layers.has_keys_in_file()
+    {
+        bail!(
+            "{} sets no configuration key: restore its contents, or name no file to configure the node with environment \
+             variables",
+            file.display()
+        );
+    }
     let joins = flag(variables, JOINS)?.unwrap_or(false);
     Ok(layers.with_container(KafkaVariables::read(variables, files)?, joins))
 }

@@ -457,3 +457,27 @@ fn no_new_cluster_has_the_default_controller_password_beside_configured_ones() {
         assert_eq!(properties.bootstrap_blockers.len(), blockers, "{more}");
     }
 }
+
+#[test]
+fn a_named_file_without_keys_starts_no_node_outside_the_images() {
+    for text in ["", "\u{feff}\r\n", "# node.id=1\n", "\0\0\0\0", "<no value>\n"] {
+        let error = from_file(text, "").expect_err(text).to_string();
+        assert!(error.contains("sets no configuration key"), "{error}");
+    }
+    from_file("", "OTTLA_KAFKA_ENV=true").expect("an image");
+    from_file("", "OTTLA_PROCESS_ROLES=broker").expect("configured by variables");
+}
+
+#[test]
+fn utf8_in_a_value_is_reported() {
+    let properties = from_file(&format!("# größe\nbroker.rack=köln\n{COMBINED}"), "").expect("valid");
+    let notices: Vec<_> = properties
+        .notices
+        .iter()
+        .filter(|notice| notice.contains("Latin-1"))
+        .collect();
+    assert!(
+        matches!(notices[..], [notice] if notice.starts_with("line 2 ")),
+        "{notices:?}"
+    );
+}
