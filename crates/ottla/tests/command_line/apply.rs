@@ -2,7 +2,7 @@
 
 use harness::DevNode;
 
-use crate::everyday_commands::{command, fail, succeed};
+use crate::everyday_commands::{command, fail, run, succeed};
 
 #[test]
 fn a_file_is_validated_applied_and_pruned() {
@@ -47,10 +47,50 @@ fn a_file_is_validated_applied_and_pruned() {
     succeed(apply(""), yaml);
     assert_eq!(listed(), [true; 4]);
 
-    let changed = yaml.replace(": 6", ": 7").replace("passwordEnv", "#");
+    let check = |yaml: &str| {
+        let checked = run(
+            command(
+                &node,
+                "apply -f - --check --prune topics,configs,users,acls,quotas",
+            ),
+            yaml,
+        );
+        checked.status.code().unwrap()
+    };
+    let exported = succeed(command(&node, "apply --export"), "");
+    assert!(exported.contains("retention.ms: 7d"), "{exported}");
+    assert_eq!([check(yaml), check(&exported), check("topics: 1")], [0, 0, 1]);
+    for (old, new) in [
+        ("7d", "1d"),
+        (": 6", ": 5"),
+        ("name: shop", "name: till"),
+        ("read, write", "read"),
+    ] {
+        assert_eq!(check(&yaml.replace(old, new)), 3, "{new}");
+    }
+    let partial = run(
+        command(&node, "apply -f - --check"),
+        "{topics: [{name: orders}], acls: []}",
+    );
+    assert_eq!(partial.status.code(), Some(3), "an undeclared retention.ms");
+    assert!(
+        String::from_utf8_lossy(&partial.stderr).contains("acls that only the cluster has: 2"),
+        "{partial:?}"
+    );
+    let directory = tempfile::tempdir().unwrap();
+    let with_directory =
+        |flags: &str| command(&node, &format!("apply {flags} {}", directory.path().display()));
+    succeed(with_directory("--export"), "");
+    succeed(with_directory("--check --prune topics,users,acls,quotas -f"), "");
+    assert!(fail(with_directory("--export"), "").contains("--yes"));
+
+    let changed = yaml
+        .replace(": 6", ": 7")
+        .replace("7d", "8d")
+        .replace("passwordEnv", "#");
     let output = succeed(apply(""), &changed);
     assert!(
-        output.contains("partitions: 6 -> 7") && output.contains("604800000 -> 704800000"),
+        output.contains("partitions: 6 -> 7") && output.contains("7d -> 8d"),
         "{output}"
     );
     let prune = "--prune topics,configs,users,acls,quotas";

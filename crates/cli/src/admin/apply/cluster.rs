@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use metadata::access::to_admin_acl;
+use protocol::ErrorCode;
 use protocol::grpc::v1::{
     AddAclsRequest, AddPartitionsRequest, AdminAclFilter, AdminAlterConfigsRequest,
     AdminAlterReassignmentsRequest, AdminConfigScope, AdminCreateTopicsRequest, AdminDeleteTopicsRequest,
@@ -83,7 +84,14 @@ pub(super) async fn describe(
                 })
                 .await,
         )?;
-        check(response.error.as_ref()).context("cannot list the ACLs")?;
+        // A cluster without an authorizer matches an empty list.
+        let is_disabled = response
+            .error
+            .as_ref()
+            .is_some_and(|error| error.code == i32::from(ErrorCode::SecurityDisabled.code()));
+        if !(is_disabled && desired.acls.is_empty()) {
+            check(response.error.as_ref()).context("cannot list the ACLs")?;
+        }
         for acl in response.acls {
             state.acls.extend(bindings(AclEntry {
                 principal: acl.principal,
@@ -107,6 +115,24 @@ pub(super) async fn describe(
                 quotas.values.into_iter().collect(),
             );
         }
+    }
+    Ok(state)
+}
+
+/// Reads everything that files can declare, without the topics that the cluster creates for itself.
+pub(super) async fn describe_all(client: &mut AuthenticatedAdminClient) -> anyhow::Result<CurrentState> {
+    let kinds = [ResourceKind::Users, ResourceKind::Acls, ResourceKind::Quotas].into();
+    let mut state = describe(client, &DesiredState::default(), &kinds, None).await?;
+    state.topics.clear();
+    let listed = response_of(client.list_topics(ListTopicsRequest::default()).await)?.topics;
+    for topic in listed.into_iter().filter(|topic| topic.name != "_schemas") {
+        let context = || format!("cannot export topic {}", topic.name);
+        let current = CurrentTopic {
+            partitions: topic.partitions,
+            replication_factors: replication_factors(client, &topic).await.with_context(context)?,
+            configs: own_configs(client, &topic.name).await.with_context(context)?,
+        };
+        state.topics.insert(topic.name, current);
     }
     Ok(state)
 }
@@ -307,6 +333,7 @@ async fn send(
             };
             check(response_of(client.set_password(request).await)?.error.as_ref())
         }
+        Action::CreateLogin(_) => bail!("the user needs a password"),
         Action::DeleteUser => {
             let request = RemoveUserRequest {
                 user: name,

@@ -13,10 +13,11 @@ use serde_saphyr::Spanned;
 use super::document::{AclEntry, FileDocument, QuotaEntry, TopicEntry, UserEntry, position};
 use super::plan::ResourceKind;
 use super::strimzi::StrimziReader;
+use crate::admin::quotas::quota_value;
 use crate::passwords;
 
 /// The name of a default quota's user, client or address, as `ottla quotas list` prints it.
-const DEFAULT_ENTITY: &str = "<default>";
+pub(super) const DEFAULT_ENTITY: &str = "<default>";
 /// The maximum size of all ACLs and passwords. Entries share names and Secrets, so they can be far larger than their files.
 const MAX_EXPANDED_BYTES: usize = 64 << 20;
 
@@ -30,6 +31,8 @@ pub(super) struct DesiredState {
     pub(super) quotas: BTreeMap<QuotaOwner, (String, BTreeMap<String, f64>)>,
     /// The kinds for which the files have an entry or an explicitly empty list. Only they can be pruned.
     pub(super) kinds: BTreeSet<ResourceKind>,
+    /// Whether passwords are neither read nor required, as in a check for drift.
+    pub(super) ignores_passwords: bool,
     /// Topic names, by a spelling that treats `.` and `_` alike, as the cluster does.
     spellings: BTreeMap<String, String>,
     /// The size of the ACLs and passwords so far.
@@ -75,8 +78,16 @@ impl Display for QuotaOwner {
 
 impl DesiredState {
     /// Merges the documents, and adds a message to `problems` for each invalid entry.
-    pub(super) fn of(documents: Vec<FileDocument>, problems: &mut Vec<String>) -> Self {
-        let (mut state, mut strimzi) = (Self::default(), StrimziReader::with_secrets_of(&documents));
+    pub(super) fn of(
+        documents: Vec<FileDocument>,
+        ignores_passwords: bool,
+        problems: &mut Vec<String>,
+    ) -> Self {
+        let mut state = Self {
+            ignores_passwords,
+            ..Self::default()
+        };
+        let mut strimzi = StrimziReader::with_secrets_of(&documents);
         let mut report = |at: &str, result: anyhow::Result<()>| {
             problems.extend(result.err().map(|error| format!("{at}: {error:#}")));
         };
@@ -148,8 +159,15 @@ impl DesiredState {
             .collect();
         let configs = config
             .into_iter()
-            .map(|(key, value)| (key, value.value.into_text()))
-            .collect();
+            .map(|(key, value)| {
+                let line = value.referenced.line();
+                let stored = value
+                    .value
+                    .into_stored(&key)
+                    .with_context(|| format!("topic {name:?}, line {line}"))?;
+                Ok((key, stored))
+            })
+            .collect::<anyhow::Result<_>>()?;
         self.spellings.insert(spelling, name.clone());
         self.topics.insert(
             name,
@@ -171,6 +189,7 @@ impl DesiredState {
             .as_deref()
             .map_or(Ok(ScramMechanism::Sha512), passwords::mechanism)?;
         let password = match (entry.password_file, entry.password_env) {
+            (None, _) | (_, None) if self.ignores_passwords => None,
             (Some(path), None) => Some(passwords::read(Some(&file.with_file_name(path)), &entry.name)?),
             (None, Some(variable)) => {
                 let value = std::env::var(&variable).ok();
@@ -252,8 +271,13 @@ impl DesiredState {
                 }
             })
         }));
+        let values = entry
+            .config
+            .into_iter()
+            .map(|(key, text)| quota_value(&key, &text).map(|value| (key, value)));
+        let values = values.collect::<anyhow::Result<_>>()?;
         self.kinds.insert(ResourceKind::Quotas);
-        match self.quotas.insert(owner.clone(), (at.to_owned(), entry.config)) {
+        match self.quotas.insert(owner.clone(), (at.to_owned(), values)) {
             Some((first, _)) => {
                 bail!("the quotas of {owner} are already declared at {first}; merge the entries")
             }

@@ -8,9 +8,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, anyhow, ensure};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
-use serde_saphyr::{Spanned, UserMessageFormatter};
+use serde_saphyr::Spanned;
 
 use super::strimzi::{KubernetesKind, ObjectMetadata, ResourceSpec};
+use super::syntax_error;
+use super::values::{self, ConfigValue};
 
 const MAX_FILE_BYTES: u64 = 16 << 20;
 const MAX_DOCUMENTS: usize = 100_000;
@@ -44,36 +46,11 @@ pub(super) struct Document {
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub(super) struct TopicEntry {
     pub(super) name: String,
+    #[serde(default, deserialize_with = "values::partitions")]
     pub(super) partitions: Option<i32>,
+    #[serde(default, deserialize_with = "values::replication_factor")]
     pub(super) replication_factor: Option<i32>,
     pub(super) config: Option<BTreeMap<String, Spanned<ConfigValue>>>,
-}
-
-/// The value of a topic setting. Strimzi's files may write a comma-separated value as a list.
-#[derive(Deserialize)]
-#[serde(
-    untagged,
-    expecting = "a setting needs a text, a number, true, false or a list"
-)]
-pub(super) enum ConfigValue {
-    Boolean(bool),
-    Integer(i64),
-    Number(f64),
-    Text(String),
-    List(Vec<String>),
-}
-
-impl ConfigValue {
-    pub(super) fn into_text(self) -> String {
-        match self {
-            Self::Boolean(value) => value.to_string(),
-            Self::Integer(value) => value.to_string(),
-            // This has no exponent, so Helm's 6.048e+08 is an integer again.
-            Self::Number(value) => value.to_string(),
-            Self::Text(value) => value,
-            Self::List(values) => values.join(","),
-        }
-    }
 }
 
 #[derive(Deserialize)]
@@ -93,6 +70,7 @@ pub(super) struct AclEntry {
     pub(super) name: Option<String>,
     #[serde(default, deserialize_with = "pattern_type")]
     pub(super) pattern_type: Option<String>,
+    #[serde(default, deserialize_with = "values::operations")]
     pub(super) operations: Vec<String>,
     // A key without a value must not select these defaults, which allow the most.
     #[serde(default = "allow")]
@@ -141,7 +119,7 @@ pub(super) struct QuotaEntry {
     pub(super) client_id: Option<String>,
     #[serde(default, deserialize_with = "ip")]
     pub(super) ip: Option<String>,
-    pub(super) config: BTreeMap<String, f64>,
+    pub(super) config: BTreeMap<String, String>,
 }
 
 /// A document and the file that it came from.
@@ -222,16 +200,23 @@ pub(super) fn parse(file: &Path, bytes: &[u8]) -> anyhow::Result<Vec<FileDocumen
         budget: serde_saphyr::budget! { max_documents: MAX_DOCUMENTS, enforce_alias_anchor_ratio: false },
     };
     let parsed: Vec<Option<Spanned<Document>>> = serde_saphyr::from_multiple_with_options(&text, options)
-        .map_err(|error| {
-            anyhow!(
-                "{}: {}",
-                file.display(),
-                error.render_with_formatter(&UserMessageFormatter)
-            )
-        })?;
+        .map_err(|error| anyhow!("{}: {}", file.display(), syntax_error::describe(&error, &text)))?;
     let mut documents = Vec::new();
     for document in parsed.into_iter().flatten() {
         flatten(file, document, &mut documents);
+    }
+    for (_, Spanned { value: document, .. }) in &mut documents {
+        let listed = document
+            .topics
+            .iter_mut()
+            .flatten()
+            .map(|topic| &mut topic.value.config);
+        for config in listed
+            .chain(document.spec.as_mut().map(|spec| &mut spec.config))
+            .flatten()
+        {
+            values::keep_as_typed(config, &text);
+        }
     }
     Ok(documents)
 }

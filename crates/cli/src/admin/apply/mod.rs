@@ -3,16 +3,19 @@
 mod cluster;
 mod desired;
 mod document;
+mod export;
 mod plan;
 mod strimzi;
+mod syntax_error;
 #[cfg(test)]
 mod tests;
+mod values;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use metadata::access::to_admin_acl;
 use properties::client_file::{read_client_properties, user_and_password};
 
@@ -21,19 +24,29 @@ use self::plan::{Change, ResourceKind};
 use super::{ConnectionArgs, OutputFormat, OutputTable, acl_hints, confirm};
 use crate::printable::{eprint_line, print_line};
 
+/// The exit code of `--check` for a difference. 1 is an error, and 2 a wrong argument.
+const DRIFT_EXIT_CODE: u8 = 3;
+
 /// Arguments of `ottla apply`.
 #[derive(Debug, clap::Args)]
 pub struct ApplyArgs {
     /// A YAML file, a directory of them, or - for standard input. It may hold Strimzi's KafkaTopic and KafkaUser resources.
-    #[arg(long = "file", short, value_name = "FILE", required = true)]
+    #[arg(long = "file", short, value_name = "FILE", required_unless_present = "export")]
     files: Vec<PathBuf>,
     /// Validate the files and show the differences, but change nothing.
     #[arg(long)]
     dry_run: bool,
+    /// Check for drift: show the differences, and exit with 3 if there are any. It reads no passwords and changes nothing.
+    #[arg(long)]
+    check: bool,
+    /// Write the cluster's topics, users, ACLs and quotas to a .yaml file, to a directory, or to standard output.
+    #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "-")]
+    #[arg(conflicts_with_all = ["files", "dry_run", "check", "prune"])]
+    export: Option<PathBuf>,
     /// Also delete everything of these kinds that the files do not list.
     #[arg(long, value_name = "KINDS", value_delimiter = ',')]
     prune: Vec<ResourceKind>,
-    /// Delete topics and users, reset settings and lower replication factors without asking.
+    /// Delete topics and users, reset settings and lower replication factors without asking. With --export, replace files.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -43,24 +56,57 @@ pub struct ApplyArgs {
 impl ApplyArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
+        if let Some(path) = &self.export {
+            ensure!(
+                self.target.output == OutputFormat::Table,
+                "--export writes YAML: remove --output json"
+            );
+            let state = self
+                .target
+                .run(async |mut client| cluster::describe_all(&mut client).await)?;
+            eprint_line!(
+                "# Not exported: passwords, schemas, mirror links, group and broker settings, and topics that you may not describe."
+            );
+            return export::write(&state, path, self.yes).map(|()| ExitCode::SUCCESS);
+        }
         let mut problems = Vec::new();
-        let desired = DesiredState::of(document::read_all(&self.files)?, &mut problems);
+        let desired = DesiredState::of(document::read_all(&self.files)?, self.check, &mut problems);
         fail_on(&problems)?;
         for hint in acl_hints::for_acls(&desired.acls.keys().map(to_admin_acl).collect::<Vec<_>>()) {
             eprint_line!("ottla: warning: {hint}");
         }
-        let prune: BTreeSet<ResourceKind> = self.prune.iter().copied().collect();
+        let mut prune: BTreeSet<ResourceKind> = self.prune.iter().copied().collect();
+        prune.extend(self.check.then_some(ResourceKind::Configs));
+        plan::check_prunable(&desired, &prune, &mut problems);
+        fail_on(&problems)?;
         let caller = self.caller()?;
         self.target.run(async |mut client| {
-            let current = cluster::describe(&mut client, &desired, &prune, caller).await?;
+            let read = if self.check { &prune | &desired.kinds } else { prune.clone() };
+let current = cluster::describe(&mut client, &desired, &read, caller).await?;
             let changes = plan::changes(&desired, &current, &prune, &mut problems);
+            if self.check {
+                print(&changes, &problems, self.target.output);
+for &kind in read.difference(&prune) {
+let wider = plan::changes(&desired, &current, &(&prune | &BTreeSet::from([kind])), &mut Vec::new());
+if let unlisted @ 1.. = wider.len().saturating_sub(changes.len()) {
+let kind = format!("{kind:?}").to_lowercase();
+eprint_line!("ottla: warning: {kind} that only the cluster has: {unlisted}; add --prune {kind} to count them as drift");
+}
+}
+                let matches = changes.is_empty() && problems.is_empty();
+                return Ok(if matches {
+                    ExitCode::SUCCESS
+                } else {
+                    DRIFT_EXIT_CODE.into()
+                });
+            }
             for change in &changes {
                 if let Err(error) = cluster::validate(&mut client, change).await {
                     problems.push(format!("{error:#}"));
                 }
             }
             fail_on(&problems)?;
-            print(&changes, self.target.output);
+            print(&changes, &[], self.target.output);
             if self.dry_run || changes.is_empty() {
                 return Ok(ExitCode::SUCCESS);
             }
@@ -102,13 +148,17 @@ fn fail_on(problems: &[String]) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn print(changes: &[Change], format: OutputFormat) {
-    if changes.is_empty() && format == OutputFormat::Table {
+/// `conflicts` are the differences that no change can remove.
+fn print(changes: &[Change], conflicts: &[String], format: OutputFormat) {
+    if changes.is_empty() && conflicts.is_empty() && format == OutputFormat::Table {
         print_line!("the cluster matches the files");
     }
     let mut table = OutputTable::new(["action", "kind", "name", "details"]);
-    for row in changes.iter().flat_map(Change::rows) {
+    for row in changes.iter().flat_map(|change| change.rows(format)) {
         table.push(row.map(Into::into));
+    }
+    for conflict in conflicts {
+        table.push(["conflict", "", "", conflict].map(Into::into));
     }
     table.print_if_any(format);
 }

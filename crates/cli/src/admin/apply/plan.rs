@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use metadata::configs::{SCHEMA_REGISTRY_KEY, topic_keys};
+use metadata::configs::{ConfigScope, ConfigType, SCHEMA_REGISTRY_KEY, config_kind, topic_keys};
 use security::acl::{AclBinding, Operation, Permission, ResourceType};
 use security::scram::ScramMechanism;
 use security::{Principal, Secret};
 
 use super::desired::{DesiredState, DesiredTopic, QuotaOwner};
+use crate::admin::OutputFormat;
 
 const ACLS_PER_REQUEST: usize = 1000;
 const PROTECTION_KEY: &str = topic_keys::OTTLA_DELETION_PROTECTION.name;
@@ -78,6 +79,8 @@ pub(super) enum Action {
         logins: Vec<(ScramMechanism, u32)>,
         is_new: bool,
     },
+    /// A login that is missing. Only a check for drift reports it, because it has no password.
+    CreateLogin(ScramMechanism),
     DeleteUser,
     AddAcls(Vec<AclBinding>),
     DeleteAcl(AclBinding),
@@ -102,7 +105,7 @@ impl Change {
     }
 
     /// Describes the change as rows of action, kind, name and details.
-    pub(super) fn rows(&self) -> Vec<[String; 4]> {
+    pub(super) fn rows(&self, format: OutputFormat) -> Vec<[String; 4]> {
         let acl_row = |action: &str, acl: &AclBinding| {
             [
                 action.to_owned(),
@@ -120,24 +123,28 @@ impl Change {
                 let counts = counts
                     .into_iter()
                     .filter_map(|(key, count)| Some(format!("{key}={}", count?)));
-                let configs = topic.configs.iter().map(|(key, value)| format!("{key}={value}"));
+                let configs = topic
+                    .configs
+                    .iter()
+                    .map(|(key, value)| format!("{key}={}", shown(key, value, format)));
                 (
                     "create",
                     "topic",
                     counts.chain(configs).collect::<Vec<_>>().join(", "),
                 )
             }
-            Action::Configure(_, keys) => ("change", "topic", describe_keys(keys)),
+            Action::Configure(_, keys) => ("change", "topic", describe_keys(keys, format)),
             Action::AddPartitions { from, to } => ("change", "topic", format!("partitions: {from} -> {to}")),
             Action::SetReplicationFactor { from, to, .. } => {
                 ("change", "topic", format!("replicationFactor: {from} -> {to}"))
             }
             Action::DeleteTopic => ("delete", "topic", "with all its records".to_owned()),
-            Action::AlterQuotas(_, keys) => ("change", "quota", describe_keys(keys)),
+            Action::AlterQuotas(_, keys) => ("change", "quota", describe_keys(keys, format)),
             Action::SetPassword { is_new: true, .. } => ("create", "user", String::new()),
             Action::SetPassword { .. } => {
                 ("set", "user", "the password, which cannot be compared".to_owned())
             }
+            Action::CreateLogin(mechanism) => ("create", "user", mechanism.name().to_owned()),
             Action::DeleteUser => ("delete", "user", String::new()),
             Action::AddAcls(acls) => return acls.iter().map(|acl| acl_row("create", acl)).collect(),
             Action::DeleteAcl(acl) => return vec![acl_row("delete", acl)],
@@ -146,21 +153,32 @@ impl Change {
     }
 }
 
-fn describe_keys<T: Display>(keys: &KeyChanges<T>) -> String {
-    let text = |value: &Option<T>| value.as_ref().map_or_else(|| "default".to_owned(), T::to_string);
+/// A value with its unit in a table, and as Kafka's number in JSON.
+fn shown(key: &str, value: &impl Display, format: OutputFormat) -> String {
+    let value = value.to_string();
+    human_units::setting::with_unit(key, &value)
+        .filter(|_| format == OutputFormat::Table)
+        .unwrap_or(value)
+}
+
+fn describe_keys<T: Display>(keys: &KeyChanges<T>, format: OutputFormat) -> String {
+    let text = |key: &str, value: &Option<T>| {
+        value
+            .as_ref()
+            .map_or_else(|| "default".to_owned(), |value| shown(key, value, format))
+    };
     let lines = keys
         .iter()
-        .map(|(key, (old, new))| format!("{key}: {} -> {}", text(old), text(new)));
+        .map(|(key, (old, new))| format!("{key}: {} -> {}", text(key, old), text(key, new)));
     lines.collect::<Vec<_>>().join(", ")
 }
 
-/// The changes, with those last that could lock the command itself out. Adds impossible ones to `problems`.
-pub(super) fn changes(
+/// Adds a message to `problems` for each kind that would be deleted entirely because the files do not mention it.
+pub(super) fn check_prunable(
     desired: &DesiredState,
-    current: &CurrentState,
     prune: &BTreeSet<ResourceKind>,
     problems: &mut Vec<String>,
-) -> Vec<Change> {
+) {
     for kind in prune
         .difference(&desired.kinds)
         .filter(|&&kind| kind != ResourceKind::Configs)
@@ -170,6 +188,15 @@ pub(super) fn changes(
             "--prune {kind}: the files have no {kind}; to delete them all, write `{kind}: []`"
         ));
     }
+}
+
+/// The changes, with those last that could lock the command itself out. Adds impossible ones to `problems`.
+pub(super) fn changes(
+    desired: &DesiredState,
+    current: &CurrentState,
+    prune: &BTreeSet<ResourceKind>,
+    problems: &mut Vec<String>,
+) -> Vec<Change> {
     let users = users(desired, current, prune.contains(&ResourceKind::Users), problems);
     let (own, others): (Vec<_>, Vec<_>) = users
         .into_iter()
@@ -195,6 +222,16 @@ fn key_changes<T: Clone + PartialEq>(
     let keys = new.keys().chain(old.keys().filter(|key| prunes(key)));
     let values = keys.map(|key| (key.clone(), (old.get(key).cloned(), new.get(key).cloned())));
     values.filter(|(_, (old, new))| old != new).collect()
+}
+
+/// Whether two spellings of a topic's setting mean the same, such as `0.5` and `0.50`.
+fn is_same_value(key: &str, old: &str, new: &str) -> bool {
+    match config_kind(ConfigScope::Topic, key) {
+        Ok(ConfigType::Double) => old.parse::<f64>().is_ok_and(|old| new.parse() == Ok(old)),
+        Ok(ConfigType::Boolean) => old.eq_ignore_ascii_case(new),
+        Ok(ConfigType::List) => old.split(',').map(str::trim).eq(new.split(',').map(str::trim)),
+        _ => old == new,
+    }
 }
 
 /// A guard ends only when a file says so. The tool that throttles a reassignment removes its own settings.
@@ -230,7 +267,12 @@ fn topics(
             push(Action::SetReplicationFactor { partitions, from, to });
         }
         let prunes = |key: &str| prune.contains(&ResourceKind::Configs) && is_prunable(key);
-        let keys = key_changes(&existing.configs, &topic.configs, prunes);
+        let mut keys = key_changes(&existing.configs, &topic.configs, prunes);
+        keys.retain(|key, (old, new)| {
+            !old.as_ref()
+                .zip(new.as_ref())
+                .is_some_and(|(old, new)| is_same_value(key, old, new))
+        });
         if !keys.is_empty() {
             push(Action::Configure(topic.clone(), keys));
         }
@@ -289,6 +331,7 @@ fn users(
         match user.password.clone() {
             Some(password) => changes.push(Change::new(name, &user.at, Action::SetPassword { password, logins, is_new })),
             None if has_mechanism => {}
+            None if desired.ignores_passwords => changes.push(Change::new(name, &user.at, Action::CreateLogin(user.mechanism))),
             None => problems.push(format!(
                 "{}: user {name:?} has no {} password yet; set passwordFile or passwordEnv, or add a KafkaUser's Secret to the files",
                 user.at,

@@ -14,9 +14,10 @@ use serde_saphyr::Spanned;
 
 use super::desired::DesiredState;
 use super::document::{
-    AclEntry, ConfigValue, Document, FileDocument, QuotaEntry, TopicEntry, allow, any_host, pattern_type,
-    position, topic_name,
+    AclEntry, Document, FileDocument, QuotaEntry, TopicEntry, allow, any_host, pattern_type, position,
+    topic_name,
 };
+use super::values::{self, ConfigValue};
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 pub(super) enum KubernetesKind {
@@ -40,13 +41,15 @@ pub(super) struct ObjectMetadata {
 pub(super) struct ResourceSpec {
     #[serde(default, deserialize_with = "topic_name")]
     topic_name: Option<String>,
+    #[serde(default, deserialize_with = "values::partitions")]
     partitions: Option<i32>,
+    #[serde(default, deserialize_with = "values::replicas")]
     replicas: Option<i32>,
-    config: Option<BTreeMap<String, Spanned<ConfigValue>>>,
+    pub(super) config: Option<BTreeMap<String, Spanned<ConfigValue>>>,
 
     authentication: Option<Authentication>,
     authorization: Option<Authorization>,
-    quotas: Option<BTreeMap<UserQuota, f64>>,
+    quotas: Option<BTreeMap<UserQuota, String>>,
     /// Describes only the Secret that Strimzi would write.
     #[serde(rename = "template")]
     _template: Option<IgnoredAny>,
@@ -89,7 +92,8 @@ struct Authorization {
 struct AclRule {
     resource: AclRuleResource,
     operation: Option<String>,
-    operations: Option<Vec<String>>,
+    #[serde(default, deserialize_with = "values::operations")]
+    operations: Vec<String>,
     #[serde(default = "allow")]
     r#type: String,
     #[serde(default = "any_host")]
@@ -242,7 +246,12 @@ impl StrimziReader {
             match r#type.as_str() {
                 "tls" | "tls-external" => name = format!("CN={name}"),
                 "scram-sha-512" => {
-                    state.add_user(at, &name, ScramMechanism::Sha512, self.password(&name, password)?)?;
+                    let password = if state.ignores_passwords {
+                        None
+                    } else {
+                        self.password(&name, password)?
+                    };
+                    state.add_user(at, &name, ScramMechanism::Sha512, password)?;
                 }
                 other => bail!(
                     "unknown authentication type {other:?}; expected tls, tls-external or scram-sha-512"
@@ -263,12 +272,7 @@ impl StrimziReader {
                     resource_type: rule.resource.r#type,
                     name: rule.resource.name.filter(|_| !is_cluster),
                     pattern_type: rule.resource.pattern_type.filter(|_| !is_cluster),
-                    operations: rule
-                        .operations
-                        .into_iter()
-                        .flatten()
-                        .chain(rule.operation)
-                        .collect(),
+                    operations: rule.operations.into_iter().chain(rule.operation).collect(),
                     permission: rule.r#type,
                     host: rule.host,
                 };

@@ -4,7 +4,8 @@ use security::scram::ScramMechanism;
 
 use super::desired::DesiredState;
 use super::document::parse;
-use super::plan::{Action, Change, CurrentState, CurrentTopic, ResourceKind, changes};
+use super::plan::{Action, Change, CurrentState, CurrentTopic, ResourceKind, changes, check_prunable};
+use crate::admin::OutputFormat;
 
 fn plan(
     yaml: impl AsRef<[u8]>,
@@ -13,7 +14,8 @@ fn plan(
 ) -> Result<Vec<Change>, String> {
     let mut problems = Vec::new();
     let documents = parse(Path::new("f"), yaml.as_ref()).map_err(|error| error.to_string())?;
-    let desired = DesiredState::of(documents, &mut problems);
+    let desired = DesiredState::of(documents, false, &mut problems);
+    check_prunable(&desired, &prune.iter().copied().collect(), &mut problems);
     let changes = changes(&desired, current, &prune.iter().copied().collect(), &mut problems);
     if problems.is_empty() {
         Ok(changes)
@@ -26,7 +28,7 @@ fn rows(yaml: impl AsRef<[u8]>, current: &CurrentState, prune: &[ResourceKind]) 
     let changes = plan(yaml, current, prune).expect("a valid file");
     changes
         .iter()
-        .flat_map(Change::rows)
+        .flat_map(|change| change.rows(OutputFormat::Json))
         .map(|row| row.join(" ").trim().to_owned())
         .collect()
 }
@@ -251,4 +253,98 @@ fn repetition_does_not_multiply_a_long_name() {
     );
     let error = plan(user, &cluster(), &[]).expect_err("too large");
     assert!(error.contains("more than 64 MiB"), "{error:.200}");
+}
+
+#[test]
+fn settings_reach_the_cluster_as_typed() {
+    for (key, typed, sent) in [
+        ("retention.ms", "7d", "604800000"),
+        ("retention.ms", "60.000", "60.000"),
+        ("retention.ms", "60000.0", "60000"),
+        ("retention.bytes", "10 GiB", "10737418240"),
+        ("retention.bytes", "9999999999999999999", "9999999999999999999"),
+        ("min.cleanable.dirty.ratio", "&ratio 0.50", "0.50"),
+        ("compression.type", "1.10", "1.10"),
+        ("compression.type", "0x10", "0x10"),
+    ] {
+        let yaml = format!(
+            "\u{feff}# größe\r\ntopics:\r\n- name: t\r\n  partitions: \"6\"\r\n  config:\r\n    {key}: {typed} # x\r\n"
+        );
+        assert_eq!(
+            rows(yaml, &cluster(), &[]),
+            [format!("create topic t partitions=6, {key}={sent}")]
+        );
+    }
+    let yaml = "quotas: [{user: a, config: {producer_byte_rate: 1KiB, request_percentage: '50'}}]
+acls: [{principal: 'User:a', resourceType: cluster, operations: describe}]";
+    let found = rows(yaml, &cluster(), &[]);
+    assert!(
+        found[0].ends_with("1024, request_percentage: default -> 50") && found[1].contains("DESCRIBE"),
+        "{found:?}"
+    );
+}
+
+#[test]
+fn errors_name_their_keys() {
+    for (yaml, expected) in [
+        (
+            "topics:\n- name: a\n  partitions: six\n",
+            "`partitions` needs a whole number",
+        ),
+        ("# ö\nacls:\n- name: *\n", "in `name`"),
+        ("acls:\n- name: *\n", "in quotes"),
+        ("acls:\n- name: a\n  host:\n", "`host`"),
+        ("topics:\n  name: a\n", "in `topics`"),
+        ("topics:\n- name: a\n  config:\n  - a=b\n", "in `config`"),
+        (
+            "topics:\n- name: a\n  config:\n    retention.ms:\n",
+            "retention.ms needs",
+        ),
+        (
+            "topics:\n- name: a\n  config:\n    retention.ms: 3M\n",
+            "line 4: retention.ms",
+        ),
+        (
+            "quotas: [{user: a, config: {producer_byte_rate: fast}}]",
+            "producer_byte_rate=fast",
+        ),
+    ] {
+        let error = plan(yaml, &cluster(), &[]).expect_err(yaml);
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn an_export_matches_its_cluster_whatever_the_names() {
+    for name in [
+        "plain",
+        "null",
+        "007",
+        "*",
+        "a: b #c",
+        "x:",
+        " \"\\\n\u{1b}\u{85}\u{e0001}ö",
+    ] {
+        let mut current = cluster();
+        current
+            .users
+            .insert(name.to_owned(), vec![(ScramMechanism::Sha512, 4096)]);
+        let owner = super::desired::QuotaOwner([Some(name.to_owned()), Some(String::new()), None]);
+        current.quotas.insert(
+            owner,
+            [
+                ("producer_byte_rate".to_owned(), 2048.0),
+                ("request_percentage".to_owned(), 0.5),
+            ]
+            .into(),
+        );
+        let topic = current.topics.get_mut("orders").expect("a topic");
+        topic.replication_factors.insert(3);
+        topic
+            .configs
+            .insert("compression.type".to_owned(), name.to_owned());
+        let yaml = super::export::lists(&current).map(|(_, text)| text).concat();
+        let all = <ResourceKind as clap::ValueEnum>::value_variants();
+        assert_eq!(rows(&yaml, &current, all), [""; 0], "{yaml}");
+    }
 }
