@@ -14,5 +14,6 @@ pub mod passwords;
 pub mod printable;
 pub mod profiles;
 pub mod signals;
+pub mod unit_options;
 
 pub use error_message::error_message;

@@ -5,6 +5,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use harness::server_node::ottla;
 use harness::{Cluster, attempt};
+use protocol::grpc::v1::{PurgeDeletedTopicRequest, admin_client::AdminClient};
 
 /// The passwords that the logs are searched for.
 const ADMINS: &str = "Geheim-Franz";
@@ -265,4 +266,93 @@ fn undelete_does_not_open_a_topic_whose_denial_was_removed() {
     let accepted = alice("topics undelete pay --accept-new-readers");
     assert!(accepted.is_success, "{accepted:?}");
     assert_eq!(admin(&cluster, "acls list"), acls);
+}
+
+#[test]
+fn refused_logins_and_denials_end_commands_and_explain_themselves() {
+    let cluster = start_cluster();
+    admin(
+        &cluster,
+        &format!(
+            "users create alice --password-file {}",
+            password_file(&cluster, ALICES)
+        ),
+    );
+    admin(&cluster, "topics create orders -p 1 -r 1");
+    admin(
+        &cluster,
+        "acls add --principal User:alice --operation read,describe --topic orders --topic typo --group billing",
+    );
+    let login = |password: &str| {
+        format!(
+            "security.protocol=sasl_plaintext\nsasl.mechanisms=SCRAM-SHA-512\nsasl.username=alice\nsasl.password={password}"
+        )
+    };
+    let fails_with = |line: &str, expected: &str| {
+        let input = std::fs::File::open(cluster.write("input", "a\n")).unwrap();
+        let (is_success, text) = attempt(cluster.command(line).stdin(input));
+        assert!(!is_success && text.contains(expected), "{line}: {text}");
+    };
+
+    let (wrong, refused) = (
+        cluster.write("wrong", &login("mistyped")),
+        "login of user \"alice\" was refused",
+    );
+    for line in [
+        "topics list",
+        "schemas list",
+        "produce orders",
+        "consume orders --exit",
+    ] {
+        fails_with(&format!("{line} --command-config {wrong}"), refused);
+    }
+    fails_with(
+        &format!("produce orders -X {}", login("mistyped").replace('\n', " -X ")),
+        refused,
+    );
+
+    let alice = format!("--command-config {}", cluster.write("alice", &login(ALICES)));
+    fails_with(
+        &format!("consume typo --group billing --exit -X group.protocol=consumer {alice}"),
+        "typo does not exist",
+    );
+    for (line, permission) in [
+        ("consume secret --group billing --exit", "READ on TOPIC secret"),
+        ("consume orders --group export --count 1", "READ on GROUP export"),
+        ("produce orders", "WRITE on TOPIC orders"),
+        ("topics delete orders secret", "DELETE on TOPIC secret"),
+        (
+            "configs describe --topic orders",
+            "DESCRIBE_CONFIGS on TOPIC orders",
+        ),
+        ("users list", "DESCRIBE on CLUSTER"),
+    ] {
+        fails_with(
+            &format!("{line} {alice}"),
+            &format!("User:alice lacks the permission {permission}"),
+        );
+    }
+
+    // A request by id must not reveal the name of a hidden topic.
+    let created = admin(&cluster, "topics create secret -p 1 -r 1 --output json");
+    let created: serde_json::Value = serde_json::from_str(&created).unwrap();
+    admin(&cluster, "topics delete secret");
+    let topic_id = created[0]["id"].as_str().unwrap().to_owned();
+    let mut request = tonic::Request::new(PurgeDeletedTopicRequest { topic_id });
+    let basic = format!("Basic {}", STANDARD.encode(format!("alice:{ALICES}")));
+    request
+        .metadata_mut()
+        .insert("authorization", basic.parse().unwrap());
+    let denied = tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let mut client = AdminClient::connect(format!("http://127.0.0.1:{}", cluster.port(1)))
+            .await
+            .unwrap();
+        client.purge_deleted_topic(request).await.unwrap_err()
+    });
+    assert!(
+        denied
+            .message()
+            .ends_with("DELETE on a topic that it may not describe"),
+        "{denied}"
+    );
 }

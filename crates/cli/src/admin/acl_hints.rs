@@ -12,9 +12,15 @@ pub(super) fn for_acls(acls: &[AdminAcl]) -> BTreeSet<String> {
     hints.flatten().collect()
 }
 
-/// The warning for a principal whose type differs from `User` only in case.
+/// The warning for a principal whose type differs from `User` only in case, or that has stray spaces.
 pub(super) fn for_principal(principal: &str) -> Option<String> {
     let (kind, name) = principal.split_once(':')?;
+    let trimmed = format!("{}:{}", kind.trim(), name.trim());
+    if trimmed != principal {
+        return Some(format!(
+            "the spaces in {principal:?} are part of the principal; did you mean {trimmed}?"
+        ));
+    }
     (kind != "User" && kind.eq_ignore_ascii_case("User")).then(|| {
         format!(
             "{principal} matches no client, because principals are case-sensitive; did you mean User:{name}?"
@@ -46,6 +52,7 @@ mod tests {
     #[test]
     fn only_likely_mistakes_get_a_hint() {
         assert!(hints("User:*", "*").is_empty() && hints("Group:ops", "orders").is_empty());
+        assert!(hints("User: a", "t")[0].ends_with("User:a?"));
         let found = hints("user:alice", "orders-*");
         assert_eq!(found.len(), 2);
         assert!(found[0].contains(r#"begins with "orders-""#) && found[1].contains("User:alice?"));

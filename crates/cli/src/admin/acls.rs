@@ -53,9 +53,14 @@ enum AclsCommand {
         /// The principal, such as User:alice. User:* matches every user.
         #[arg(long = "principal", value_name = "PRINCIPAL", required = true)]
         principals: Vec<String>,
-        /// The operation: all, read, write, create, delete, alter, describe, describe-configs, alter-configs,
+        /// The operations: all, read, write, create, delete, alter, describe, describe-configs, alter-configs,
         /// idempotent-write.
-        #[arg(long = "operation", value_name = "OPERATION", required = true)]
+        #[arg(
+            long = "operation",
+            value_name = "OPERATION",
+            required = true,
+            value_delimiter = ','
+        )]
         operations: Vec<String>,
         #[command(flatten)]
         resources: ResourceListArgs,
@@ -74,6 +79,9 @@ enum AclsCommand {
         /// Match ACLs that use the resource name as a prefix.
         #[arg(long)]
         prefixed: bool,
+        /// Show the matching ACLs without removing them.
+        #[arg(long)]
+        dry_run: bool,
         #[command(flatten)]
         who: AclFilterArgs,
     },
@@ -228,6 +236,7 @@ impl AclsArgs {
             AclsCommand::Remove {
                 resource,
                 prefixed,
+                dry_run,
                 who,
             } => {
                 let pattern = if prefixed {
@@ -240,6 +249,10 @@ impl AclsArgs {
                     filter != AdminAclFilter::default(),
                     "this would remove every ACL: add a filter such as --principal or --topic"
                 );
+                if dry_run {
+                    eprint_line!("ottla: without --dry-run, these ACLs would be removed:");
+                    return list(&self.target, filter);
+                }
                 remove(&self.target, filter)
             }
             AclsCommand::Explain {
@@ -344,6 +357,9 @@ fn remove(target: &ConnectionArgs, filter: AdminAclFilter) -> anyhow::Result<Exi
         if reply.removed.is_empty() {
             eprint_line!("ottla: there is no such ACL");
             return Ok(ExitCode::FAILURE);
+        }
+        if target.output == OutputFormat::Table {
+            eprint_line!("ottla: these ACLs were removed:");
         }
         print(reply.removed, target.output);
         Ok(ExitCode::SUCCESS)

@@ -44,7 +44,7 @@ impl ClientConfig {
             .with_context(|| format!("{} is not a valid client configuration", file.display()))
     }
 
-    fn of(properties: &HashMap<String, String>) -> anyhow::Result<Self> {
+    pub(crate) fn of(properties: &HashMap<String, String>) -> anyhow::Result<Self> {
         let protocol = security_protocol(properties)?;
         let mechanism = properties.get("sasl.mechanism").filter(|_| protocol.has_sasl());
         let mechanism = mechanism.and_then(|name| SaslMechanism::from_name(name.trim()));
@@ -89,7 +89,7 @@ fn login(
         Some(mechanism @ (SaslMechanism::Plain | SaslMechanism::Scram(_))) => {
             let (user, password) = user_and_password(properties)?;
             let SaslMechanism::Scram(mechanism) = mechanism else {
-                return basic(&user, &password).map(LoginCredentials::Header);
+                return basic(&user, &password).map(|value| LoginCredentials::Header(value, Some(user)));
             };
             Ok(LoginCredentials::Scram(Arc::new(ScramLogin {
                 mechanism,
@@ -108,7 +108,8 @@ fn login(
             // file:/path and file:///path are the same.
             let file = file.strip_prefix("//").unwrap_or(file);
             let token = fs::read_to_string(file).with_context(|| format!("cannot read {file}"))?;
-            authorization(&format!("Bearer {}", token.trim())).map(LoginCredentials::Header)
+            authorization(&format!("Bearer {}", token.trim()))
+                .map(|value| LoginCredentials::Header(value, None))
         }
         Some(SaslMechanism::Gssapi) | None => bail!(
             "sasl.mechanism={name} is not one of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER; ottla cannot log \
@@ -146,7 +147,7 @@ mod tests {
             config.map(|config| config.login)
         };
         let plain = login("PLAIN", "false").expect("a login");
-        assert!(matches!(&plain, LoginCredentials::Header(value) if value == "Basic YWxpY2U6R2VoZWlt"));
+        assert!(matches!(&plain, LoginCredentials::Header(value, _) if value == "Basic YWxpY2U6R2VoZWlt"));
         assert!(!format!("{plain:?}").contains("YWxp"));
         for (allowed, expected) in [
             ("false", BasicAuthFallback::Never),

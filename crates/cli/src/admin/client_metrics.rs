@@ -3,7 +3,9 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
+use kafka_client::ClientError;
 use protocol::grpc::v1::{ClientMetricsSubscription, DescribeClientMetricsRequest};
+use security::acl::{CLUSTER, Operation, ResourceType};
 
 use super::{ConnectionArgs, OutputTable, block_on, or_none, response_of, timestamp};
 
@@ -116,6 +118,17 @@ fn replace(
         ("match", (!patterns.is_empty()).then(|| patterns.join(","))),
     ];
     let client = target.kafka_client()?;
-    block_on(client.alter_client_metrics(name, &keys))??;
-    Ok(())
+    match block_on(client.alter_client_metrics(name, &keys))? {
+        Err(ClientError::Rejected { error, .. }) if error.is_authorization_failure() => {
+            let denial = super::denial(
+                target,
+                target.client_config().ok(),
+                Operation::AlterConfigs,
+                ResourceType::Cluster,
+                CLUSTER,
+            );
+            anyhow::bail!("{}: {denial}", protocol::ErrorCode::ClusterAuthorizationFailed)
+        }
+        result => Ok(result?),
+    }
 }

@@ -1,11 +1,11 @@
 //! `ottla configs`: describe and alter the configuration of topics, brokers and consumer groups.
 
-use std::{collections::HashMap, process::ExitCode};
+use std::process::ExitCode;
 
 use anyhow::{bail, ensure};
 use protocol::grpc::v1::{AdminAlterConfigsRequest, AdminConfigScope, DescribeConfigsRequest};
 
-use super::{ConnectionArgs, check, output::OutputTable, pairs, response_of};
+use super::{ConnectionArgs, OutputFormat, check, output::OutputTable, response_of, settings};
 
 /// Describe and alter configurations.
 #[derive(Debug, clap::Args)]
@@ -59,11 +59,11 @@ enum ConfigsCommand {
         changed: bool,
     },
     /// Set and delete configuration keys. Changes take effect immediately.
-    #[command(after_help = "Example:\n  ottla configs alter --topic orders --set retention.ms=86400000")]
+    #[command(after_help = "Example:\n  ottla configs alter --topic orders --set retention.ms=7d")]
     Alter {
         #[command(flatten)]
         resource: ConfigResourceArgs,
-        /// Set a key.
+        /// Set a key. Durations and sizes may have units, such as 7d and 10GiB.
         #[arg(long = "set", value_name = "KEY=VALUE")]
         set: Vec<String>,
         /// Reset a key to its default.
@@ -92,9 +92,15 @@ impl ConfigsArgs {
                     let mut rows = OutputTable::new(["key", "value", "source", "read only"]);
                     for config in reply.configs {
                         if !changed || config.source != "DEFAULT_CONFIG" {
+                            let value = match format {
+                                OutputFormat::Table => {
+                                    human_units::setting::annotated(&config.name, &config.value)
+                                }
+                                OutputFormat::Json => config.value,
+                            };
                             rows.push([
                                 config.name.into(),
-                                config.value.into(),
+                                value.into(),
                                 config.source.into(),
                                 config.read_only.into(),
                             ]);
@@ -111,7 +117,7 @@ impl ConfigsArgs {
                 dry_run,
             } => {
                 let (scope, name) = resource.wire()?;
-                let set: HashMap<String, String> = pairs(&set)?.into_iter().collect();
+                let set = settings(&set)?;
                 ensure!(
                     !set.is_empty() || !delete.is_empty(),
                     "nothing to do: give --set or --delete"

@@ -9,6 +9,7 @@ use protocol::grpc::v1::{
     offset_query::At,
 };
 use protocol::{Offset, TopicName, wall_ms};
+use security::acl::{Operation, ResourceType};
 
 use super::output::OutputTable;
 use super::{AuthenticatedAdminClient, ConnectionArgs, check, confirm, response_of, timestamp};
@@ -112,6 +113,7 @@ impl DeleteRecordsArgs {
         }
         let mut rows = OutputTable::new(["topic", "partition", "old start offset", "new start offset"]);
         let mut code = ExitCode::SUCCESS;
+        let mut denial = None;
         for planned in plan {
             let partition = NamedPartition::new(&topic, planned.partition);
             match results
@@ -124,6 +126,19 @@ impl DeleteRecordsArgs {
                     planned.start.into(),
                     new_start.into(),
                 ]),
+                Err(error) if error.is_authorization_failure() => {
+                    let denial = denial.get_or_insert_with(|| {
+                        super::denial(
+                            target,
+                            target.client_config().ok(),
+                            Operation::Delete,
+                            ResourceType::Topic,
+                            &self.name,
+                        )
+                    });
+                    eprint_line!("ottla: {partition}: {error}: {denial}");
+                    code = ExitCode::FAILURE;
+                }
                 Err(error) => {
                     eprint_line!("ottla: {partition}: {error}");
                     code = ExitCode::FAILURE;

@@ -14,7 +14,7 @@ use security::scram::http::{AUTHENTICATION_INFO, AuthHeaderParameters, MECHANISM
 use security::scram::{ScramClient, ScramMechanism};
 use tonic::body::Body;
 use tonic::codegen::Service;
-use tonic::codegen::http::{HeaderMap, HeaderValue, Request, Response, header};
+use tonic::codegen::http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 use tonic::transport::{Channel, Error};
 use tonic::{Code, Status};
 
@@ -31,9 +31,46 @@ const UNSUPPORTED: &str = "ottla-unsupported-mechanism";
 pub(super) enum LoginCredentials {
     #[default]
     None,
-    /// A fixed `authorization` header that is sent with every call.
-    Header(HeaderValue),
+    /// A fixed `authorization` header that is sent with every call, and its user unless it has a token.
+    Header(HeaderValue, Option<String>),
     Scram(Arc<ScramLogin>),
+}
+
+impl LoginCredentials {
+    /// Explains why a broker has refused these credentials. `offered` lists its mechanisms.
+    fn refusal(&self, offered: Option<&str>) -> String {
+        let accepted = offered
+            .map(|names| format!(" (the port accepts {names})"))
+            .unwrap_or_default();
+        let (user, mechanism) = match self {
+            Self::None => {
+                return format!(
+                    "authentication is required{accepted}, but no login is configured: --command-config needs a file with \
+                     security.protocol=SASL_SSL or SASL_PLAINTEXT, sasl.mechanism, sasl.username and sasl.password"
+                );
+            }
+            Self::Header(_, None) => {
+                return format!("the login was refused{accepted}: the OAuth token is invalid or has expired");
+            }
+            Self::Header(_, Some(user)) => (user, "PLAIN"),
+            Self::Scram(login) => (&login.user, login.mechanism.name()),
+        };
+        format!(
+            "the login of user {user:?} was refused{accepted}: the password is wrong, or there is no such user for {mechanism}"
+        )
+    }
+
+    /// Replaces a broker's refusal, which is worded for HTTP clients, with [`Self::refusal`].
+    fn explain(&self, response: Response<Body>) -> Response<Body> {
+        let is_refused = response.status() == StatusCode::UNAUTHORIZED
+            || response.headers().contains_key(header::WWW_AUTHENTICATE)
+            || response.headers().contains_key(MECHANISMS);
+        if is_refused {
+            Status::unauthenticated(self.refusal(text(response.headers(), MECHANISMS))).into_http()
+        } else {
+            response
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -100,9 +137,9 @@ impl Service<Request<Body>> for AuthenticatedChannel {
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let this = self.clone();
         Box::pin(async move {
-            match &this.login {
+            let response = match &this.login {
                 LoginCredentials::None => this.send(request, None).await,
-                LoginCredentials::Header(value) => this.send(request, Some(value.clone())).await,
+                LoginCredentials::Header(value, _) => this.send(request, Some(value.clone())).await,
                 LoginCredentials::Scram(login) => {
                     this.send_with_scram(request, login)
                         .await
@@ -111,7 +148,8 @@ impl Service<Request<Body>> for AuthenticatedChannel {
                             AuthenticatedCallError::Login(status) => Ok(status.into_http()),
                         })
                 }
-            }
+            };
+            response.map(|response| this.login.explain(response))
         })
     }
 }
@@ -295,13 +333,18 @@ mod tests {
                 "accepts PLAIN",
                 false,
             ),
-            (Some("SCRAM-SHA-512"), BasicAuthFallback::Always, "no", false),
+            (
+                Some("SCRAM-SHA-512"),
+                BasicAuthFallback::Always,
+                "was refused",
+                false,
+            ),
             (None, BasicAuthFallback::ToOldBrokers, "no", true),
             (None, BasicAuthFallback::Always, "no", true),
         ] {
             let (status, has_password) = call(offered, fallback).await;
             assert!(status.message().contains(says), "{status}");
-            assert_eq!(is_unsupported(&status), says != "no");
+            assert_eq!(is_unsupported(&status), !["no", "was refused"].contains(&says));
             assert_eq!(has_password, sends_password, "{offered:?} {fallback:?}");
         }
     }

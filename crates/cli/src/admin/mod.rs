@@ -12,6 +12,7 @@ mod cluster;
 mod configs;
 mod delete_records;
 mod deleted_topics;
+mod denial;
 mod doctor;
 mod features;
 #[cfg(feature = "librdkafka")]
@@ -28,15 +29,16 @@ mod quorum;
 mod quotas;
 mod schemas;
 mod tier;
-pub mod timestamp;
 mod tokens;
 mod top;
+mod topic_summary;
 mod topics;
 mod transactions;
 mod units;
 mod users;
 
 use std::{
+    collections::HashMap,
     future::Future,
     io::{BufRead, IsTerminal},
     path::PathBuf,
@@ -62,13 +64,17 @@ pub(crate) use client_config::ClientConfig;
 pub use client_metrics::ClientMetricsArgs;
 pub use cluster::ClusterArgs;
 pub use configs::ConfigsArgs;
+pub(crate) use denial::denial;
 pub use doctor::DoctorArgs;
 pub use features::FeaturesArgs;
 #[cfg(feature = "librdkafka")]
 pub(crate) use full_disks::full_disks_of_leaders;
 pub use groups::GroupsArgs;
+pub use human_units::timestamp;
 pub use leaders::LeadersArgs;
 use login::AuthenticatedChannel;
+#[cfg(feature = "librdkafka")]
+pub(crate) use login_check::{ConnectionProblem, diagnose};
 pub use mirror::MirrorArgs;
 
 pub use self::schemas::SchemasArgs;
@@ -86,6 +92,8 @@ pub use quotas::QuotasArgs;
 pub use tier::TierArgs;
 pub use tokens::TokensArgs;
 pub use top::TopArgs;
+#[cfg(feature = "librdkafka")]
+pub(crate) use topic_summary::latest_schema;
 pub use topics::TopicsArgs;
 pub use transactions::TransactionsArgs;
 pub use users::{ScramUserImport, UsersCommand};
@@ -118,9 +126,16 @@ impl ConnectionArgs {
         Ok(admin_client(self.channel().await?))
     }
 
-    async fn channel(&self) -> anyhow::Result<AuthenticatedChannel> {
+    pub(crate) fn client_config(&self) -> anyhow::Result<ClientConfig> {
         let config = self.command_config.as_deref().map(ClientConfig::read);
-        let config = config.transpose()?.unwrap_or_default();
+        Ok(config.transpose()?.unwrap_or_default())
+    }
+
+    async fn channel(&self) -> anyhow::Result<AuthenticatedChannel> {
+        self.channel_with(self.client_config()?).await
+    }
+
+    async fn channel_with(&self, config: ClientConfig) -> anyhow::Result<AuthenticatedChannel> {
         let servers = bootstrap_servers(
             self.bootstrap_server.as_deref(),
             config.bootstrap_servers.as_deref(),
@@ -200,12 +215,6 @@ fn admin_client(channel: AuthenticatedChannel) -> AuthenticatedAdminClient {
 pub(crate) fn response_of<T>(result: Result<tonic::Response<T>, tonic::Status>) -> anyhow::Result<T> {
     match result {
         Ok(response) => Ok(response.into_inner()),
-        Err(status) if status.code() == Code::Unauthenticated => {
-            bail!(
-                "{}: pass a file with your credentials to --command-config",
-                status.message()
-            )
-        }
         Err(status) if status.code() == Code::Unimplemented && status.message().is_empty() => {
             bail!("the server does not know this command; use a broker's client port, or upgrade the broker")
         }
@@ -277,6 +286,14 @@ pub(super) fn pairs(settings: &[String]) -> anyhow::Result<Vec<(String, String)>
             None => bail!("{setting:?} is not of the form key=value"),
         })
         .collect()
+}
+
+/// Reads `key=value` arguments for the cluster, whose values may have units such as `7d`.
+fn settings(arguments: &[String]) -> anyhow::Result<HashMap<String, String>> {
+    let convert = |(key, value): (String, String)| {
+        human_units::setting::to_kafka(&key, &value).map(|value| (key, value))
+    };
+    pairs(arguments)?.into_iter().map(convert).collect()
 }
 
 /// Formats assigned partitions as in `topic:0,1 other:3`.

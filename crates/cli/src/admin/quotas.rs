@@ -3,11 +3,12 @@
 use std::{collections::HashMap, process::ExitCode};
 
 use anyhow::{Context, ensure};
+use human_units::setting;
 use protocol::grpc::v1::{AlterQuotasRequest, ListQuotasRequest, QuotaEntity};
 use security::quota::QuotaKey;
 use serde_json::Value;
 
-use super::{ConnectionArgs, check, output::OutputTable, pairs, response_of};
+use super::{ConnectionArgs, OutputFormat, check, output::OutputTable, pairs, response_of};
 
 /// Arguments of `ottla quotas`.
 #[derive(Debug, clap::Args)]
@@ -27,7 +28,7 @@ enum QuotasCommand {
         entity: QuotaEntityArgs,
     },
     /// Set an entity's quotas. Each broker enforces them separately.
-    #[command(after_help = "Example:\n  ottla quotas set --user alice producer_byte_rate=1048576")]
+    #[command(after_help = "Example:\n  ottla quotas set --user alice producer_byte_rate=1MiB")]
     Set {
         #[command(flatten)]
         entity: QuotaEntityArgs,
@@ -104,12 +105,9 @@ impl QuotasArgs {
         match self.action {
             QuotasCommand::List { entity } => list(&self.target, entity.wire()?),
             QuotasCommand::Set { entity, quotas } => {
-                let set = pairs(&quotas)?.into_iter().map(|(key, value)| {
-                    let number = value.trim().parse::<f64>();
-                    let number =
-                        number.with_context(|| format!("{key}={value}: {value:?} is not a number"))?;
-                    Ok((key, number))
-                });
+                let set = pairs(&quotas)?
+                    .into_iter()
+                    .map(|(key, value)| quota_value(&key, &value).map(|number| (key, number)));
                 let request = AlterQuotasRequest {
                     entity: Some(entity.named()?),
                     set: set.collect::<anyhow::Result<HashMap<_, _>>>()?,
@@ -130,6 +128,12 @@ impl QuotasArgs {
     }
 }
 
+/// Parses the value of a quota. A byte rate may have a unit, as in `10MiB`.
+pub(super) fn quota_value(key: &str, text: &str) -> anyhow::Result<f64> {
+    let number = setting::to_kafka(key, text)?.trim().replace('_', "").parse().ok();
+    number.with_context(|| format!("{key}={text}: {text:?} is not a number"))
+}
+
 fn alter(target: &ConnectionArgs, request: AlterQuotasRequest, done: &str) -> anyhow::Result<ExitCode> {
     target.run(async |mut client| {
         check(response_of(client.alter_quotas(request).await)?.error.as_ref())?;
@@ -148,12 +152,16 @@ fn list(target: &ConnectionArgs, entity: QuotaEntity) -> anyhow::Result<ExitCode
             let mut values: Vec<_> = quotas.values.into_iter().collect();
             values.sort_by(|one, other| one.0.cmp(&other.0));
             for (key, value) in values {
+                let value = match target.output {
+                    OutputFormat::Table => setting::annotated(&key, &number(value).to_string()).into(),
+                    OutputFormat::Json => number(value),
+                };
                 rows.push([
                     part(entity.user.as_deref()),
                     part(entity.client_id.as_deref()),
                     part(entity.ip.as_deref()),
                     key.into(),
-                    number(value),
+                    value,
                 ]);
             }
         }

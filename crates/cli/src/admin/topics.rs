@@ -1,6 +1,6 @@
 //! `ottla topics`: create, list, describe, delete, add partitions, change the replication factor.
 
-use std::{collections::HashMap, process::ExitCode};
+use std::process::ExitCode;
 
 use protocol::grpc::v1::{
     AddPartitionsRequest, AdminCreateTopicsRequest, AdminDeleteTopicsRequest, AdminNewTopic,
@@ -10,8 +10,8 @@ use protocol::grpc::v1::{
 use super::delete_records::DeleteRecordsArgs;
 use super::deleted_topics::{self, DeletedTopicArgs, UndeleteArgs};
 use super::{
-    ConnectionArgs, OutputFormat, check, failure, or_none, output::OutputTable, pairs, partitions,
-    response_of,
+    ConnectionArgs, OutputFormat, admin_client, block_on, check, failure, incomplete, or_none, output,
+    output::OutputTable, partitions, response_of, settings, topic_summary,
 };
 use crate::printable::eprint_line;
 
@@ -37,7 +37,7 @@ enum TopicsCommand {
         /// Replicas per partition; default: the cluster's `default.replication.factor`.
         #[arg(long, short)]
         replication_factor: Option<i32>,
-        /// Set a configuration key of the topic.
+        /// Set a configuration key of the topic, such as retention.ms=7d or retention.bytes=10GiB.
         #[arg(long = "config", value_name = "KEY=VALUE")]
         configs: Vec<String>,
         /// Validate the request without creating the topic.
@@ -53,11 +53,14 @@ enum TopicsCommand {
         /// List the deleted topics that can still be restored instead.
         #[arg(long, conflicts_with = "internal")]
         deleted: bool,
+        /// Add each topic's size before replication, for which every broker is asked.
+        #[arg(long, conflicts_with = "deleted")]
+        sizes: bool,
     },
-    /// Show the partitions of topics: leaders, replicas, in-sync replicas.
+    /// Show a topic's size, records, retention, schema and groups, and the leaders and replicas of its partitions.
     #[command(after_help = "Example:\n  ottla topics describe orders")]
     Describe {
-        /// The topic names. Default: all topics.
+        /// The topic names. Default: the partitions of all topics, without summaries.
         names: Vec<String>,
     },
     /// Delete topics and all their records. `undelete` can restore them within `ottla.topic.undelete.ms`.
@@ -114,7 +117,7 @@ impl TopicsArgs {
                 configs,
                 dry_run,
             } => {
-                let configs: HashMap<String, String> = pairs(&configs)?.into_iter().collect();
+                let configs = settings(&configs)?;
                 let topic = AdminNewTopic {
                     name,
                     partitions,
@@ -137,14 +140,14 @@ impl TopicsArgs {
             TopicsCommand::List { deleted: true, .. } => {
                 self.target.run(|client| deleted_topics::list(client, format))
             }
-            TopicsCommand::List { internal, .. } => self.target.run(async |mut client| {
+            TopicsCommand::List { internal, sizes, .. } => self.target.run(async |mut client| {
                 let request = |include_figures| ListTopicsRequest {
                     include_internal: internal,
                     include_figures,
                 };
-                let mut reply = response_of(client.list_topics(request(false)).await)?;
+                let mut reply = response_of(client.list_topics(request(sizes)).await)?;
                 // The state of a mirror comes with the statistics, for which every broker is asked.
-                if reply.topics.iter().any(|topic| !topic.mirror_state.is_empty()) {
+                if !sizes && reply.topics.iter().any(|topic| !topic.mirror_state.is_empty()) {
                     reply = response_of(client.list_topics(request(true)).await)?;
                 }
                 let mut rows = OutputTable::new([
@@ -156,7 +159,14 @@ impl TopicsArgs {
                     "offline",
                     "mirror",
                 ]);
+                let mut size_cells = Vec::new();
                 for topic in reply.topics {
+                    size_cells.push(
+                        topic
+                            .figures
+                            .map(|figures| output::size(figures.size_bytes, format))
+                            .into(),
+                    );
                     rows.push([
                         topic.name.into(),
                         topic.topic_id.into(),
@@ -167,11 +177,26 @@ impl TopicsArgs {
                         or_none(topic.mirror_state),
                     ]);
                 }
+                if sizes {
+                    rows.add_column("size", size_cells);
+                }
                 rows.print(format);
-                Ok(ExitCode::SUCCESS)
+                Ok(if sizes {
+                    incomplete(&reply.unavailable)
+                } else {
+                    ExitCode::SUCCESS
+                })
             }),
-            TopicsCommand::Describe { names } => self.target.run(async |mut client| {
+            TopicsCommand::Describe { names } => block_on(async {
+                let has_summary = format == OutputFormat::Table && !names.is_empty();
+                let channel = self.target.channel().await?;
+                let mut client = admin_client(channel.clone());
                 let reply = response_of(client.describe_topics(DescribeTopicsRequest { names }).await)?;
+                let offsets = if has_summary {
+                    topic_summary::print(&channel, &reply.topics).await
+                } else {
+                    Vec::new()
+                };
                 let mut rows = OutputTable::new([
                     "topic",
                     "partition",
@@ -203,9 +228,13 @@ impl TopicsArgs {
                         ]);
                     }
                 }
+                if has_summary {
+                    rows.add_column("start offset", offsets.iter().map(|&[start, _]| start.into()));
+                    rows.add_column("end offset", offsets.iter().map(|&[_, end]| end.into()));
+                }
                 rows.print(format);
                 Ok(code)
-            }),
+            })?,
             TopicsCommand::Delete { names, purge } => self.target.run(async |mut client| {
                 let request = AdminDeleteTopicsRequest {
                     names,

@@ -19,10 +19,11 @@ pub enum UsersCommand {
     /// List users that have SCRAM credentials.
     #[command(after_help = "Example:\n  ottla users list")]
     List,
-    /// Set or replace a user's password. The command prompts for it, or reads one line from standard input.
+    /// Create a user, or replace its password. The command prompts for it, or reads one line from standard input.
     ///
     /// The password does not leave this machine. The cluster receives only the SCRAM credentials derived from it.
     #[command(after_help = "Example:\n  ottla users set-password alice")]
+    #[command(visible_alias = "create")]
     SetPassword {
         /// The user name, such as alice (User:alice in ACLs).
         user: String,

@@ -1,6 +1,7 @@
 //! `ottla consume`: prints one line per record, from manually assigned partitions or as a group member.
 
 use std::{
+    collections::BTreeMap,
     process::ExitCode,
     sync::{
         Arc,
@@ -10,24 +11,29 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use protocol::wall_ms;
 use rdkafka::{
-    ClientConfig, Offset, TopicPartitionList,
+    ClientConfig, Message, Offset, Timestamp, TopicPartitionList,
     consumer::{BaseConsumer, Consumer},
     error::{KafkaError, RDKafkaErrorCode},
+    metadata::{Metadata, MetadataTopic},
 };
+use record_filter::RecordFilter;
 use tokio_util::sync::CancellationToken;
 
 use super::client_errors::ErrorRateLimiter;
-use super::decoding::ConsumedRecordDecoder;
+use super::decoding::{ConsumedRecordDecoder, DecodedRecord};
+use super::end_position::EndPosition;
 use super::lines::{LineFormat, RecordEncoding};
 use super::printing::{
     OffsetCommitPolicy, PrintingConsumerContext, RecordFormat, is_broken_pipe, is_retriable_commit_error,
 };
 use super::record_template::RecordTemplate;
 use super::schema_codec::SchemaCodec;
-use super::{ConsoleFormat, KafkaClientArgs, StartPosition, configured_servers, unreachable};
+use super::{
+    ConsoleFormat, KafkaClientArgs, StartPosition, configured_servers, filtering, hints, unreachable,
+};
 use crate::printable::eprint_line;
 use crate::signals;
 
@@ -38,8 +44,8 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The timeout for reading metadata, and for a lookup by time.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a consumer without a group waits for any broker to return.
-const RECONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long `--exit` waits without a record before it looks for a delivery delay.
+const DELAY_HINT_AFTER: Duration = Duration::from_secs(5);
 /// How long the consumer's final offset commit at exit is retried while the group is rebalancing.
 const FINAL_COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -54,7 +60,7 @@ pub struct ConsumeArgs {
     pub(crate) group: Option<String>,
     /// Join this share group, and accept each record once it is printed. --exit then ends after two seconds without a
     /// record.
-    #[arg(long, value_name = "ID", conflicts_with_all = ["group", "partition", "isolation", "properties"])]
+    #[arg(long, value_name = "ID", conflicts_with_all = ["group", "partition", "isolation", "properties", "filter", "until"])]
     pub(crate) share_group: Option<String>,
     /// Only this partition.
     #[arg(long, short, conflicts_with = "group")]
@@ -69,11 +75,19 @@ pub struct ConsumeArgs {
     #[arg(long, short, allow_negative_numbers = true, value_name = "POSITION")]
     #[arg(value_parser = |text: &str| StartPosition::parse(text, wall_ms()))]
     pub(crate) offset: Option<StartPosition>,
+    /// Stop before this offset, time or age in each partition, or at its end, and then exit. A time in the future is
+    /// waited for. The default start becomes the beginning.
+    #[arg(long, value_name = "POSITION", value_parser = |text: &str| EndPosition::parse(text, wall_ms()))]
+    pub(crate) until: Option<EndPosition>,
+    /// Print only the records that match this filter, as in the console: 'json.status == "PAID" && json.total > 100'.
+    /// With --group, the other records are committed too.
+    #[arg(long, value_parser = |text: &str| RecordFilter::parse(text).map(Arc::new))]
+    pub(crate) filter: Option<Arc<RecordFilter>>,
     /// The isolation level. `read_committed` omits records of open and aborted transactions, and is the default unless
     /// a property overrides it.
     #[arg(long, value_enum, value_name = "LEVEL")]
     pub(crate) isolation: Option<IsolationLevelArg>,
-    /// Exit after this many records.
+    /// Exit after printing this many records.
     #[arg(long, short)]
     pub(crate) count: Option<u64>,
     /// Exit at the end of all partitions. With --group, only the assigned partitions count.
@@ -117,7 +131,16 @@ impl ConsumeArgs {
     }
 
     /// Returns the number of printed records, or `None` if the reader closed the pipe.
-    pub(crate) fn consume(self) -> anyhow::Result<Option<u64>> {
+    pub(crate) fn consume(mut self) -> anyhow::Result<Option<u64>> {
+        if let Some(until) = self.until {
+            if let (Some(StartPosition::Offset(start)), EndPosition::Offset(end))
+            | (Some(StartPosition::Time(start)), EndPosition::Time(end)) = (self.offset, until)
+            {
+                ensure!(start < end, "--until must come after --offset");
+            }
+            self.exit = true;
+            self.from_beginning = self.offset.is_none();
+        }
         if let Some(group) = &self.share_group {
             return super::share::consume(&self, group, self.record_format()?).map(Some);
         }
@@ -127,14 +150,12 @@ impl ConsumeArgs {
         );
         ensure!(
             !self.exit || (self.topics.len() == 1 && !self.topics[0].starts_with('^')),
-            "--exit needs a single topic: end-of-partition events do not identify the topic"
+            "--exit and --until need a single topic: end-of-partition events do not identify the topic"
         );
         let (format, config) = (self.record_format()?, self.config()?);
         let has_contact = Arc::new(AtomicBool::new(false));
         let watched = Arc::clone(&has_contact);
-        unreachable::watch(configured_servers(&config), move || {
-            watched.load(Ordering::Relaxed)
-        });
+        unreachable::watch(&config, move || watched.load(Ordering::Relaxed));
         // This runtime only handles signals. The consumer has its own threads.
         let signals = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -146,7 +167,7 @@ impl ConsumeArgs {
             signals::watch()
         };
         let consumed = match &self.group {
-            Some(group) => self.as_member(config, format, group, &has_contact, &watch_signals()?),
+            Some(group) => self.as_member(config, format, group, &has_contact, watch_signals),
             None => self.assigned(config, format, &has_contact, watch_signals),
         };
         signals.shutdown_background();
@@ -198,6 +219,17 @@ impl ConsumeArgs {
             assignment = offsets_at_times(&consumer, assignment)?;
         }
         if let StartPosition::Offset(wanted) = start {
+            if hints::offset_as_time(wanted).is_some() {
+                assignment.set_all_offsets(Offset::End)?;
+                assignment = offsets_at_times(&consumer, assignment)?;
+                if assignment
+                    .elements()
+                    .iter()
+                    .all(|end| end.offset().to_raw() < Some(wanted))
+                {
+                    hints::unreached_offset("--offset", wanted);
+                }
+            }
             // As a time, `Beginning` asks for the log start offset.
             assignment.set_all_offsets(Offset::Beginning)?;
             assignment = offsets_at_times(&consumer, assignment)?;
@@ -219,7 +251,7 @@ impl ConsumeArgs {
         format: RecordFormat,
         group: &str,
         has_contact: &AtomicBool,
-        stop: &CancellationToken,
+        watch_signals: impl FnOnce() -> anyhow::Result<CancellationToken>,
     ) -> anyhow::Result<u64> {
         // Auto-commit is on by default, as in Kafka. It is implemented here so that only printed records are committed.
         let commits = commits(&config)?;
@@ -243,11 +275,40 @@ impl ConsumeArgs {
         let consumer: BaseConsumer<PrintingConsumerContext> = config
             .create_with_context(PrintingConsumerContext::new(format, commits))
             .context("cannot create a consumer")?;
+        if (self.exit || self.count.is_some()) && self.console.is_none() {
+            self.check_topics(&consumer, &config)?;
+        }
+        let stop = &watch_signals()?;
         let topics: Vec<&str> = self.topics.iter().map(String::as_str).collect();
         consumer.subscribe(&topics).context("cannot subscribe")?;
         let consumed = self.print(&consumer, has_contact, stop);
         leave_group(consumer);
         consumed
+    }
+
+    /// A member would wait forever for a cluster at a wrong address, and KIP-848 reports no error for a missing topic.
+    fn check_topics(
+        &self,
+        consumer: &BaseConsumer<PrintingConsumerContext>,
+        config: &ClientConfig,
+    ) -> anyhow::Result<()> {
+        // The poll lets the library ask for its token. Without one, it could drop an error that is reported only once.
+        if config.get(super::token::FILE_PROPERTY).is_some() {
+            drop(consumer.poll(Duration::ZERO));
+        }
+        let creates_topics = config.get("allow.auto.create.topics") == Some("true");
+        for topic in self.topics.iter().filter(|topic| !topic.starts_with('^')) {
+            let metadata = metadata(consumer, topic, configured_servers(config))?;
+            let error = metadata
+                .topics()
+                .first()
+                .and_then(MetadataTopic::error)
+                .filter(|_| !creates_topics);
+            if let Some(mistake) = error.and_then(|error| self.mistake(error.into(), topic)) {
+                return Err(mistake);
+            }
+        }
+        Ok(())
     }
 
     fn config(&self) -> anyhow::Result<ClientConfig> {
@@ -283,17 +344,16 @@ impl ConsumeArgs {
         topic: &str,
         servers: &str,
     ) -> anyhow::Result<Vec<i32>> {
-        let metadata = consumer
-            .fetch_metadata(Some(topic), LOOKUP_TIMEOUT)
-            .with_context(|| {
-                format!("the cluster's metadata could not be fetched; is it running at {servers}?")
-            })?;
+        let metadata = metadata(consumer, topic, servers)?;
         let found = metadata
             .topics()
             .first()
             .context("the metadata response does not include the topic")?;
         if let Some(error) = found.error() {
-            bail!("topic {topic}: {}", RDKafkaErrorCode::from(error));
+            let code = RDKafkaErrorCode::from(error);
+            return Err(self
+                .mistake(code, topic)
+                .unwrap_or_else(|| anyhow!("topic {topic}: {code}")));
         }
         let all: Vec<i32> = found
             .partitions()
@@ -312,6 +372,81 @@ impl ConsumeArgs {
         }
     }
 
+    /// Whether `--exit` or `--until` ends the command now.
+    fn is_done(&self, consumer: &BaseConsumer<PrintingConsumerContext>) -> anyhow::Result<bool> {
+        let printing = consumer.context();
+        Ok(self.exit
+            && (self.group.is_none() || printing.has_joined())
+            && !self.until.is_some_and(|until| until.is_pending(wall_ms()))
+            && printing.is_done(consumer)?)
+    }
+
+    /// Whether to stop at the end offsets of this moment. A consumer never reaches the moving end of a busy topic with a
+    /// delivery delay. Every user can see that such a topic has append times, but not its settings.
+    fn needs_fixed_ends(&self, record: &impl Message) -> bool {
+        match self.until {
+            None => self.exit && matches!(record.timestamp(), Timestamp::LogAppendTime(_)),
+            Some(until) => !matches!(until, EndPosition::Time(_)),
+        }
+    }
+
+    /// The end offset of each partition, or the offset of `--until` if that is lower.
+    fn end_offsets(
+        &self,
+        consumer: &BaseConsumer<PrintingConsumerContext>,
+    ) -> anyhow::Result<BTreeMap<i32, i64>> {
+        let (topic, mut ends) = (&self.topics[0], TopicPartitionList::new());
+        for partition in self.partitions(consumer, topic, "--bootstrap-server")? {
+            ends.add_partition_offset(topic, partition, Offset::End)?;
+        }
+        let limit = match self.until {
+            Some(EndPosition::Offset(offset)) => offset,
+            _ => i64::MAX,
+        };
+        let ends = offsets_at_times(consumer, ends)?;
+        let ends = ends.elements();
+        let offsets = ends.iter().filter_map(|end| match end.offset() {
+            Offset::Offset(offset) => Some((end.partition(), offset.min(limit))),
+            _ => None,
+        });
+        Ok(offsets.collect())
+    }
+
+    /// Stops reading the partition of a record that has reached `--until`.
+    fn finish_partition(
+        &self,
+        consumer: &BaseConsumer<PrintingConsumerContext>,
+        record: &impl Message,
+    ) -> anyhow::Result<()> {
+        consumer.context().finish(record.partition());
+        // A pause would outlast a rebalance, after which a member has to find the position again.
+        if self.group.is_none() {
+            let mut partition = TopicPartitionList::new();
+            partition.add_partition(record.topic(), record.partition());
+            consumer.pause(&partition)?;
+        }
+        Ok(())
+    }
+
+    /// Explains a result that may be unexpected. `highest_offset` is that of all records that arrived.
+    fn print_hints(&self, printed: u64, skipped: u64, highest_offset: i64) {
+        // A topic with offsets of this size would have come close to it.
+        if let Some(EndPosition::Offset(until)) = self.until
+            && highest_offset < until / 2
+        {
+            hints::unreached_offset("--until", until);
+        }
+        if self.filter.is_some() && printed == 0 {
+            let starts_at_end = self.offset.is_none() && !self.from_beginning && self.group.is_none();
+            let advice = if starts_at_end {
+                "; add --from-beginning to search the existing records"
+            } else {
+                ""
+            };
+            eprint_line!("ottla: none of {skipped} records matched the filter{advice}");
+        }
+    }
+
     /// Prints records until the limit is reached or `stop` is cancelled, then commits their offsets. Returns their number.
     fn print(
         &self,
@@ -321,12 +456,12 @@ impl ConsumeArgs {
     ) -> anyhow::Result<u64> {
         let printing = consumer.context();
         let mut log_limiter = ErrorRateLimiter::default();
-        let is_lossless = matches!(self.output, RecordEncoding::Json);
-        let mut decoder = self
-            .decode
+        let is_lossless = self.decode && matches!(self.output, RecordEncoding::Json);
+        let mut decoder = (self.decode || self.filter.is_some())
             .then(|| ConsumedRecordDecoder::new(SchemaCodec::new(self.client.target()), is_lossless));
         let mut committed = Instant::now();
-        let mut printed = 0_u64;
+        let (mut printed, mut skipped, mut highest_offset) = (0_u64, 0_u64, 0);
+        let (mut owes_delay_hint, mut fixed_ends) = (self.exit, None);
         let mut last_record = Instant::now();
         while self.count.is_none_or(|count| printed < count) && !stop.is_cancelled() {
             if printing
@@ -353,62 +488,93 @@ impl ConsumeArgs {
             if is_idle && !matches!(event, Some(Ok(_))) {
                 break;
             }
+            let mut end = self.until;
+            if let Some(Ok(message)) = &event {
+                if fixed_ends.is_none() && self.needs_fixed_ends(message) {
+                    fixed_ends = Some(self.end_offsets(consumer)?);
+                }
+                let fixed = fixed_ends
+                    .as_ref()
+                    .and_then(|ends| ends.get(&message.partition()));
+                end = fixed.map(|&offset| EndPosition::Offset(offset)).or(end);
+            }
             match event {
                 None => {
                     printing.flush()?;
-                    if self.exit && printing.has_joined() && printing.is_done(consumer)? {
-                        break;
+                    if owes_delay_hint && last_record.elapsed() >= DELAY_HINT_AFTER {
+                        owes_delay_hint = false;
+                        hints::delivery_delay(&self.client.target(), &self.topics[0]);
                     }
                 }
-                // librdkafka looks up the coordinator of the placeholder group, which assigned partitions do not need.
-                Some(Err(KafkaError::MessageConsumption(RDKafkaErrorCode::GroupAuthorizationFailed)))
-                    if self.group.is_none() => {}
+                Some(Ok(message)) if end.is_some() && printing.is_finished(message.partition()) => {}
+                Some(Ok(message)) if end.is_some_and(|end| end.is_reached_by(&message)) => {
+                    highest_offset = highest_offset.max(message.offset());
+                    self.finish_partition(consumer, &message)?;
+                }
                 Some(Ok(message)) => {
-                    let decoded = decoder
-                        .as_mut()
-                        .map(|decoder| decoder.decode(&message))
-                        .transpose()?;
-                    printing.print(&message, &decoded.unwrap_or_default())?;
-                    printed += 1;
+                    highest_offset = highest_offset.max(message.offset());
+                    let decoded = decoder.as_mut().map(|decoder| decoder.decode(&message));
+                    let decoded = decoded.transpose()?.unwrap_or_default();
+                    if self
+                        .filter
+                        .as_ref()
+                        .is_none_or(|filter| filtering::matches(filter, &message, &decoded))
+                    {
+                        if printed == 0
+                            && !self.decode
+                            && self.console.is_none()
+                            && self.output == RecordEncoding::Text
+                        {
+                            hints::undecoded_value(&message);
+                        }
+                        printing.print(
+                            &message,
+                            &if self.decode {
+                                decoded
+                            } else {
+                                DecodedRecord::default()
+                            },
+                        )?;
+                        printed += 1;
+                    } else {
+                        printing.skip(&message)?;
+                        skipped += 1;
+                    }
                     last_record = Instant::now();
-                }
-                Some(Err(KafkaError::PartitionEOF(partition))) => {
-                    printing.reached_end(partition);
-                    if self.exit && printing.is_done(consumer)? {
-                        break;
+                    if end != Some(EndPosition::Offset(message.offset() + 1)) {
+                        continue;
                     }
+                    self.finish_partition(consumer, &message)?;
                 }
-                Some(Err(error))
-                    if error.rdkafka_error_code() == Some(RDKafkaErrorCode::InconsistentGroupProtocol) =>
-                {
-                    bail!(
-                        "group {} is of another type, such as a share group, or its members use another assignor: choose \
-                         another --group, use --share-group, or see `ottla groups describe`",
-                        self.group.as_deref().unwrap_or_default()
-                    );
-                }
-                Some(Err(error))
-                    if is_of_one_broker(&error) || self.group.is_some() && is_transient(&error) =>
-                {
-                    let text = error.to_string();
-                    if log_limiter.is_due(&text, Instant::now()) {
-                        eprint_line!("ottla: {text}");
-                    }
-                }
-                // librdkafka also reports this while it reconnects, and the event may be older than a new connection.
-                Some(Err(KafkaError::MessageConsumption(RDKafkaErrorCode::AllBrokersDown)))
-                    if consumer
-                        .fetch_metadata(self.topics.first().map(String::as_str), RECONNECT_TIMEOUT)
-                        .is_ok() => {}
+                Some(Err(KafkaError::PartitionEOF(partition))) => printing.reached_end(partition),
                 Some(Err(error)) => {
-                    // The records that were read so far are still printed and committed.
-                    commit_before_exit(consumer)?;
-                    return Err(error).context("reading failed");
+                    if let Err(error) = self.handle_error(consumer, error, &mut log_limiter) {
+                        // The records that were read so far are still printed and committed.
+                        if let Err(commit_error) = commit_before_exit(consumer) {
+                            eprint_line!("ottla: {commit_error:#}");
+                        }
+                        return Err(error);
+                    }
+                    continue;
                 }
+            }
+            if self.is_done(consumer)? {
+                self.print_hints(printed, skipped, highest_offset);
+                break;
             }
         }
         commit_before_exit(consumer).map(|()| printed)
     }
+}
+
+fn metadata(
+    consumer: &BaseConsumer<PrintingConsumerContext>,
+    topic: &str,
+    servers: &str,
+) -> anyhow::Result<Metadata> {
+    let metadata = consumer.fetch_metadata(Some(topic), LOOKUP_TIMEOUT);
+    metadata
+        .with_context(|| format!("the cluster's metadata could not be fetched; is it running at {servers}?"))
 }
 
 /// Replaces each partition's timestamp with the first offset at or after it, or with the end if there is none.
@@ -459,25 +625,6 @@ fn commit_before_exit(consumer: &BaseConsumer<PrintingConsumerContext>) -> anyho
             }
             committed => return committed.context("cannot commit the offsets of the printed records"),
         }
-    }
-}
-
-/// Whether the error concerns a single unreachable broker, whose partitions will fail over. A different error reports
-/// that all brokers are down.
-fn is_of_one_broker(error: &KafkaError) -> bool {
-    let code = error.rdkafka_error_code();
-    matches!(
-        code,
-        Some(RDKafkaErrorCode::BrokerTransportFailure | RDKafkaErrorCode::Resolve)
-    )
-}
-
-/// Whether a group member continues after this error, because brokers may return and topics may be created.
-fn is_transient(error: &KafkaError) -> bool {
-    match error {
-        KafkaError::MessageConsumptionFatal(_) => false,
-        KafkaError::MessageConsumption(code) => !matches!(code, RDKafkaErrorCode::AutoOffsetReset),
-        _ => false,
     }
 }
 

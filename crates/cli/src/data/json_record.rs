@@ -15,6 +15,7 @@ use super::encoding::InputSchemaFields;
 use super::lines::InputRecord;
 use super::record_headers::readable_headers;
 use super::schema_codec::DecodedPart;
+use crate::admin::timestamp;
 use crate::printable::escape_json;
 
 /// Writes a record as one line of JSON, without the line's end.
@@ -72,10 +73,9 @@ fn field(name: &str, bytes: Option<&[u8]>) -> String {
 struct JsonRecord<'a> {
     #[serde(rename = "topic")]
     _topic: Option<IgnoredAny>,
-    #[serde(rename = "offset")]
-    _offset: Option<IgnoredAny>,
+    offset: Option<IgnoredAny>,
     partition: Option<i32>,
-    timestamp: Option<i64>,
+    timestamp: Option<Value>,
     #[serde(borrow, default, deserialize_with = "present")]
     key: Option<&'a RawValue>,
     key_base64: Option<String>,
@@ -119,9 +119,19 @@ pub(super) fn parse_with_schemas(line: &str) -> anyhow::Result<(InputRecord, [In
         record.value.is_some() || record.value_base64.is_some(),
         r#"the record has no "value": write "value":null for a tombstone"#
     );
+    let timestamp = record
+        .timestamp
+        .map(|value| match (value.as_i64(), value.as_str()) {
+            // A line with an offset is the copy of a record, which keeps any timestamp.
+            (Some(millis), _) if record.offset.is_some() => Ok(millis),
+            (Some(number), _) => timestamp::plausible_millis(number),
+            (_, Some(text)) => timestamp::time(text),
+            _ => bail!("{value} is neither whole milliseconds since 1970 nor a time in quotes"),
+        });
+    let timestamp = timestamp.transpose().context(r#""timestamp""#)?;
     for (name, number) in [
         ("partition", record.partition.map(i64::from)),
-        ("timestamp", record.timestamp),
+        ("timestamp", timestamp),
     ] {
         if let Some(number @ ..0) = number {
             bail!(r#""{name}" is {number}: it must not be negative"#);
@@ -144,7 +154,7 @@ pub(super) fn parse_with_schemas(line: &str) -> anyhow::Result<(InputRecord, [In
     ];
     let record = InputRecord {
         partition: record.partition,
-        timestamp: record.timestamp,
+        timestamp,
         key: bytes("key", record.key, record.key_base64)?,
         headers: headers.collect::<anyhow::Result<_>>()?,
         value: bytes("value", record.value, record.value_base64)?,
@@ -224,6 +234,22 @@ mod tests {
             let error = parse(line).expect_err(line).to_string();
             assert!(error.contains(reason), "{line}: {error}");
         }
+    }
+
+    #[test]
+    fn a_timestamp_in_seconds_is_kept_only_in_a_copy() {
+        let timestamp =
+            |fields: &str| parse(&format!(r#"{{"value":"",{fields}}}"#)).map(|record| record.timestamp);
+        let error = timestamp(r#""timestamp":1700000000"#).expect_err("seconds");
+        assert!(format!("{error:#}").contains("write 1700000000000"), "{error:#}");
+        assert_eq!(
+            timestamp(r#""timestamp":1700000000,"offset":0"#).expect("a copy"),
+            Some(1_700_000_000)
+        );
+        assert_eq!(
+            timestamp(r#""timestamp":"1970-01-02""#).expect("a date"),
+            Some(86_400_000)
+        );
     }
 
     fn any_bytes() -> impl Strategy<Value = Option<Vec<u8>>> {

@@ -3,8 +3,12 @@
 pub mod client_errors;
 mod console_format;
 mod consume;
+mod consume_errors;
 mod decoding;
 mod encoding;
+mod end_position;
+mod filtering;
+mod hints;
 mod input_lines;
 mod json_record;
 mod lines;
@@ -25,8 +29,9 @@ use std::path::PathBuf;
 use anyhow::Context;
 use properties::client_file::{bootstrap_servers, read_client_properties};
 use rdkafka::ClientConfig;
+use security::acl::{Operation, ResourceType};
 
-use super::admin::{ConnectionArgs, OutputFormat};
+use super::admin::{self, ConnectionArgs, OutputFormat};
 
 pub(crate) use console_format::ConsoleFormat;
 pub use consume::ConsumeArgs;
@@ -64,7 +69,29 @@ fn configured_servers(config: &ClientConfig) -> &str {
         .unwrap_or_default()
 }
 
+/// The settings with which a gRPC client connects as librdkafka does with `config`, if there are such settings.
+fn admin_config(config: &ClientConfig) -> Option<admin::ClientConfig> {
+    // The map itself hides the passwords.
+    let keys = config.config_map().into_keys();
+    let mut properties = keys
+        .filter_map(|key| Some((key.to_owned(), config.get(key)?.to_owned())))
+        .collect();
+    properties::librdkafka::add_java_keys(&mut properties);
+    admin::ClientConfig::of(&properties).ok()
+}
+
 impl KafkaClientArgs {
+    /// The error for a denied operation, which names the user and the ACL.
+    fn denial(&self, operation: Operation, resource_type: ResourceType, name: &str) -> anyhow::Error {
+        let target = self.target();
+        let config = self
+            .config()
+            .ok()
+            .and_then(|config| admin_config(&config))
+            .or_else(|| target.client_config().ok());
+        anyhow::Error::msg(admin::denial(&target, config, operation, resource_type, name))
+    }
+
     fn config(&self) -> anyhow::Result<ClientConfig> {
         let mut config = ClientConfig::new();
         let properties = self.command_config.as_deref().map(read_client_properties);
@@ -87,7 +114,7 @@ impl KafkaClientArgs {
                 self.target().check_login()?;
             }
         }
-        for (key, value) in super::admin::pairs(&self.properties)? {
+        for (key, value) in admin::pairs(&self.properties)? {
             config.set(key, value);
         }
         Ok(config)

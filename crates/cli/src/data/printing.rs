@@ -21,6 +21,7 @@ use rdkafka::{
     client::OAuthToken,
     consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance},
     error::{KafkaError, RDKafkaErrorCode},
+    topic_partition_list::TopicPartitionListElem,
 };
 
 use super::decoding::DecodedRecord;
@@ -83,6 +84,8 @@ struct ConsumerPositions {
     next: BTreeMap<String, BTreeMap<i32, i64>>,
     /// The partitions that are at their end. Only used when a single topic is consumed.
     at_end: BTreeSet<i32>,
+    /// The partitions that have reached `--until`. Their later records are neither printed nor committed.
+    finished: BTreeSet<i32>,
 }
 
 impl PrintingConsumerContext {
@@ -134,6 +137,18 @@ impl PrintingConsumerContext {
         if printed.to_terminal {
             printed.flush()?;
         }
+        self.advance(&mut printed, message);
+        Ok(())
+    }
+
+    /// Counts a record that the filter has rejected as consumed. It flushes, because the next match may be far away.
+    pub(super) fn skip(&self, message: &impl Message) -> anyhow::Result<()> {
+        let mut printed = self.printed();
+        self.advance(&mut printed, message);
+        printed.flush()
+    }
+
+    fn advance(&self, printed: &mut RecordPrinterState, message: &impl Message) {
         printed.reached.at_end.remove(&message.partition());
         if !matches!(self.commits, OffsetCommitPolicy::None) {
             let next = message.offset() + 1;
@@ -141,7 +156,15 @@ impl PrintingConsumerContext {
                 .reached
                 .printed(message.topic(), message.partition(), next);
         }
-        Ok(())
+    }
+
+    /// Records that a partition has reached `--until`.
+    pub(super) fn finish(&self, partition: i32) {
+        self.printed().reached.finished.insert(partition);
+    }
+
+    pub(super) fn is_finished(&self, partition: i32) -> bool {
+        self.printed().reached.finished.contains(&partition)
     }
 
     /// Records that a partition has been read to its end.
@@ -149,7 +172,7 @@ impl PrintingConsumerContext {
         self.printed().reached.at_end.insert(partition);
     }
 
-    /// Whether everything that is assigned has been read to its end.
+    /// Whether everything that is assigned has been read to its end, or to `--until`.
     pub(super) fn is_done(&self, consumer: &BaseConsumer<Self>) -> anyhow::Result<bool> {
         let assignment = consumer
             .assignment()
@@ -158,7 +181,10 @@ impl PrintingConsumerContext {
         let printed = self.printed();
         Ok(partitions
             .iter()
-            .all(|partition| printed.reached.at_end.contains(&partition.partition())))
+            .map(TopicPartitionListElem::partition)
+            .all(|partition| {
+                printed.reached.at_end.contains(&partition) || printed.reached.finished.contains(&partition)
+            }))
     }
 
     pub(super) fn flush(&self) -> anyhow::Result<()> {
@@ -205,6 +231,7 @@ impl ConsumerPositions {
     fn on_revoked(&mut self, revoked: &TopicPartitionList) {
         for partition in revoked.elements() {
             self.at_end.remove(&partition.partition());
+            self.finished.remove(&partition.partition());
             if let Some(partitions) = self.next.get_mut(partition.topic()) {
                 partitions.remove(&partition.partition());
             }

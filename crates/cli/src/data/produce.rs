@@ -6,7 +6,7 @@ use std::{
     process::ExitCode,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -19,12 +19,13 @@ use rdkafka::{
     error::{KafkaError, RDKafkaErrorCode},
     producer::{BaseRecord, DeliveryResult, Producer as _, ProducerContext, ThreadedProducer},
 };
+use security::acl::{Operation, ResourceType};
 
 use super::encoding::{InputRecordEncoder, SchemaOptions};
 use super::input_lines::InputLines;
 use super::lines::{InputRecord, LineFormat, RecordEncoding};
 use super::schema_codec::SchemaCodec;
-use super::{KafkaClientArgs, configured_servers, json_record, stall, token, unreachable};
+use super::{KafkaClientArgs, hints, json_record, stall, token, unreachable};
 use crate::admin::{OutputFormat, OutputTable};
 use crate::printable::eprint_line;
 use crate::profiles::PARTITIONERS;
@@ -70,6 +71,8 @@ pub(super) struct DeliveryCounts {
     sent: AtomicU64,
     acknowledged: AtomicU64,
     failed: AtomicU64,
+    /// Whether a record has failed for lack of an ACL.
+    is_denied: AtomicBool,
 }
 
 impl DeliveryCounts {
@@ -104,6 +107,14 @@ impl ProducerContext for DeliveryReportContext {
         match result {
             Ok(_) => {
                 self.0.acknowledged.fetch_add(1, Ordering::Relaxed);
+            }
+            Err((error, _)) if error.rdkafka_error_code().is_some_and(is_denial) => {
+                self.0.is_denied.store(true, Ordering::Relaxed);
+                self.0.failed.fetch_add(1, Ordering::Relaxed);
+            }
+            // A fatal error has purged the queue, and is reported at the end.
+            Err((KafkaError::MessageProduction(RDKafkaErrorCode::PurgeQueue), _)) => {
+                self.0.failed.fetch_add(1, Ordering::Relaxed);
             }
             Err((error, message)) => {
                 // Only the first failures are printed. The rest are counted.
@@ -157,6 +168,10 @@ impl ProduceArgs {
                 config.set(key, value);
             }
         }
+        if std::io::stderr().is_terminal() {
+            hints::missing_topic(&self.client.target(), &self.topic);
+        }
+        let mut has_plain_json = false;
         let counts = Arc::new(DeliveryCounts::default());
         let producer: ThreadedProducer<DeliveryReportContext> = config
             .create_with_context(DeliveryReportContext(Arc::clone(&counts)))
@@ -164,7 +179,7 @@ impl ProduceArgs {
         let target = self.client.target();
         stall::watch(Arc::clone(&counts), target, self.topic.clone(), self.partition);
         let watched = Arc::clone(&counts);
-        unreachable::watch(configured_servers(&config), move || watched.settled() > 0);
+        unreachable::watch(&config, move || watched.settled() > 0);
         let max_record_bytes = config.get("message.max.bytes").and_then(|text| text.parse().ok());
         let max_record_bytes = max_record_bytes.unwrap_or(DEFAULT_MAX_RECORD_BYTES);
         let max_line_bytes = max_record_bytes * MAX_LINE_BYTES_PER_RECORD_BYTE;
@@ -180,6 +195,14 @@ impl ProduceArgs {
                              --partitioner crc32 or --partitioner murmur2"
                         );
                     }
+                    if !has_plain_json && record.value.as_ref().is_some_and(|value| value.starts_with(b"{")) {
+                        has_plain_json = true;
+                        hints::unused_schema(&self.client.target(), &self.topic);
+                    }
+                    ensure!(
+                        !counts.is_denied.load(Ordering::Relaxed),
+                        "an earlier record was denied"
+                    );
                     self.send(&producer, &record)?;
                     counts.sent.fetch_add(1, Ordering::Relaxed);
                     progress.set_position(counts.acknowledged());
@@ -203,6 +226,24 @@ impl ProduceArgs {
                 "ottla: {acknowledged} of the {sent} records before line {} were acknowledged",
                 lines.number()
             );
+        }
+        let send_error = input_result
+            .as_ref()
+            .err()
+            .and_then(|error| error.downcast_ref::<KafkaError>()?.rdkafka_error_code());
+        let fatal_error = producer.client().fatal_error().map(|(code, _)| code);
+        if counts.is_denied.load(Ordering::Relaxed)
+            || send_error.into_iter().chain(fatal_error).any(is_denial)
+        {
+            let denial = self
+                .client
+                .denial(Operation::Write, ResourceType::Topic, &self.topic);
+            bail!(
+                "{denial}, or CREATE if the topic does not exist; {acknowledged} records were acknowledged"
+            );
+        }
+        if let Some((_, reason)) = producer.client().fatal_error() {
+            eprint_line!("ottla: the producer has failed: {reason}");
         }
         input_result.with_context(|| format!("line {}", lines.number()))?;
         flushed.context("some records were not acknowledged")?;
@@ -266,6 +307,14 @@ impl ProduceArgs {
             }
         }
     }
+}
+
+/// A user who may write to no topic is already denied a producer id, with the cluster's error code.
+fn is_denial(code: RDKafkaErrorCode) -> bool {
+    matches!(
+        code,
+        RDKafkaErrorCode::TopicAuthorizationFailed | RDKafkaErrorCode::ClusterAuthorizationFailed
+    )
 }
 
 fn missing_partition(topic: &str, partition: i32) -> String {

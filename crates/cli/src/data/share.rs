@@ -3,13 +3,14 @@
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, ensure};
-use kafka_client::{AcquiredBatches, ClientError, LedPartitions, ShareConsumer};
+use anyhow::{Context, anyhow, ensure};
+use kafka_client::{AcquiredBatches, BrokerError, ClientError, LedPartitions, ShareConsumer};
 use protocol::batch::{BatchIterator, HEADER_LEN, TimestampType, verify_crc};
 use protocol::records::{DecompressionLimits, RecordIterator, RequiredOffsetDeltaOrder, open};
 use protocol::{BrokerId, TopicName};
 use rdkafka::Timestamp;
 use rdkafka::message::{Header, OwnedHeaders, OwnedMessage};
+use rdkafka::types::RDKafkaRespErr;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
 use tokio::runtime::Runtime;
@@ -50,7 +51,9 @@ pub(super) fn consume(args: &ConsumeArgs, group: &str, format: RecordFormat) -> 
         .build()
         .context("cannot start the tokio runtime")?;
     for (name, topic) in runtime.block_on(client.metadata(Some(&topics)))?.topics {
-        topic.with_context(|| format!("topic {name}"))?;
+        topic.map_err(|error| {
+            explained(args, &error, name.as_str()).unwrap_or_else(|| anyhow!("topic {name}: {error}"))
+        })?;
     }
     let stop = runtime.block_on(async { signals::watch() })?;
     let is_lossless = matches!(args.output, RecordEncoding::Json);
@@ -76,8 +79,19 @@ pub(super) fn consume(args: &ConsumeArgs, group: &str, format: RecordFormat) -> 
     // A member that cannot leave is removed after its session timeout.
     let _ = runtime.block_on(async { tokio::time::timeout(LEAVE_TIMEOUT, consumer.leave()).await });
     runtime.shutdown_background();
+    if let Err(error) = &outcome
+        && let Some(ClientError::Rejected { error, .. }) = error.downcast_ref()
+        && let Some(mistake) = explained(args, error, &args.topics.join(" or "))
+    {
+        return Err(mistake);
+    }
     outcome.with_context(|| format!("share group {group}"))?;
     Ok(printed)
+}
+
+fn explained(args: &ConsumeArgs, error: &BrokerError, topic: &str) -> Option<anyhow::Error> {
+    let code = RDKafkaRespErr::try_from(i32::from(error.code)).ok()?;
+    Some(args.mistake(code.into(), topic)?.context(error.error_code()?))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -25,10 +25,10 @@ impl StartPosition {
             (_, Ok(offset @ 0..)) => Self::Offset(offset),
             // librdkafka subtracts the count from a negative constant, which must not overflow.
             (_, Ok(negative)) => Self::BeforeEnd(negative.saturating_neg().min(i64::MAX / 2)),
-            _ => Self::Time(time(text, now).ok_or(
-                "expected beginning, end, an offset, -N for the last N records, a time such as 2026-11-21T08:30:00Z \
-                 or s@1795249800000, or an age such as 10m",
-            )?),
+            ("now", _) => Self::Time(now),
+            _ => Self::Time(time(text, now).map_err(|error| {
+                format!("{error}. A position can also be beginning, end, an offset, or an age such as 10m")
+            })?),
         })
     }
 
@@ -43,10 +43,10 @@ impl StartPosition {
     }
 }
 
-fn time(text: &str, now: i64) -> Option<i64> {
+fn time(text: &str, now: i64) -> anyhow::Result<i64> {
     match timestamp::duration(text) {
-        Ok(age) => Some(now.saturating_sub(age).max(0)),
-        Err(_) => timestamp::time(text.strip_prefix("s@").unwrap_or(text)).ok(),
+        Ok(age) => Ok(now.saturating_sub(age).max(0)),
+        Err(_) => timestamp::time(text.strip_prefix("s@").unwrap_or(text)),
     }
 }
 
@@ -65,6 +65,7 @@ mod tests {
             ("s@1500", Some(StartPosition::Time(1500))),
             ("10s", Some(StartPosition::Time(90_000))),
             ("7d", Some(StartPosition::Time(0))),
+            ("s@1795249800", None),
             ("s@-1", None),
             ("yesterday", None),
             ("", None),

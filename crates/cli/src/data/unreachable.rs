@@ -1,38 +1,72 @@
-//! Names the bootstrap servers that cannot be reached. librdkafka retries them silently for minutes.
+//! Explains why the bootstrap servers do not respond. librdkafka retries them silently for minutes.
 
 use std::{thread, time::Duration};
 
 use futures::future::join_all;
-use tokio::time::Instant;
-use transport::{ConnectFailure, Dialer};
+use rdkafka::ClientConfig;
+use rdkafka::producer::{BaseProducer, Producer};
 
-use crate::admin::block_on;
+use super::{admin_config, configured_servers};
+use crate::admin::{ConnectionProblem, block_on, diagnose};
 use crate::printable::eprint_line;
 
 /// How long the client has to reach a broker before the addresses are checked.
 const GRACE_PERIOD: Duration = Duration::from_secs(1);
-const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long librdkafka has to show that it can connect although the check could not.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Prints one warning if none of `servers` can be reached, unless `has_contact` shows that a broker has responded. The
-/// client goes on retrying, because the cluster may be starting.
-pub(super) fn watch(servers: &str, has_contact: impl Fn() -> bool + Send + 'static) {
-    let addresses: Vec<String> = servers.split(',').filter_map(address).collect();
+/// Checks the bootstrap servers once, unless `has_contact` shows that a broker has responded. If none can be reached, it
+/// prints a warning and the client goes on retrying, because the cluster may be starting. If they refuse the client's
+/// settings, it ends the process, whose main thread may be blocked in librdkafka or on its input.
+pub(super) fn watch(config: &ClientConfig, has_contact: impl Fn() -> bool + Send + 'static) {
+    let addresses: Vec<String> = configured_servers(config)
+        .split(',')
+        .filter_map(address)
+        .collect();
+    let config = config.clone();
     thread::spawn(move || {
         thread::sleep(GRACE_PERIOD);
         if has_contact() || addresses.is_empty() {
             return;
         }
-        let checks = block_on(join_all(addresses.iter().map(|address| failure(address))));
-        let failures = checks
+        let settings = admin_config(&config);
+        let checks = block_on(join_all(
+            addresses
+                .iter()
+                .map(|address| diagnose(settings.as_ref(), address)),
+        ));
+        let problems = checks
             .ok()
             .and_then(|checks| checks.into_iter().collect::<Option<Vec<_>>>());
-        if let Some(failures) = failures.filter(|_| !has_contact()) {
+        let mut unreachable = Vec::new();
+        for (address, problem) in addresses.iter().zip(problems.unwrap_or_default()) {
+            match problem {
+                ConnectionProblem::Unreachable(reason) => unreachable.push(format!("{address} ({reason})")),
+                ConnectionProblem::Misconfigured(reason) => {
+                    if cannot_connect(&config) && !has_contact() {
+                        eprint_line!("ottla: {address}: {reason}");
+                        std::process::exit(1);
+                    }
+                    return;
+                }
+            }
+        }
+        if !unreachable.is_empty() && !has_contact() {
             eprint_line!(
                 "ottla: cannot reach {}; retrying. Check --bootstrap-server, and that the cluster is running",
-                failures.join(", ")
+                unreachable.join(", ")
             );
         }
     });
+}
+
+/// Whether librdkafka fails too. Its TLS library accepts some certificates that Ottla's does not.
+fn cannot_connect(config: &ClientConfig) -> bool {
+    let client = config
+        .clone()
+        .set("enable.idempotence", "false")
+        .create::<BaseProducer>();
+    client.is_ok_and(|client| client.client().fetch_cluster_id(CONFIRMATION_TIMEOUT).is_none())
 }
 
 /// Converts an entry of `bootstrap.servers` to `host:port`. librdkafka accepts a scheme, and has defaults for both parts.
@@ -45,22 +79,6 @@ fn address(entry: &str) -> Option<String> {
     let host = if entry.starts_with(':') { "localhost" } else { "" };
     let has_port = entry.contains(':') && !entry.ends_with(']');
     Some(format!("{host}{entry}{}", if has_port { "" } else { ":9092" }))
-}
-
-/// The address and the reason why it cannot be reached, or `None` if something responds there.
-async fn failure(address: &str) -> Option<String> {
-    match Dialer::plain()
-        .check(address, Instant::now() + CHECK_TIMEOUT)
-        .await
-    {
-        Err(
-            reason @ (ConnectFailure::Unresolved
-            | ConnectFailure::Refused
-            | ConnectFailure::TimedOut
-            | ConnectFailure::Other(_)),
-        ) => Some(format!("{address} ({reason})")),
-        _ => None,
-    }
 }
 
 #[cfg(test)]

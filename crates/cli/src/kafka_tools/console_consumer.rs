@@ -104,6 +104,8 @@ impl ConsoleConsumer {
             });
         let consume = ConsumeArgs {
             decode: false,
+            filter: None,
+            until: None,
             share_group: None,
             topics: self
                 .topic

@@ -43,6 +43,16 @@ enum ProfilesCommand {
         #[arg(long, value_parser = PARTITIONERS)]
         partitioner: Option<String>,
     },
+    /// Choose the profile for commands that have no connection option or variable.
+    #[command(after_help = "Example:\n  ottla profiles use prod")]
+    Use {
+        /// The profile's name.
+        #[arg(required_unless_present = "none")]
+        name: Option<String>,
+        /// Use no profile by default.
+        #[arg(long, conflicts_with = "name")]
+        none: bool,
+    },
     /// List the profiles.
     #[command(after_help = "Example:\n  ottla profiles list")]
     List,
@@ -68,20 +78,33 @@ impl ProfilesArgs {
                 store.write(&name, &new_profile(servers, file, partitioner)?)?;
                 vec![name]
             }
+            ProfilesCommand::Use { name, .. } => {
+                store.set_default(name.as_deref())?;
+                store.names()?
+            }
             ProfilesCommand::List => store.names()?,
             ProfilesCommand::Delete { name } => {
                 store.delete(&name)?;
                 store.names()?
             }
         };
-        let mut rows = OutputTable::new(["profile", "bootstrap server", "command config", "partitioner"]);
+        let mut rows = OutputTable::new([
+            "profile",
+            "bootstrap server",
+            "command config",
+            "partitioner",
+            "default",
+        ]);
+        let default = store.default_name()?;
         for name in names {
             let profile = store.read(&name)?;
+            let is_default = default.as_ref() == Some(&name);
             rows.push([
                 name.into(),
                 profile.bootstrap_server.into(),
                 profile.command_config.into(),
                 profile.partitioner.into(),
+                is_default.into(),
             ]);
         }
         rows.print(self.output);

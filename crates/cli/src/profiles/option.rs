@@ -11,6 +11,7 @@ use super::store::{ConnectionProfile, ProfileStore};
 const PROFILE: &str = "profile";
 const BOOTSTRAP_SERVER: &str = "bootstrap_server";
 const COMMAND_CONFIG: &str = "command_config";
+const PROPERTIES: &str = "properties";
 const PARTITIONER: &str = "partitioner";
 
 /// Adds `--profile` to `command` if it has connection options, and likewise to its subcommands.
@@ -27,12 +28,35 @@ pub fn add_option(command: Command) -> Command {
     command.arg(option)
 }
 
-/// Reads the profile that `matches` selects, if any, and makes its values the defaults of `command`. The caller then parses
-/// the arguments again.
+/// Reads the profile that `matches` selects, or else the default one, and makes its values the defaults of `command`. The
+/// caller then parses the arguments again.
 pub fn apply_selected(command: Command, matches: &ArgMatches) -> anyhow::Result<Command> {
-    Ok(match selected(matches) {
-        Some(name) => with_defaults(command, &ProfileStore::of_user()?.read(name)?),
+    let name = match (selected(matches), ProfileStore::of_user()) {
+        (Some(name), _) => Some(name.to_owned()),
+        (None, Ok(store)) if names_no_cluster(&command, matches) => store.default_name()?,
+        (None, _) => None,
+    };
+    Ok(match name {
+        Some(name) => with_defaults(command, &ProfileStore::of_user()?.read(&name)?),
         None => command,
+    })
+}
+
+/// Whether the command has connection options, and none is set. The default profile never completes another cluster's.
+fn names_no_cluster(command: &Command, matches: &ArgMatches) -> bool {
+    if command_config(command).is_some() {
+        let properties = matches.try_get_many::<String>(PROPERTIES).ok().flatten();
+        let names_brokers =
+            |pair: &String| pair.contains("bootstrap.servers") || pair.contains("metadata.broker.list");
+        return !properties.into_iter().flatten().any(names_brokers)
+            && [BOOTSTRAP_SERVER, COMMAND_CONFIG]
+                .iter()
+                .all(|id| !matches.try_contains_id(id).unwrap_or(false));
+    }
+    matches.subcommand().is_some_and(|(name, matches)| {
+        command
+            .find_subcommand(name)
+            .is_some_and(|command| names_no_cluster(command, matches))
     })
 }
 

@@ -5,6 +5,9 @@ use std::{env, fs, io::ErrorKind, path::PathBuf};
 use anyhow::{Context, bail, ensure};
 use serde::{Deserialize, Serialize};
 
+/// The file with the name of the default profile.
+const DEFAULT_FILE: &str = "default";
+
 /// The defaults that a profile gives to the connection options.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -76,7 +79,33 @@ impl ProfileStore {
 
     pub(super) fn delete(&self, name: &str) -> anyhow::Result<()> {
         let path = self.existing_path(name)?;
+        if self.default_name()?.as_deref() == Some(name) {
+            self.set_default(None)?;
+        }
         fs::remove_file(&path).with_context(|| format!("cannot delete {}", path.display()))
+    }
+
+    /// The profile that `ottla profiles use` has chosen.
+    pub(super) fn default_name(&self) -> anyhow::Result<Option<String>> {
+        let path = self.directory.join(DEFAULT_FILE);
+        if !path.exists() {
+            return Ok(None);
+        }
+        let name = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        Ok(Some(name.trim().to_owned()))
+    }
+
+    pub(super) fn set_default(&self, name: Option<&str>) -> anyhow::Result<()> {
+        let path = self.directory.join(DEFAULT_FILE);
+        let changed = match name {
+            Some(name) => {
+                self.existing_path(name)?;
+                fs::write(&path, name)
+            }
+            None if path.exists() => fs::remove_file(&path),
+            None => Ok(()),
+        };
+        changed.with_context(|| format!("cannot change {}", path.display()))
     }
 
     fn path(&self, name: &str) -> anyhow::Result<PathBuf> {

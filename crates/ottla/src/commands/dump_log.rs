@@ -26,7 +26,7 @@ pub(crate) struct DumpLogArgs {
     #[arg(long)]
     verify_index_only: bool,
     /// Stop after this many bytes of a `.log` or `.journal` file.
-    #[arg(long)]
+    #[arg(long, value_parser = cli::unit_options::bytes)]
     max_bytes: Option<u64>,
 }
 

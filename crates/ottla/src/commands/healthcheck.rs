@@ -50,10 +50,10 @@ pub(crate) struct HealthcheckArgs {
     #[arg(long)]
     live: bool,
     /// The response timeout in milliseconds.
-    #[arg(long, default_value_t = 2000, value_name = "MS")]
+    #[arg(long, default_value_t = 2000, value_name = "MS", value_parser = cli::unit_options::millis)]
     timeout: u64,
     /// Retry for up to this many milliseconds until the check succeeds.
-    #[arg(long, default_value_t = 0, value_name = "MS")]
+    #[arg(long, default_value_t = 0, value_name = "MS", value_parser = cli::unit_options::millis)]
     wait: u64,
 }
 

@@ -75,21 +75,25 @@ pub(crate) enum Command {
     Dev(dev::DevArgs),
     /// Create, list, describe and delete topics.
     #[command(after_help = "Example:\n  ottla topics create orders --partitions 6 --replication-factor 3")]
+    #[command(alias = "topic")]
     Topics(admin::TopicsArgs),
     /// List, describe and delete consumer groups, show their lag, and reset their offsets.
     #[command(after_help = "Example:\n  ottla groups lag billing")]
+    #[command(alias = "group")]
     Groups(admin::GroupsArgs),
     /// List, describe and abort transactions, and find hanging ones.
     #[command(after_help = "Example:\n  ottla transactions list --state Ongoing")]
     Transactions(admin::TransactionsArgs),
     /// Describe and alter configurations.
-    #[command(after_help = "Example:\n  ottla configs alter --topic orders --set retention.ms=86400000")]
+    #[command(after_help = "Example:\n  ottla configs alter --topic orders --set retention.ms=7d")]
     Configs(admin::ConfigsArgs),
     /// List, add and remove ACLs, and explain authorization decisions.
     #[command(after_help = "Example:\n  ottla acls list --topic orders")]
+    #[command(alias = "acl")]
     Acls(admin::AclsArgs),
     /// List SCRAM users, and set or remove their passwords.
     #[command(after_help = "Example:\n  ottla users set-password alice")]
+    #[command(alias = "user")]
     Users(users::UsersArgs),
     /// Create, list, renew and expire delegation tokens.
     #[command(after_help = "Example:\n  ottla tokens create --command-config alice.properties")]
@@ -98,10 +102,13 @@ pub(crate) enum Command {
     #[command(after_help = "Example:\n  ottla client-metrics list")]
     ClientMetrics(admin::ClientMetricsArgs),
     /// List, set and remove quotas for users, clients and IP addresses.
-    #[command(after_help = "Example:\n  ottla quotas set --user alice producer_byte_rate=1048576")]
+    #[command(after_help = "Example:\n  ottla quotas set --user alice producer_byte_rate=1MiB")]
+    #[command(alias = "quota")]
     Quotas(admin::QuotasArgs),
-    /// Make topics, users, ACLs and quotas match YAML files.
-    #[command(after_help = "Example:\n  ottla apply -f cluster.yaml --dry-run")]
+    /// Make topics, users, ACLs and quotas match YAML files, or export them as such files.
+    #[command(
+        after_help = "Examples:\n  ottla apply --export cluster.yaml\n  ottla apply -f cluster.yaml --dry-run"
+    )]
     Apply(admin::ApplyArgs),
     /// Show the nodes of the cluster.
     #[command(after_help = "Example:\n  ottla cluster describe --bootstrap-server broker-1:9092")]
@@ -117,6 +124,7 @@ pub(crate) enum Command {
     Top(admin::TopArgs),
     /// List, describe, drain, shut down, decommission and unregister brokers.
     #[command(after_help = "Example:\n  ottla brokers list")]
+    #[command(alias = "broker")]
     Brokers(admin::BrokersArgs),
     /// Show and change the cluster's finalized feature levels.
     #[command(after_help = "Example:\n  ottla features upgrade --dry-run")]
@@ -151,9 +159,11 @@ pub(crate) enum Command {
     Consume(data::ConsumeArgs),
     /// Register, list, check and delete Avro, Protobuf and JSON schemas.
     #[command(after_help = "Example:\n  ottla schemas register orders-value order.avsc")]
+    #[command(alias = "schema")]
     Schemas(admin::SchemasArgs),
     /// Save the connection options of clusters under names, for --profile.
     #[command(after_help = "Example:\n  ottla profiles set prod -b broker-1:9092\n  ottla profiles list")]
+    #[command(alias = "profile")]
     Profiles(cli::profiles::ProfilesArgs),
     /// Print segment files of a log.
     #[command(after_help = "Example:\n  ottla dump-log --print-data-log orders-0/00000000000000000000.log")]

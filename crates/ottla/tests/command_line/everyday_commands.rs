@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::TIMEOUT;
 
-fn run(mut command: Command, input: &str) -> Output {
+pub(crate) fn run(mut command: Command, input: &str) -> Output {
     command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -175,6 +175,16 @@ fn a_profile_overrides_the_environment_and_a_flag_overrides_the_profile() {
     assert!(error.contains("names no broker"), "{error}");
     let error = fail(with_home("topics list --profile prod"), "");
     assert!(error.contains("the profiles are dev"), "{error}");
+
+    succeed(with_home("profiles use dev"), "");
+    let mut overridden = with_home("topics list");
+    overridden.env_remove("OTTLA_COMMAND_CONFIG");
+    assert!(fail(overridden, "").contains("not an address"));
+    let mut by_default = with_home("topic list");
+    by_default
+        .env_remove("OTTLA_BOOTSTRAP_SERVER")
+        .env_remove("OTTLA_COMMAND_CONFIG");
+    assert!(succeed(by_default, "").contains("profiled"));
 }
 
 #[test]
@@ -234,6 +244,13 @@ fn records_of_all_three_formats_round_trip_through_the_registry() {
             [order]
         );
 
+        assert_eq!(
+            consume(
+                &node,
+                &format!("{format} --until end --filter json.total.cents<0 -f %o")
+            ),
+            ["0"]
+        );
         let lines = consume(&node, &format!("{format} -o beginning --decode --output json"));
         ottla(&format!("produce {format}-copy --input json"), &lines[0]);
         let stored = |topic: &str| {
@@ -277,4 +294,54 @@ fn records_of_all_three_formats_round_trip_through_the_registry() {
         json!([{"subject": "avro-value", "version": 2, "id": 5, "type": "AVRO", "deleted": false}])
     );
     assert_eq!(ottla("schemas get --id 5", ""), "\"string\"\n");
+}
+
+#[test]
+fn a_filter_and_an_end_position_select_records() {
+    let node = DevNode::shared();
+    create_with_records(&node, "ranged");
+    assert_eq!(consume(&node, "ranged --until 1"), ["0", "1"]);
+    assert_eq!(
+        consume(&node, "ranged -o 1 --until 1970-01-01T00:00:03Z"),
+        ["2", "3"]
+    );
+    assert_eq!(
+        consume(
+            &node,
+            "ranged --until 99 --filter value==0||partition==1&&offset>1"
+        ),
+        ["0", "5"]
+    );
+    assert!(
+        fail(command(&node, "consume ranged --filter offset=>1"), "").contains("`=>` is not an operator")
+    );
+    // Rejected records are committed, but not those from the end position on.
+    assert_eq!(
+        consume(&node, "ranged --group ranged --until 2 --filter value==0"),
+        ["0"]
+    );
+    assert_eq!(super::committed(&node, "ranged", "ranged"), Some(2));
+}
+
+#[test]
+fn settings_have_units_and_a_topic_has_a_summary() {
+    let node = DevNode::shared();
+    let ottla = |words: &str| succeed(command(&node, words), "");
+    ottla("topics create summed -p 1 --config retention.ms=2w");
+    ottla("configs alter --topic summed --set retention.bytes=10GiB");
+    succeed(command(&node, "produce summed"), "a\nb\n");
+    assert!(ottla("configs describe --topic summed").contains("10737418240 (10GiB)"));
+    assert!(ottla("configs describe --topic summed --output json").contains(r#""1209600000""#));
+    // On a busy machine, a lookup may miss its time limit.
+    let deadline = std::time::Instant::now() + TIMEOUT;
+    loop {
+        let summary = ottla("topics describe summed");
+        if ["2, counted", "14d, up to 10GiB", "B before replication"]
+            .iter()
+            .all(|text| summary.contains(text))
+        {
+            break;
+        }
+        assert!(std::time::Instant::now() < deadline, "{summary}");
+    }
 }

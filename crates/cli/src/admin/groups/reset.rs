@@ -44,9 +44,9 @@ struct ResetTarget {
     /// To this offset, or the nearest valid offset if it is out of range.
     #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     to_offset: Option<i64>,
-    /// To the first record at or after this time: `2026-11-21T08:30:00Z`, `2026-11-21T09:30:00.250+01:00`, or
-    /// milliseconds since 1970. A time without a zone, `2026-11-21T08:30:00.000`, is UTC.
-    #[arg(long, value_name = "TIME", value_parser = timestamp::time)]
+    /// To the first record at or after this time: `2026-11-21`, `"2026-11-21 08:30"`, `2026-11-21T09:30:00.250+01:00`, or
+    /// milliseconds since 1970. A time without a zone is UTC.
+    #[arg(long, visible_alias = "to-datetime", value_name = "TIME", value_parser = timestamp::time)]
     to_timestamp: Option<i64>,
     /// To the first record no older than this duration: `90s`, `30m`, `2h30m`, `7d`, or ISO 8601 (`PT2H30M`, `P7D`).
     #[arg(long, value_name = "DURATION", value_parser = timestamp::duration)]

@@ -21,6 +21,7 @@ pub(super) struct CheckArgs {
     source: SourceArgs,
     /// The throughput that the estimate of the copy time assumes, in bytes per second.
     #[arg(long, value_name = "BYTES_PER_SECOND", default_value = "104857600")]
+    #[arg(value_parser = |text: &str| anyhow::Ok(NonZeroU64::try_from(crate::unit_options::bytes(text)?)?))]
     copy_rate: NonZeroU64,
 }
 

@@ -38,7 +38,7 @@ pub(crate) fn encoded(name: &str) -> String {
 
 /// A connection to one broker's registry.
 #[derive(Debug)]
-pub(crate) struct RegistryClient(pub(super) AuthenticatedChannel);
+pub(crate) struct RegistryClient(pub(in crate::admin) AuthenticatedChannel);
 
 impl RegistryClient {
     pub(crate) async fn connect(target: &ConnectionArgs) -> anyhow::Result<Self> {
@@ -82,12 +82,6 @@ impl RegistryClient {
         }
         match serde_json::from_slice::<RegistryError>(&body) {
             Ok(error) => Err(error.into()),
-            Err(_) if status == StatusCode::UNAUTHORIZED => {
-                bail!(
-                    "authentication is required, and your credentials are missing or wrong: pass a file with them to \
-                     --command-config"
-                )
-            }
             Err(_) if status == StatusCode::NOT_FOUND => {
                 bail!("the server has no schema registry; use a broker's client port, or upgrade the broker")
             }

@@ -37,7 +37,8 @@ pub struct TopArgs {
     bootstrap: BootstrapOptions,
     /// The refresh interval in seconds.
     // Brokers have no rates for looks that are more than a minute apart.
-    #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=30))]
+    #[arg(long, value_name = "SECONDS", default_value_t = 2)]
+    #[arg(value_parser = |text: &str| crate::unit_options::seconds(text, 1..=30))]
     interval: u64,
 }
 

@@ -52,7 +52,7 @@ pub(in crate::admin::mirror) struct CreateArgs {
     follow_retention: bool,
 }
 
-/// Parses a rate such as `1048576` or `1M`.
+/// Parses a rate such as `1048576`, `1M` or `1MiB`.
 pub(super) fn bytes_per_second(text: &str) -> Result<u64, String> {
     let mut units = [(['K', 'k'], 10), (['M', 'm'], 20), (['G', 'g'], 30)].into_iter();
     let scaled = units.find_map(|(suffix, shift)| Some((text.strip_suffix(suffix)?, shift)));
@@ -61,7 +61,8 @@ pub(super) fn bytes_per_second(text: &str) -> Result<u64, String> {
         .parse::<u64>()
         .ok()
         .and_then(|number| number.checked_mul(1 << shift));
-    rate.ok_or_else(|| "expected bytes per second, such as 500K or 20M".to_owned())
+    rate.or_else(|| human_units::size::parse_rate(text).ok()?.try_into().ok())
+        .ok_or_else(|| "expected bytes per second, such as 500K or 20M".to_owned())
 }
 
 impl CreateArgs {
@@ -159,7 +160,7 @@ mod tests {
             ["0", "500k", "20M"].map(bytes_per_second),
             [Ok(0), Ok(512_000), Ok(20 << 20)]
         );
-        for invalid in ["", "M", "-1", "1.5M", "20MB", "99999999999999G"] {
+        for invalid in ["", "M", "-1", "1.5M", "20Mbit", "99999999999999G"] {
             assert!(bytes_per_second(invalid).is_err(), "{invalid}");
         }
     }

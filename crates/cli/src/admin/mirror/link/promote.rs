@@ -20,7 +20,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(super) struct TimeoutArgs {
     /// How long to wait before giving up.
-    #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = clap::value_parser!(u64).range(..=604_800))]
+    #[arg(long, value_name = "SECONDS", default_value_t = 600)]
+    #[arg(value_parser = |text: &str| crate::unit_options::seconds(text, 0..=604_800))]
     timeout: u64,
 }
 

@@ -1,0 +1,107 @@
+//! Decides which errors end `ottla consume`. A member that runs until it is stopped waits for a missing topic or ACL, but
+//! one that was told to end does not.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, anyhow, bail};
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use security::acl::{Operation, ResourceType};
+
+use super::ConsumeArgs;
+use super::client_errors::ErrorRateLimiter;
+use super::printing::PrintingConsumerContext;
+use crate::printable::eprint_line;
+
+/// How long a consumer without a group waits for any broker to return.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+
+impl ConsumeArgs {
+    /// Explains an error that only a person can correct. Returns `None` for any other.
+    pub(super) fn mistake(&self, code: RDKafkaErrorCode, topic: &str) -> Option<anyhow::Error> {
+        let group = self.group.as_ref().or(self.share_group.as_ref());
+        Some(match code {
+            RDKafkaErrorCode::TopicAuthorizationFailed => {
+                self.client.denial(Operation::Read, ResourceType::Topic, topic)
+            }
+            RDKafkaErrorCode::GroupAuthorizationFailed => {
+                self.client.denial(Operation::Read, ResourceType::Group, group?)
+            }
+            // A pattern may match a topic later.
+            RDKafkaErrorCode::UnknownTopicOrPartition | RDKafkaErrorCode::UnknownTopic
+                if !topic.contains('^') =>
+            {
+                anyhow!("topic {topic} does not exist; `ottla topics list` shows the topics")
+            }
+            RDKafkaErrorCode::InvalidTopic => anyhow!("{topic:?} is not a valid topic name"),
+            RDKafkaErrorCode::InvalidGroupId
+            | RDKafkaErrorCode::InvalidSessionTimeout
+            | RDKafkaErrorCode::GroupMaxSizeReached => {
+                anyhow!("cannot join the group {:?}: {code}", group?)
+            }
+            _ => return None,
+        })
+    }
+
+    /// Reports an error of the consumer, and fails if the command cannot go on.
+    pub(super) fn handle_error(
+        &self,
+        consumer: &BaseConsumer<PrintingConsumerContext>,
+        error: KafkaError,
+        log_limiter: &mut ErrorRateLimiter,
+    ) -> anyhow::Result<()> {
+        let code = error.rdkafka_error_code();
+        match (code, &self.group) {
+            // librdkafka looks up the coordinator of the placeholder group, which assigned partitions do not need.
+            (Some(RDKafkaErrorCode::GroupAuthorizationFailed), None) => return Ok(()),
+            // librdkafka also reports this while it reconnects, and the event may be older than a new connection.
+            (Some(RDKafkaErrorCode::AllBrokersDown), None)
+                if consumer
+                    .fetch_metadata(self.topics.first().map(String::as_str), RECONNECT_TIMEOUT)
+                    .is_ok() =>
+            {
+                return Ok(());
+            }
+            (Some(RDKafkaErrorCode::InconsistentGroupProtocol), Some(group)) => bail!(
+                "group {group} is of another type, such as a share group, or its members use another assignor: choose \
+                 another --group, use --share-group, or see `ottla groups describe`"
+            ),
+            _ => {}
+        }
+        let is_retried = is_of_one_broker(&error) || self.group.is_some() && is_transient(&error);
+        if is_retried && !log_limiter.is_due(&error.to_string(), Instant::now()) {
+            return Ok(());
+        }
+        // Scripts rely on Kafka's console consumer to wait for its topic.
+        let waits_for_topic =
+            self.console.is_some() && code == Some(RDKafkaErrorCode::UnknownTopicOrPartition);
+        let is_told_to_end = (self.exit || self.count.is_some()) && !waits_for_topic;
+        // The error does not say which topic it is about.
+        match code.and_then(|code| self.mistake(code, &self.topics.join(" or "))) {
+            Some(mistake) if is_told_to_end || !is_retried => return Err(mistake),
+            Some(mistake) => eprint_line!("ottla: {mistake}; retrying"),
+            None if is_retried => eprint_line!("ottla: {error}"),
+            None => return Err(error).context("reading failed"),
+        }
+        Ok(())
+    }
+}
+
+/// Whether the error concerns a single unreachable broker, whose partitions will fail over. A different error reports
+/// that all brokers are down.
+fn is_of_one_broker(error: &KafkaError) -> bool {
+    let code = error.rdkafka_error_code();
+    matches!(
+        code,
+        Some(RDKafkaErrorCode::BrokerTransportFailure | RDKafkaErrorCode::Resolve)
+    )
+}
+
+/// Whether a group member continues after this error, because brokers may return and topics may be created.
+fn is_transient(error: &KafkaError) -> bool {
+    match error {
+        KafkaError::MessageConsumptionFatal(_) => false,
+        KafkaError::MessageConsumption(code) => !matches!(code, RDKafkaErrorCode::AutoOffsetReset),
+        _ => false,
+    }
+}
