@@ -200,7 +200,19 @@ pub(super) async fn retry_truncated_batch(cluster: &Cluster, probe: &mut Probe, 
     probe.write(former, -1, 100).await;
     let (committed, batch) = (probe.expected.clone(), probe.first_batch_of(producer));
     let blocked = cluster.isolate(&[cluster.broker(former)], REPLICATION_PORT);
-    let _ = timeout(Duration::from_millis(200), probe.produce(former, 11, &batch)).await;
+    // The second attempt is a duplicate, which must wait for the followers too.
+    for _ in 0..2 {
+        let mut client = probe.another(cluster, rng);
+        if timeout(Duration::from_millis(200), client.produce(former, 11, &batch))
+            .await
+            .is_ok()
+        {
+            report::fail(
+                "acknowledged-before-durable",
+                "probe acknowledges a batch that no follower has",
+            );
+        }
+    }
     for _ in 0..3 {
         probe.write(former, 1, 100).await;
     }

@@ -56,6 +56,7 @@ pub(crate) async fn exercise(cluster: &Cluster, rng: &mut StdRng) {
         transactions::lose_coordinator_before_last_marker,
         transactions::lose_decision,
         transactions::lose_marker,
+        transactions::truncate_after_abort,
     ];
     episodes.shuffle(rng);
     for (name, episode) in episodes {

@@ -143,3 +143,24 @@ pub(super) async fn abandon_transaction(cluster: &Cluster, probe: &mut Probe, rn
     probe.expect_aborted_except(committed);
     probe.expect_records("no-progress").await;
 }
+
+/// A former leader truncates a segment that holds an aborted transaction. It must still report that transaction.
+pub(super) async fn truncate_after_abort(cluster: &Cluster, probe: &mut Probe, rng: &mut StdRng) {
+    let mut producer = probe.start_producer().await;
+    let replicas @ [former, successor, _] = shuffled_brokers(rng);
+    probe.create(&replicas, &[]).await;
+    probe.write(former, -1, 100).await;
+    let committed = probe.expected.clone();
+    probe.write_in_transaction(former, producer).await;
+    probe.end_transaction(&mut producer, false).await;
+    probe.expect_aborted_except(committed.clone());
+    probe.expect_records("aborted-read").await;
+    let blocked = cluster.isolate(&[cluster.broker(former)], REPLICATION_PORT);
+    probe.write(former, 1, 100).await;
+    probe.expected = committed;
+    probe.try_elect(cluster, successor).await;
+    drop(blocked);
+    probe.elect(cluster, successor).await;
+    probe.write(successor, -1, 100).await;
+    probe.expect_records("aborted-read").await;
+}
