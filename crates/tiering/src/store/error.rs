@@ -101,7 +101,8 @@ impl StoreError {
             }
             StoreErrorKind::NoBucket => "Create the bucket, or correct ottla.tier.url",
             StoreErrorKind::Missing | StoreErrorKind::Damaged => {
-                "Restore the object from an earlier version or a copy, or delete its records with DeleteRecords"
+                "Restore the object from an earlier version or a copy, or delete its records with DeleteRecords. \
+                 Before you delete them, save any stray replica of the partition (`ottla brokers describe`), which may hold them"
             }
         }
     }
