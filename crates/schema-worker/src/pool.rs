@@ -31,10 +31,12 @@ pub enum WorkerQueue {
     Validation,
     /// Searches and fetches that decode records.
     Decoding,
+    /// Records that are produced as JSON through the REST Proxy API.
+    Encoding,
 }
 
 /// The most workers of each [`WorkerQueue`], in its order.
-const WORKERS: [usize; 5] = [2, 1, 1, 1, 2];
+const WORKERS: [usize; 6] = [2, 1, 1, 1, 2, 2];
 
 #[derive(Debug)]
 struct QueueState {

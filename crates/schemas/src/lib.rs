@@ -26,6 +26,6 @@ pub mod tasks;
 
 pub use definition::{SchemaDefinition, SchemaReference, SchemaType};
 pub use error::{RegistryError, RegistryErrorCode};
-pub use parsed::ParsedSchema;
+pub use parsed::{JsonStyle, ParsedSchema};
 pub use registry::{Registry, RegistryRecord, SchemaVersion, UnreadableRecordError};
 pub use source::{SchemaOrigin, SchemaSource};

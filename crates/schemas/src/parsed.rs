@@ -12,6 +12,18 @@ use crate::limits::PAYLOAD_BYTES;
 use crate::protobuf::{PrintStyle, ProtobufSchema};
 use crate::{RegistryError, SchemaDefinition, SchemaOrigin, SchemaSource, SchemaType, json};
 
+/// The JSON form of Avro and Protobuf values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum JsonStyle {
+    /// As in their specifications. Avro wraps each branch of a union except null as `{"type": value}`, and gives a decimal as
+    /// bytes. Its input may also have unwrapped branches, and numbers for decimals. Protobuf has names in camel case, and
+    /// quotes 64-bit integers.
+    Standard,
+    /// A form that is easier to filter and to type. Avro wraps a union only if it has several branches other than null. A
+    /// decimal is a number, or a string if it has more than 15 digits. Protobuf keeps the schema's names, and quotes no integer.
+    Readable,
+}
+
 #[derive(Debug)]
 enum Format {
     Avro(AvroSchema),
@@ -167,10 +179,14 @@ impl ParsedSchema {
 
     /// Converts a payload without its schema id to JSON on one line.
     pub fn decode(&self, body: &[u8]) -> Result<String, String> {
+        self.decode_as(body, JsonStyle::Readable)
+    }
+
+    pub(crate) fn decode_as(&self, body: &[u8], style: JsonStyle) -> Result<String, String> {
         check_payload_size(body)?;
         match &self.format {
-            Format::Avro(schema) => schema.decode(body),
-            Format::Protobuf(schema) => schema.decode(body),
+            Format::Avro(schema) => schema.decode(body, style),
+            Format::Protobuf(schema) => schema.decode(body, style),
             Format::Json(_) => {
                 let text: &serde_json::value::RawValue =
                     serde_json::from_slice(body).map_err(json::not_json)?;
@@ -191,6 +207,16 @@ impl ParsedSchema {
 
     /// Converts JSON to a payload with this schema's `id`. `message` names a Protobuf message other than the first.
     pub fn encode(&self, id: i32, message: Option<&str>, text: &str) -> Result<Vec<u8>, String> {
+        self.encode_as(id, message, text, JsonStyle::Readable)
+    }
+
+    pub(crate) fn encode_as(
+        &self,
+        id: i32,
+        message: Option<&str>,
+        text: &str,
+        style: JsonStyle,
+    ) -> Result<Vec<u8>, String> {
         let value = json::parse(text)?;
         json::check_unique_keys(text)?;
         let mut payload = vec![0];
@@ -203,7 +229,7 @@ impl ParsedSchema {
                     self.schema_type()
                 ));
             }
-            Format::Avro(schema) => schema.encode(&value, text, &mut payload)?,
+            Format::Avro(schema) => schema.encode(&value, text, style, &mut payload)?,
             Format::Json(schema) => {
                 schema.check_precision(&value, text)?;
                 schema.validate(&value)?;
@@ -308,6 +334,22 @@ mod tests {
         ] {
             let payload = schema.encode(1, None, text).unwrap();
             assert_eq!(schema.decode(&payload[5..]).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn standard_avro_json_wraps_nullable_values_and_gives_decimals_as_bytes() {
+        let schema = stored(
+            SchemaType::Avro,
+            r#"["null",{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}]"#,
+        );
+        for text in [r#"{"bytes":"12"}"#, r#""12""#, "125.94"] {
+            let payload = schema.encode_as(1, None, text, JsonStyle::Standard).unwrap();
+            assert_eq!(payload[5..], [2, 4, b'1', b'2']);
+            assert_eq!(
+                schema.decode_as(&payload[5..], JsonStyle::Standard).unwrap(),
+                r#"{"bytes":"12"}"#
+            );
         }
     }
 

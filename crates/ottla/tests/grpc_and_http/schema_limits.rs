@@ -6,6 +6,7 @@ use std::time::Duration;
 use harness::server_node::ottla;
 use protocol::grpc::v1::NewRecord;
 use schema_worker::{CpuAccount, SchemaWorkers, WorkerQueue};
+use schemas::JsonStyle::Readable;
 use schemas::tasks::{SchemaTask, TaskRunner};
 use schemas::{RegistryError, SchemaDefinition, SchemaOrigin, SchemaReference, SchemaSource, SchemaType};
 use serde_json::{Value, json};
@@ -49,7 +50,9 @@ fn with_imports(files: i32) -> SchemaSource {
 
 fn decode_with_imports(files: i32, runner: &dyn TaskRunner) -> Result<(), RegistryError> {
     assert_eq!(
-        with_imports(files).decode(runner, &[&[0]])?[0].json.as_deref(),
+        with_imports(files).decode(runner, &[&[0]], Readable)?[0]
+            .json
+            .as_deref(),
         Ok("{}")
     );
     Ok(())
@@ -224,7 +227,9 @@ fn a_stored_schema_beyond_the_limits_still_loads_for_producers() {
         let workers = workers(TIMEOUT);
         for (queue, loads) in [(WorkerQueue::Submissions, false), (WorkerQueue::Validation, true)] {
             let source = source.clone();
-            let result = workers.run(queue, move |runner| source.decode(runner, &[])).await;
+            let result = workers
+                .run(queue, move |runner| source.decode(runner, &[], Readable))
+                .await;
             assert_eq!(result.is_ok(), loads, "{queue:?}: {result:?}");
         }
     });

@@ -6,6 +6,7 @@
 use serde::Serialize;
 
 use super::{AvroSchema, AvroType, EXACT_DIGITS, TypeIndex, decimal};
+use crate::JsonStyle;
 use crate::limits::{JSON_DEPTH, decoded_bytes};
 use crate::payload::read_zigzag;
 
@@ -13,6 +14,7 @@ const TRUNCATED: &str = "the data ends in the middle of a value";
 
 struct AvroDecoder<'a> {
     schema: &'a AvroSchema,
+    style: JsonStyle,
     input: &'a [u8],
     json: Vec<u8>,
     /// The most bytes of JSON.
@@ -20,9 +22,10 @@ struct AvroDecoder<'a> {
 }
 
 impl AvroSchema {
-    pub(crate) fn decode(&self, body: &[u8]) -> Result<String, String> {
+    pub(crate) fn decode(&self, body: &[u8], style: JsonStyle) -> Result<String, String> {
         let mut decoder = AvroDecoder {
             schema: self,
+            style,
             input: body,
             json: Vec::new(),
             limit: decoded_bytes(body.len()),
@@ -86,7 +89,7 @@ impl<'a> AvroDecoder<'a> {
 
     fn write_bytes(&mut self, bytes: &[u8], decimal_scale: Option<usize>) {
         let text = || bytes.iter().copied().map(char::from).collect::<String>();
-        let Some(scale) = decimal_scale else {
+        let Some(scale) = decimal_scale.filter(|_| self.style == JsonStyle::Readable) else {
             return self.write(text());
         };
         let Some(number) = decimal::to_text(bytes, scale) else {
@@ -174,7 +177,8 @@ impl<'a> AvroDecoder<'a> {
             }
             AvroType::Union(branches) => {
                 let branch = *self.choice(branches)?;
-                if schema.is_wrapped(branches) && !matches!(schema.types[branch], AvroType::Null) {
+                let is_wrapped = self.style == JsonStyle::Standard || schema.is_wrapped(branches);
+                if is_wrapped && !matches!(schema.types[branch], AvroType::Null) {
                     self.json.push(b'{');
                     self.write(schema.types[branch].name());
                     self.json.push(b':');

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use serde_json::Value;
 
 use super::{AvroField, AvroSchema, AvroType, EXACT_DIGITS, TypeIndex, decimal};
+use crate::JsonStyle;
 use crate::compatibility::{StepBudget, TooComplexError};
 use crate::json::{self, excerpt};
 use crate::limits::{DECODED_BYTES, JSON_DEPTH};
@@ -12,6 +13,7 @@ use crate::payload::write_zigzag;
 
 struct AvroEncoder<'a> {
     schema: &'a AvroSchema,
+    style: JsonStyle,
     out: &'a mut Vec<u8>,
     /// Bounds the backtracking in nested unions.
     budget: &'a mut StepBudget,
@@ -23,7 +25,13 @@ struct AvroEncoder<'a> {
 
 impl AvroSchema {
     /// Encodes `value`, which was parsed from `text`.
-    pub(crate) fn encode(&self, value: &Value, text: &str, out: &mut Vec<u8>) -> Result<(), String> {
+    pub(crate) fn encode(
+        &self,
+        value: &Value,
+        text: &str,
+        style: JsonStyle,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
         if matches!(self.types[self.root], AvroType::Bytes { decimal_scale: None }) {
             // Confluent's serializers write a plain `bytes` schema without a length.
             out.extend(raw_bytes(value)?);
@@ -31,6 +39,7 @@ impl AvroSchema {
         }
         let mut encoder = AvroEncoder {
             schema: self,
+            style,
             out,
             budget: &mut StepBudget::default(),
             rounded: json::rounded_numbers(text),
@@ -47,6 +56,7 @@ impl AvroSchema {
     ) -> Result<bool, TooComplexError> {
         let mut encoder = AvroEncoder {
             schema: self,
+            style: JsonStyle::Readable,
             out: &mut Vec::new(),
             budget,
             rounded: HashSet::new(),
@@ -108,7 +118,9 @@ impl AvroEncoder<'_> {
     ) -> Result<Vec<u8>, String> {
         let bytes = match (decimal_scale, value.get("bytes")) {
             (Some(_), Some(wrapped)) => raw_bytes(wrapped)?,
-            (Some(scale), None) if !self.is_default => {
+            (Some(scale), None)
+                if !self.is_default && (self.style == JsonStyle::Readable || value.is_number()) =>
+            {
                 self.decimal(value, scale, size.unwrap_or(0).min(DECODED_BYTES))?
             }
             _ => raw_bytes(value)?,
@@ -269,7 +281,8 @@ impl AvroEncoder<'_> {
                 inner,
             ))
         });
-        let (before, after) = if self.schema.is_wrapped(branches) {
+        let is_standard = self.style == JsonStyle::Standard && !self.is_default;
+        let (before, after) = if is_standard || self.schema.is_wrapped(branches) {
             (named, None)
         } else {
             (None, named)

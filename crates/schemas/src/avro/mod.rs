@@ -2,10 +2,6 @@
 //!
 //! A schema is a graph, because a record may contain itself. Its types are stored in one vector and refer to each other by
 //! index.
-//!
-//! The JSON form of a value is Avro's own, with two changes that make it easier to filter and to type. A union is wrapped as
-//! `{"type": value}` only if it has several branches other than null. A decimal is a number, or a string if it has more
-//! than 15 digits.
 
 mod compatibility;
 mod decimal;
@@ -139,7 +135,7 @@ impl AvroSchema {
         self.types[self.root].name()
     }
 
-    /// Whether the JSON form of a union names the branch.
+    /// Whether the readable form of a union names the branch.
     fn is_wrapped(&self, branches: &[TypeIndex]) -> bool {
         let is_null = |branch: &TypeIndex| matches!(self.types[*branch], AvroType::Null);
         branches.len() > 2 || (branches.len() == 2 && !branches.iter().any(is_null))

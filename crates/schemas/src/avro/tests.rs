@@ -2,6 +2,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::AvroSchema;
+use crate::JsonStyle::Readable;
 use crate::compatibility::StepBudget;
 use crate::{SchemaOrigin, json};
 
@@ -15,7 +16,9 @@ fn record(fields: Value) -> Value {
 
 fn encode(schema: &AvroSchema, text: &str) -> Result<Vec<u8>, String> {
     let mut out = Vec::new();
-    schema.encode(&json::parse(text)?, text, &mut out).map(|()| out)
+    schema
+        .encode(&json::parse(text)?, text, Readable, &mut out)
+        .map(|()| out)
 }
 
 fn everything() -> AvroSchema {
@@ -172,7 +175,7 @@ fn the_encoding_is_that_of_the_specification() {
     let array = parse(&json!({"type": "array", "items": "long"})).unwrap();
     assert_eq!(encode(&array, "[3,27]").unwrap(), [4, 6, 0x36, 0]);
     assert_eq!(
-        array.decode(&[3, 4, 6, 0x36, 0]).unwrap(),
+        array.decode(&[3, 4, 6, 0x36, 0], Readable).unwrap(),
         "[3,27]",
         "a block with its size"
     );
@@ -185,9 +188,12 @@ fn values_survive_a_round_trip() {
     let text = format!(
         r#"{{"id":-9007199254740993,"price":-1.28,"ratio":0.1,"tags":{{"k":["ÿ"]}},"kind":"B","either":{{"long":1}},"next":{inner}}}"#
     );
-    assert_eq!(schema.decode(&encode(&schema, &text).unwrap()).unwrap(), text);
+    assert_eq!(
+        schema.decode(&encode(&schema, &text).unwrap(), Readable).unwrap(),
+        text
+    );
     let defaults = schema
-        .decode(&encode(&schema, r#"{"id":1,"either":5}"#).unwrap())
+        .decode(&encode(&schema, r#"{"id":1,"either":5}"#).unwrap(), Readable)
         .unwrap();
     assert!(
         defaults.contains(r#""price":0.01"#) && defaults.contains(r#"{"int":5}"#),
@@ -212,12 +218,12 @@ fn small_payloads_cannot_expand_without_bound() {
     let nulls = parse(&json!({"type": "array", "items": "null"})).unwrap();
     assert!(
         nulls
-            .decode(&[0xFE, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F])
+            .decode(&[0xFE, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F], Readable)
             .unwrap_err()
             .contains("exceeds")
     );
     let endless = parse(&record(json!([{"name": "a", "type": "R", "default": {}}]))).unwrap();
-    assert!(endless.decode(&[]).unwrap_err().contains("nested"));
+    assert!(endless.decode(&[], Readable).unwrap_err().contains("nested"));
     assert!(encode(&endless, "{}").unwrap_err().contains("nested"));
 }
 
@@ -232,7 +238,10 @@ fn decimals_are_exact_or_refused() {
         assert!(encode(&schema, rounded).unwrap_err().contains("as a string"));
     }
     let long = format!("\"-{0}.{0}\"", "123456789".repeat(5));
-    assert_eq!(schema.decode(&encode(&schema, &long).unwrap()).unwrap(), long);
+    assert_eq!(
+        schema.decode(&encode(&schema, &long).unwrap(), Readable).unwrap(),
+        long
+    );
     assert!(encode(&parse(&decimal(9, usize::MAX)).unwrap(), "\"1\"").is_err());
     let cents = parse(&decimal(9, 2)).unwrap();
     assert_eq!(encode(&cents, "1.280").unwrap(), [4, 0, 128]);
@@ -245,12 +254,12 @@ proptest! {
     fn decimals_survive_a_round_trip(unscaled: i128, shift in 0..128_u32) {
         let schema = parse(&json!({"type": "fixed", "name": "D", "size": 16, "logicalType": "decimal", "scale": 9})).unwrap();
         let bytes = (unscaled >> shift).to_be_bytes();
-        prop_assert_eq!(encode(&schema, &schema.decode(&bytes).unwrap()).unwrap(), bytes);
+        prop_assert_eq!(encode(&schema, &schema.decode(&bytes, Readable).unwrap()).unwrap(), bytes);
     }
 
     #[test]
     fn arbitrary_bytes_give_json_or_an_error(bytes in proptest::collection::vec(0..6_u8, 0..30)) {
-        if let Ok(text) = everything().decode(&bytes) {
+        if let Ok(text) = everything().decode(&bytes, Readable) {
             prop_assert!(json::parse(&text).is_ok(), "{text}");
         }
     }

@@ -1,7 +1,7 @@
 //! Converts between Protobuf payloads and the standard JSON mapping.
 //!
 //! A payload starts with the path of its message within the file: a count and that many indexes. A count of zero means the
-//! first message. The JSON keeps the schema's field names, and has 64-bit integers as numbers so that filters can compare them.
+//! first message.
 
 use std::io::{self, Write};
 
@@ -12,13 +12,9 @@ use serde_json::Value;
 use serde_json::ser::{CompactFormatter, Formatter, Serializer};
 
 use super::{ProtobufSchema, exact_json, similar_names};
+use crate::JsonStyle;
 use crate::limits::{JSON_DEPTH, PROTOBUF_DEPTH, decoded_bytes};
 use crate::payload::{read_zigzag, write_zigzag};
-
-const JSON_OPTIONS: SerializeOptions = SerializeOptions::new()
-    .use_proto_field_name(true)
-    .skip_default_fields(false)
-    .stringify_64_bit_integers(false);
 
 /// A buffer of limited size.
 struct LimitedJson {
@@ -188,7 +184,11 @@ impl ProtobufSchema {
         Some(self.message_of(&mut body)?.full_name().to_owned())
     }
 
-    pub(crate) fn decode(&self, mut body: &[u8]) -> Result<String, String> {
+    pub(crate) fn decode(&self, mut body: &[u8], style: JsonStyle) -> Result<String, String> {
+        let options = SerializeOptions::new()
+            .skip_default_fields(false)
+            .use_proto_field_name(style == JsonStyle::Readable)
+            .stringify_64_bit_integers(style == JsonStyle::Standard);
         let descriptor = self
             .message_of(&mut body)
             .ok_or("its message indexes name no message of the schema")?;
@@ -201,7 +201,7 @@ impl ProtobufSchema {
             DepthLimitedFormatter(0),
         );
         message
-            .serialize_with_options(&mut serializer, &JSON_OPTIONS)
+            .serialize_with_options(&mut serializer, &options)
             .map_err(|error| error.to_string())?;
         Ok(similar_names::restore(
             String::from_utf8(serializer.into_inner().json).expect("JSON is UTF-8"),

@@ -1,6 +1,7 @@
 use serde_json::json;
 
 use super::ProtobufSchema;
+use crate::JsonStyle::Readable;
 use crate::compatibility::StepBudget;
 
 fn parse(text: &str) -> ProtobufSchema {
@@ -86,14 +87,14 @@ fn message_indexes_survive_printing() {
             .encode(Some("B.C"), json!({"n": -1}), r#"{"n":-1}"#, &mut payload)
             .unwrap();
         assert_eq!(payload, [4, 2, index, 8, 1]);
-        assert_eq!(stored.decode(&payload).unwrap(), r#"{"n":-1}"#);
+        assert_eq!(stored.decode(&payload, Readable).unwrap(), r#"{"n":-1}"#);
         assert_eq!(
             stored.message_name(&[4, 2, 0]).as_deref(),
             Some("B.C"),
             "without the map's entry"
         );
         assert_eq!(stored.message_name(&[0]).as_deref(), Some("A"));
-        assert!(stored.decode(&[2, 40]).is_err());
+        assert!(stored.decode(&[2, 40], Readable).is_err());
     }
 }
 
@@ -143,7 +144,9 @@ fn nested_any_values_are_bounded() {
     let nested = (0..2000).fold(Vec::new(), |inner, _| {
         field(10, &[field(10, b"x/M"), field(18, &inner)].concat())
     });
-    let reason = schema.decode(&[&[0], &nested[..]].concat()).unwrap_err();
+    let reason = schema
+        .decode(&[&[0], &nested[..]].concat(), Readable)
+        .unwrap_err();
     assert!(reason.contains("nested"), "{reason}");
 }
 
@@ -291,7 +294,8 @@ fn missing_required_fields_and_unknown_fields_are_reported() {
         .encode(None, json!({"n": [{}]}), r#"{"n":[{}]}"#, &mut Vec::new())
         .unwrap_err();
     assert!(reason.contains("N.a is missing"), "{reason}");
-    let check = |body: &[u8]| schema.check_copy(body, schema.decode(body).unwrap().parse().unwrap());
+    let check =
+        |body: &[u8]| schema.check_copy(body, schema.decode(body, Readable).unwrap().parse().unwrap());
     assert_eq!(check(&[0, 10, 2, 8, 0]), Ok(()));
     assert!(check(&[0, 10, 4, 8, 0, 16, 1]).is_err());
 }
@@ -301,7 +305,7 @@ fn only_a_stored_schema_may_have_undeclared_options() {
     let text = "message M { optional int32 a = 1 [(other.rule) = 1, (confluent.field_meta).tags = 'PII']; }";
     assert!(ProtobufSchema::parse(text, &[]).is_err());
     let schema = ProtobufSchema::parse_stored(text, &[]).unwrap();
-    assert_eq!(schema.decode(&[0, 8, 1]).unwrap(), r#"{"a":1}"#);
+    assert_eq!(schema.decode(&[0, 8, 1], Readable).unwrap(), r#"{"a":1}"#);
     assert!(schema.print(false).contains("PII"));
 }
 
@@ -347,7 +351,7 @@ fn field_names_may_differ_only_in_case_and_underscores() {
                 .encode(None, json.parse().unwrap(), json, &mut body)
                 .unwrap();
             assert_eq!(
-                (&body[..3], schema.decode(&body).unwrap().as_str()),
+                (&body[..3], schema.decode(&body, Readable).unwrap().as_str()),
                 (&[0, 8, 1][..], json)
             );
         }

@@ -265,7 +265,7 @@ impl Registry {
     }
 
     /// The texts of a registered schema.
-    pub(crate) fn source(&self, version: &SchemaVersion) -> Result<SchemaSource, RegistryError> {
+    pub fn source(&self, version: &SchemaVersion) -> Result<SchemaSource, RegistryError> {
         self.source_of_definition(&version.definition, version.context(), SchemaOrigin::Stored)
     }
 

@@ -203,6 +203,9 @@ fn by_id(
     match view {
         IdView::Whole => {
             let mut body = schema_body(registry, first, request, runner)?;
+            if query.flag("includeSubjects") {
+                body["subjects"] = listings::users(versions, false, query)?;
+            }
             if query.flag("fetchMaxId") {
                 body["maxId"] = registry.highest_id(first.context()).into();
             }

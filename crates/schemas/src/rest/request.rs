@@ -397,6 +397,7 @@ impl RestRequest {
     pub fn is_lookup_by_id(&self) -> bool {
         matches!(self.operation, Operation::ById(_, IdView::Whole | IdView::Text))
             && !self.query.flag("fetchMaxId")
+            && !self.query.flag("includeSubjects")
     }
 
     /// Whether a Protobuf schema is to be returned as a descriptor, for which it must be compiled.

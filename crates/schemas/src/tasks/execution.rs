@@ -9,7 +9,9 @@ use crate::compatibility::{CompatibilityLevel, MAX_INCOMPATIBILITIES, StepBudget
 use crate::limits::{RECORD_BYTES, SUBJECT_BYTES};
 use crate::protobuf::{PrintStyle, ProtobufSchema};
 use crate::source::check_size;
-use crate::{ParsedSchema, RegistryError, RegistryErrorCode, SchemaOrigin, SchemaSource, SchemaType};
+use crate::{
+    JsonStyle, ParsedSchema, RegistryError, RegistryErrorCode, SchemaOrigin, SchemaSource, SchemaType,
+};
 
 /// The bytes of a schema that count as one step when it is parsed for a comparison.
 const PARSED_BYTES_PER_STEP: usize = 8;
@@ -49,13 +51,25 @@ impl LoadedSchema {
                     .filter(|name| name.len() <= SUBJECT_BYTES),
                 parsed.protobuf().is_some_and(|schema| schema.is_ambiguous(data)),
             )),
-            TaskKind::Decode { sizes } => {
+            TaskKind::Decode { sizes, style } => {
                 let bodies = sizes.iter().map_while(|&size| data.split_off(..size));
                 let decoded = bodies.map(|body| DecodedBody {
                     message_name: parsed.message_name(body),
-                    json: parsed.decode(body).map_err(|reason| format!("{reason:.500}")),
+                    json: parsed
+                        .decode_as(body, *style)
+                        .map_err(|reason| format!("{reason:.500}")),
                 });
                 to_vec(&decoded.collect::<Vec<_>>())
+            }
+            TaskKind::EncodeEach { id, sizes } => {
+                let texts = sizes.iter().map_while(|&size| data.split_off(..size));
+                let payloads = texts.map(|text| {
+                    parsed
+                        .encode_as(*id, None, &String::from_utf8_lossy(text), JsonStyle::Standard)
+                        .map(|payload| BASE64.encode(payload))
+                        .map_err(|reason| format!("{reason:.500}"))
+                });
+                to_vec(&payloads.collect::<Vec<_>>())
             }
             TaskKind::Encode { id, message } => {
                 let payload = parsed.encode(*id, message.as_deref(), &String::from_utf8_lossy(data));

@@ -5,12 +5,14 @@ mod execution;
 
 use std::cell::{Cell, RefCell};
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::compatibility::{CompatibilityLevel, StepBudget};
 use crate::parsed::{Fingerprint, check_payload_size};
-use crate::{RegistryError, RegistryErrorCode, SchemaSource};
+use crate::{JsonStyle, RegistryError, RegistryErrorCode, SchemaSource};
 pub use execution::LoadedSchema;
 
 /// One piece of work on a schema.
@@ -40,7 +42,9 @@ pub(crate) enum TaskKind {
     /// The name of the record in the data, if any, and whether it depends on more than the message indexes.
     RecordName,
     /// A [`DecodedBody`] for each of the payloads that the data consists of.
-    Decode { sizes: Vec<usize> },
+    Decode { sizes: Vec<usize>, style: JsonStyle },
+    /// For each of the JSON texts that the data consists of, its payload in Base64 or the reason why it does not fit.
+    EncodeEach { id: i32, sizes: Vec<usize> },
     /// The payload in Base64 for the JSON in the data.
     Encode { id: i32, message: Option<String> },
 }
@@ -94,12 +98,29 @@ impl SchemaSource {
         &self,
         runner: &dyn TaskRunner,
         bodies: &[&[u8]],
+        style: JsonStyle,
     ) -> Result<Vec<DecodedBody>, RegistryError> {
         for body in bodies {
             check_payload_size(body).map_err(|reason| RegistryErrorCode::TooLarge.error(reason))?;
         }
         let sizes = bodies.iter().map(|body| body.len()).collect();
-        self.run(runner, TaskKind::Decode { sizes }, &bodies.concat())
+        self.run(runner, TaskKind::Decode { sizes, style }, &bodies.concat())
+    }
+
+    /// Converts JSON texts to payloads with the schema id `id`. They are in the [standard form](JsonStyle::Standard).
+    pub fn encode(
+        &self,
+        runner: &dyn TaskRunner,
+        id: i32,
+        texts: &[&[u8]],
+    ) -> Result<Vec<Result<Vec<u8>, String>>, RegistryError> {
+        let sizes = texts.iter().map(|text| text.len()).collect();
+        let payloads: Vec<Result<String, String>> =
+            self.run(runner, TaskKind::EncodeEach { id, sizes }, &texts.concat())?;
+        Ok(payloads
+            .into_iter()
+            .map(|payload| BASE64.decode(payload?).map_err(|error| error.to_string()))
+            .collect())
     }
 }
 

@@ -9,7 +9,7 @@ use protocol::grpc::v1::DecodedPayload;
 use schema_worker::{CpuAccount, WorkerQueue};
 use schemas::payload::{FramedPayload, RecordPart, SchemaIdentifier};
 use schemas::tasks::DecodedBody;
-use schemas::{RegistryError, RegistryErrorCode, SchemaSource};
+use schemas::{JsonStyle, RegistryError, RegistryErrorCode, SchemaSource};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -27,6 +27,7 @@ const LARGE_PAYLOAD_BYTES: usize = 64 << 10;
 pub struct RecordDecoder {
     service: CallerScopedBrokerService,
     topic: String,
+    style: JsonStyle,
     cancel: CancellationToken,
     /// The payloads that have exceeded a limit, by the key of their schema's source.
     rejected: Mutex<HashMap<u64, RejectedPayloads>>,
@@ -51,6 +52,7 @@ impl CallerScopedBrokerService {
         RecordDecoder {
             service: self.clone(),
             topic: topic.to_owned(),
+            style: JsonStyle::Readable,
             cancel: CancellationToken::new(),
             rejected: Mutex::default(),
         }
@@ -58,6 +60,11 @@ impl CallerScopedBrokerService {
 }
 
 impl RecordDecoder {
+    /// Chooses the JSON form of Avro and Protobuf values.
+    pub fn with_style(self, style: JsonStyle) -> Self {
+        Self { style, ..self }
+    }
+
     /// Learns the schemas of the records that have been produced so far.
     pub async fn refresh(&self) {
         let broker = self.service.broker(AuthorizationGrant::FREE);
@@ -152,7 +159,7 @@ impl RecordDecoder {
         }
         let workers = &self.cache().workers;
         match workers.run_blocking(WorkerQueue::Decoding, &self.cancel, account, |runner| {
-            source.decode(runner, bodies)
+            source.decode(runner, bodies, self.style)
         }) {
             Err(error) if error.is_transient() => Err(error),
             Err(error) if bodies.len() == 1 => {
