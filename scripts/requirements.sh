@@ -110,6 +110,8 @@ debian_supplies() {
     rust-arm64 | x86-64 | glibc) false ;;
     go | node) version_at_least 13 cat /etc/debian_version ;;
     cgroup-v1 | micromamba | mdbook | llvm-tools) false ;;
+    # Its package would start a web server on port 80.
+    nginx) false ;;
     cargo | clippy | rustfmt | rustup | cargo-fuzz | weed | helm | root | user-namespaces | history) false ;;
   esac
 }
@@ -129,6 +131,7 @@ advice_for() {
     python3) echo "Python $python_needed or newer, first on the PATH" ;;
     go) echo "Go $go_needed or newer (https://go.dev/dl/), or micromamba to install it" ;;
     node) echo "Node.js $node_needed or newer with npm (https://nodejs.org), or micromamba to install it" ;;
+    nginx) echo "nginx, or micromamba to install it" ;;
     weed) echo "weed (https://github.com/seaweedfs/seaweedfs), or micromamba to install it" ;;
     mdbook) echo "mdBook $mdbook_needed or newer (https://github.com/rust-lang/mdBook), or micromamba to install it" ;;
     helm) echo "helm (https://helm.sh/docs/intro/install/), or micromamba to install it" ;;
@@ -157,6 +160,8 @@ install_from_conda() {
     go) package="go-nocgo>=$go_needed" programs+=(gofmt) ;;
     node) package="nodejs>=$node_needed" programs+=(npm) ;;
     weed) package=seaweedfs ;;
+    # Its wrapper in bin/ does not work through a link.
+    nginx) package=nginx programs=(../sbin/nginx) ;;
     mdbook) package="mdbook=$mdbook_needed" ;;
     helm) package=kubernetes-helm ;;
     *) return 1 ;;

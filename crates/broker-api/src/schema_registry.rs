@@ -44,7 +44,7 @@ const SMALL_BODY_BYTES: u64 = 64 << 10;
 const LARGE_BODIES: usize = 16;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The headers that keep a browser from running or embedding a response. A schema is text that a client chose.
-const BROWSER_HEADERS: [(HeaderName, &str); 4] = [
+pub const BROWSER_HEADERS: [(HeaderName, &str); 4] = [
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (
         header::CONTENT_SECURITY_POLICY,

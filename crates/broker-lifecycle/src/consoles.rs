@@ -14,6 +14,7 @@ use broker_api::console::{
     AuthorizationMode, Console, ConsoleBrokerInfo, ConsoleLoginMethod, ConsoleRights, JsonApiState,
 };
 use broker_api::schema_registry::SchemaRegistryApi;
+use broker_rest::{RestListener, RestProxy};
 use server::http::origin::AllowedHostNames;
 
 /// The web console's state that all client listeners share.
@@ -45,6 +46,18 @@ impl SharedConsoleState {
     /// The schema registry's API on one listener, with the console's rules for browsers.
     pub(super) fn schema_registry(&self, broker: Arc<BrokerContext>, listener: &str) -> SchemaRegistryApi {
         SchemaRegistryApi::new(broker, listener, self.rights, self.names.clone())
+    }
+
+    /// The REST Proxy API on one listener, with the console's rules for browsers.
+    pub(super) fn rest_proxy(&self, proxy: Arc<RestProxy>, listener: &ListenerConfig) -> Router {
+        let listener = RestListener {
+            proxy,
+            name: listener.name.as_str().into(),
+            has_tls: listener.tls.is_some(),
+            rights: self.rights,
+            host_names: self.names.clone(),
+        };
+        listener.router()
     }
 
     /// The console of one listener, backed by the services in `grpc`.

@@ -94,6 +94,7 @@ impl BoundPorts {
         for ((_, port), listener) in self.clients.iter().zip(&config.listeners).rev() {
             let console = consoles.router(listener, consoles::unavailable_routes());
             let console = console.merge(broker_api::schema_registry::unavailable_routes());
+            let console = console.merge(broker_rest::unavailable_routes());
             early.serve(port, Some(early.client_services(console, listener)), nodes.take())?;
         }
         Ok(())

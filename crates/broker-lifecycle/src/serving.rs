@@ -31,6 +31,7 @@ use broker_api::auth::{CredentialVerifier, StaleMetadataGuard};
 use broker_api::grpc_routes;
 use broker_api::records::RecordsService;
 use broker_kafka::listener::KafkaConnectionHandler;
+use broker_rest::RestProxy;
 use server::http;
 use server::http::{MetricsPage, TopicAndGroupMetricsAuthorizer};
 use server::listener;
@@ -64,7 +65,15 @@ impl ListenerContext {
             .iter()
             .map(|(name, port)| (name.clone(), port.address))
             .collect();
-        let mut served = self.client_services(ports.clients, &base.identity, &stop_clients)?;
+        let records = RecordsService::new(Arc::clone(&self.context), self.open.clone(), stop_clients.clone());
+        let rest = Arc::new(RestProxy::new(
+            Arc::clone(&self.context),
+            records.clone(),
+            self.open.clone(),
+            stop_clients.clone(),
+        ));
+        let mut served =
+            self.client_services(ports.clients, &base.identity, &records, &rest, &stop_clients)?;
         let mut client_servers = Vec::new();
         let (port, shared) = match ports.internal {
             Some(port) => (port, None),
@@ -87,7 +96,7 @@ impl ListenerContext {
                 stop,
             ))
         };
-        let nodes = self.node_services(base, leaders, repairs);
+        let nodes = self.node_services(base, leaders, repairs, rest);
         let internal_server = serve(port, shared, Some(nodes), base.stop.child_token());
         for (port, services) in served {
             client_servers.push(serve(port, Some(services), None, stop_clients.clone()));
@@ -128,6 +137,7 @@ impl ListenerContext {
         base: &CoreBrokerComponents,
         leaders: LeaderService,
         repairs: RepairService,
+        rest: Arc<RestProxy>,
     ) -> InterNodeServices {
         let identity = || Arc::clone(&base.identity);
         let metadata = || Arc::clone(&base.metadata);
@@ -140,6 +150,7 @@ impl ListenerContext {
         .add_service(MetadataImageExportService::server(identity(), metadata()));
         let node = add_replication(node, leaders);
         let node = grpc_routes::add_forwarding(node, &self.context, identity());
+        let node = broker_rest::add_forwarding(node, rest, identity());
         InterNodeServices {
             web: self.web(INTERNAL_PORT, node),
             policy: node_policy(&base.config, &base.identity).following(base.images.clone()),
@@ -165,11 +176,12 @@ impl ListenerContext {
         &self,
         ports: Vec<(String, BoundPort)>,
         identity: &Arc<NodeIdentity>,
+        records: &RecordsService,
+        rest: &Arc<RestProxy>,
         stop: &CancellationToken,
     ) -> Result<Vec<(BoundPort, ClientServices)>, StartError> {
         let context = &self.context;
         let consoles = SharedConsoleState::new(&context.config, Arc::clone(identity));
-        let records = RecordsService::new(Arc::clone(context), self.open.clone(), stop.clone());
         let gate = ConnectionLimiter::new(context.config.connections.clone())
             .following(context.images.clone(), context.config.node_defaults.clone());
         let gate = match storage::fs::descriptors::raise_limit() {
@@ -192,6 +204,7 @@ impl ListenerContext {
             let registry = consoles.schema_registry(Arc::clone(context), &name);
             let console = registry.beside(consoles.router(listener, public.clone()));
             let web = self.web(&name, public).merge(console);
+            let web = web.merge(consoles.rest_proxy(Arc::clone(rest), listener));
             let web = StaleMetadataGuard::new(&ServingNode::Broker(Arc::clone(context)), verifier.as_deref())
                 .protect(web);
             let kafka = KafkaConnectionHandler {

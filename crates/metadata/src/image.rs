@@ -235,6 +235,8 @@ pub struct ClusterImage {
     /// The id that identifies this metadata log (its lineage); `None` in a log that has not reached `metadata.version`
     /// 2.
     pub lineage: Option<MetadataLogIdentity>,
+    /// Whether the cluster was created empty by a version that has the REST Proxy API.
+    pub rest_proxy_by_default: bool,
     /// Every quorum recovery in the log's history, oldest first.
     pub recoveries: Vec<QuorumRecoveryHistoryEntry>,
     /// The most recent permanent topic deletions.

@@ -636,6 +636,7 @@ impl ClusterImage {
             _ => {}
         }
         self.cluster_id = Some(id);
+        self.rest_proxy_by_default |= record.rest_proxy_by_default;
         Ok(())
     }
 }

@@ -51,7 +51,17 @@ pub fn cluster_record(cluster_id: &ClusterId, lineage: Option<LineageId>) -> Met
     record(Record::Cluster(ClusterRecord {
         cluster_id: cluster_id.to_string(),
         lineage_id: lineage.map_or_else(Vec::new, LineageId::to_vec).into(),
+        ..ClusterRecord::default()
+    }))
+}
+
+/// Like [`cluster_record`], for a cluster that starts empty. Only such a cluster serves the REST Proxy API by default.
+pub fn new_cluster_record(cluster_id: &ClusterId, lineage: LineageId) -> MetadataRecord {
+    record(Record::Cluster(ClusterRecord {
+        cluster_id: cluster_id.to_string(),
+        lineage_id: lineage.to_vec().into(),
         lineage_since: 0,
+        rest_proxy_by_default: true,
     }))
 }
 

@@ -120,6 +120,7 @@ fn image_records(image: ClusterImage) -> impl Iterator<Item = MetadataRecord> {
                 .map_or_else(Vec::new, |lineage| lineage.id.to_vec())
                 .into(),
             lineage_since: lineage.map_or(0, |lineage| lineage.since.get()),
+            rest_proxy_by_default: image.rest_proxy_by_default,
         }))
     });
     let producer_ids = (image.next_producer_id.get() != 0).then(|| {

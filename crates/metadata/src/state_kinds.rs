@@ -139,6 +139,7 @@ impl StateKind {
             claim_history: _,
             cluster_id: _,
             lineage: _,
+            rest_proxy_by_default: _,
             recoveries: _,
             deleted_topics: _,
             brokers: _,

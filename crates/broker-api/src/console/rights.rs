@@ -48,7 +48,7 @@ impl ConsoleRights {
     }
 
     /// Whether a browser with this address and these request headers may make changes.
-    pub(crate) fn allows_changes(self, address: IpAddr, headers: &HeaderMap) -> bool {
+    pub fn allows_changes(self, address: IpAddr, headers: &HeaderMap) -> bool {
         self.of(address, headers) == GrantedConsoleAccess::Full
     }
 

@@ -61,7 +61,7 @@ pub(super) fn refused(code: ErrorCode, why: impl Into<String>) -> Status {
 }
 
 /// Extracts the Kafka error from a status, if it has one.
-pub(crate) fn kafka_error_of(status: &Status) -> Option<KafkaError> {
+pub fn kafka_error_of(status: &Status) -> Option<KafkaError> {
     let rpc_status = RpcStatus::decode(status.details()).ok()?;
     let name = RpcStatusDetail::of("KafkaError", &()).type_url;
     let detail = rpc_status

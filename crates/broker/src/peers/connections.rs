@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use protocol::BrokerId;
 use protocol::grpc::v1::InternalHello;
 use protocol::grpc::v1::relay_client::RelayClient;
+use protocol::grpc::v1::rest_client::RestClient;
 use tonic::Status;
 use tonic::transport::Channel;
 use transport::Dialer;
@@ -42,12 +43,21 @@ impl PeerConnections {
     }
 
     /// This node's handshake (hello) message for broker `id`.
-    pub(crate) fn hello(&self, id: BrokerId) -> InternalHello {
+    pub fn hello(&self, id: BrokerId) -> InternalHello {
         self.identity.hello(Some(id))
     }
 
     /// A gRPC client for forwarding requests to broker `id`, at its current address in the metadata.
     pub(crate) fn client(&self, id: BrokerId) -> Result<RelayClient<Channel>, Status> {
+        Ok(RelayClient::new(self.channel(id)?).max_decoding_message_size(RESPONSE_BYTES))
+    }
+
+    /// A gRPC client for the REST Proxy API's calls to broker `id`.
+    pub fn rest_client(&self, id: BrokerId) -> Result<RestClient<Channel>, Status> {
+        Ok(RestClient::new(self.channel(id)?).max_decoding_message_size(RESPONSE_BYTES))
+    }
+
+    fn channel(&self, id: BrokerId) -> Result<Channel, Status> {
         let image = self.images.current();
         let broker = image
             .brokers
@@ -65,7 +75,7 @@ impl PeerConnections {
                 channel
             }
         };
-        Ok(RelayClient::new(channel).max_decoding_message_size(RESPONSE_BYTES))
+        Ok(channel)
     }
 }
 

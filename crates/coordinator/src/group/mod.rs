@@ -63,3 +63,7 @@ pub use views::{
     GROUP_STATES, GroupKind, GroupLag, GroupLagSnapshot, GroupShardSnapshot, GroupSnapshot,
     PendingTransactionalOffset,
 };
+
+/// The start of the member id of a REST Proxy consumer. Such a member lives in its coordinator's memory, so a new coordinator
+/// removes it without waiting for its session to expire.
+pub const REST_MEMBER_PREFIX: &str = "ottla-rest:";

@@ -25,22 +25,22 @@ const HEADER_BYTES: usize = 64;
 
 /// The decoded records of one batch that fit in one gRPC response message.
 #[derive(Debug, PartialEq)]
-pub(super) struct RecordChunk {
-    pub(super) records: Vec<FetchedRecord>,
+pub struct RecordChunk {
+    pub records: Vec<FetchedRecord>,
     /// The offset at which reading continues: after the chunk's last record, or after the batch if this is its last
     /// chunk.
-    pub(super) next: Offset,
+    pub next: Offset,
     /// The leader epoch in which the batch was written.
-    pub(super) epoch: LeaderEpoch,
+    pub epoch: LeaderEpoch,
     /// An upper bound on the records' encoded size.
-    pub(super) bytes: usize,
+    pub bytes: usize,
     /// Whether this is the last chunk of the batch.
-    pub(super) ends_batch: bool,
+    pub ends_batch: bool,
 }
 
 /// A stored batch cannot be returned.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::records) enum BatchDecodeError {
+pub enum BatchDecodeError {
     /// The batch header is invalid.
     #[error(transparent)]
     Batch(#[from] batch::BatchError),
@@ -57,7 +57,7 @@ pub(in crate::records) enum BatchDecodeError {
 
 impl BatchDecodeError {
     /// The error code for the client.
-    pub(in crate::records) fn code(&self) -> ErrorCode {
+    pub fn code(&self) -> ErrorCode {
         match self {
             Self::Unfinished(_) => ErrorCode::RequestTimedOut,
             _ if self.is_too_large() => ErrorCode::MessageTooLarge,
@@ -96,7 +96,8 @@ pub(in crate::records) fn open_walk(
 
 /// A batch that is returned in parts. It is decompressed and decoded once, however many parts it has. At most one
 /// decompressed record, or one group that was decoded with schemas, is buffered between parts.
-pub(super) struct PartiallyReadBatch {
+#[expect(missing_debug_implementations, reason = "its decompressor has none")]
+pub struct PartiallyReadBatch {
     header: BatchHeader,
     /// The iterator over the remaining records, or `None` if no records are left.
     walk: Option<BatchRecordIterator>,
@@ -117,7 +118,7 @@ pub(super) struct PartiallyReadBatch {
 
 impl PartiallyReadBatch {
     /// Opens `batch`, starting at offset `from`.
-    pub(super) fn new(batch: &Bytes, from: Offset, cut_to: Option<usize>) -> Result<Self, BatchDecodeError> {
+    pub fn new(batch: &Bytes, from: Offset, cut_to: Option<usize>) -> Result<Self, BatchDecodeError> {
         let (header, walk) = open_walk(batch)?;
         Ok(Self {
             header,
@@ -143,11 +144,7 @@ impl PartiallyReadBatch {
 
     /// Returns the next records that fit in `room` bytes. If `is_first_in_message` is set, the first record is returned even if it is
     /// larger.
-    pub(super) fn part(
-        &mut self,
-        room: usize,
-        is_first_in_message: bool,
-    ) -> Result<RecordChunk, BatchDecodeError> {
+    pub fn part(&mut self, room: usize, is_first_in_message: bool) -> Result<RecordChunk, BatchDecodeError> {
         let mut part = RecordChunk {
             records: Vec::new(),
             next: self.from,

@@ -25,8 +25,10 @@ pub(super) fn missing(
     let lineage = imported.map_or(lineage, |imported| imported.lineage);
     let may_have_lineage = fresh || image.metadata_version() >= NUMBERED_ENTRIES;
     let lineage = (may_have_lineage && image.lineage.is_none()).then_some(lineage);
-    let name = (image.cluster_id.is_none() || lineage.is_some())
-        .then(|| records::cluster_record(cluster_id, lineage));
+    let name = (image.cluster_id.is_none() || lineage.is_some()).then(|| match lineage {
+        Some(lineage) if fresh && imported.is_none() => records::new_cluster_record(cluster_id, lineage),
+        _ => records::cluster_record(cluster_id, lineage),
+    });
     let levels = fresh.then(|| {
         SUPPORTED.iter().map(|feature| {
             records::record(Record::Feature(FeatureRecord {
@@ -96,6 +98,7 @@ mod tests {
         assert_eq!(image.lineage.map(|lineage| lineage.id), Some(lineage));
         assert_eq!(image.metadata_version(), NEWEST_METADATA_VERSION);
         assert_eq!(image.scram_credentials.len(), 1);
+        assert!(image.rest_proxy_by_default);
         assert!(is_complete(&image));
     }
 
@@ -116,6 +119,7 @@ mod tests {
         let image = empty.speculate(&missing(&empty)).expect("fits");
         assert_eq!(image.lineage_id(), Some(imported.lineage));
         assert!(image.topic("orders").is_some());
+        assert!(!image.rest_proxy_by_default);
         assert_eq!(missing(&image), []);
         assert_eq!(missing(&founded(&empty, LineageId::random())), []);
     }
@@ -132,5 +136,6 @@ mod tests {
         let image = founded(&image, lineage);
         assert_eq!(image.lineage.map(|lineage| lineage.id), Some(lineage));
         assert!(image.scram_credentials.is_empty() && is_complete(&image));
+        assert!(!image.rest_proxy_by_default);
     }
 }

@@ -222,6 +222,10 @@ impl ConsumerGroup {
     /// Starts the members' session and revocation timers after the group has been loaded from `__consumer_offsets`.
     pub(super) fn loaded(&self, fx: &mut GroupEventContext<'_>) {
         for (id, subscription) in self.store.members() {
+            if subscription.classic.is_none() && id.as_str().starts_with(super::REST_MEMBER_PREFIX) {
+                fx.start_session(&self.id, id, 0);
+                continue;
+            }
             self.start_session(id, fx);
             if self.is_revoking(id) && subscription.classic.is_none() {
                 self.expect_revocation(id, subscription.rebalance_timeout_ms, fx);

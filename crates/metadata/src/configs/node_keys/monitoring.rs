@@ -1,7 +1,7 @@
 //! The node keys for metrics and the console.
 
-use crate::configs::UpdateMode::ReadOnly;
-use crate::configs::ValidValues::{AtLeast, OneOf};
+use crate::configs::UpdateMode::{ClusterWide, ReadOnly};
+use crate::configs::ValidValues::{AtLeast, OneOf, OneOfAnyCase};
 use crate::configs::key::{NodeKey, config_keys};
 
 config_keys! {
@@ -29,6 +29,11 @@ config_keys! {
     /// Whether every caller of `/metrics` gets the series that name topics and groups. If it is `false` and there is an
     /// authorizer, those series need Describe on the cluster.
     OTTLA_METRICS_NAMES_PUBLIC: bool = boolean("ottla.metrics.names.public").default("false");
+
+    /// Whether client listeners serve Confluent's REST Proxy API. `auto` means `true`, except in a cluster that was
+    /// upgraded from a release without that API, or imported from Kafka.
+    OTTLA_REST_PROXY_ENABLE: String =
+        string("ottla.rest.proxy.enable").default("auto").valid(OneOfAnyCase(&["auto", "true", "false"])).update(ClusterWide);
 
     /// The maximum size of the metrics in one PushTelemetry request, as sent.
     TELEMETRY_MAX_BYTES: usize = int("telemetry.max.bytes").default("1048576").valid(AtLeast(1));

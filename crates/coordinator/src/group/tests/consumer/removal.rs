@@ -118,3 +118,14 @@ fn removing_the_last_kip_848_member_downgrades_the_group() {
         ErrorCode::UnknownMemberId
     );
 }
+
+#[test]
+fn a_new_coordinator_removes_only_rest_members() {
+    let mut bench = bench();
+    bench.beat(joins("ottla-rest:a", &["t"]));
+    bench.beat(joins("b", &["t"]));
+    bench.fail_over();
+    bench.pass(1);
+    let reply = remove(&mut bench, &[("ottla-rest:a", None), ("b", None)]);
+    assert_eq!(errors(&reply), [ErrorCode::UnknownMemberId, ErrorCode::None]);
+}

@@ -1,0 +1,214 @@
+//! Commits an instance's offsets, and finds the offsets at which it starts.
+
+use kafka_protocol::messages::OffsetCommitRequest;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use kafka_protocol::protocol::StrBytes;
+use protocol::grpc::v1::OffsetQuery;
+use protocol::grpc::v1::offset_query::At;
+use protocol::{ErrorCode, LeaderEpoch, TopicPartition};
+use replication::FetchIsolation;
+
+use super::consumer::{Consumer, error_of};
+use super::positions::{Cursor, Position};
+use crate::error::{RestError, RestErrorCode, RestResult};
+use crate::topics;
+
+/// The version of OffsetCommit and OffsetFetch.
+const API_VERSION: i16 = 9;
+
+pub(super) struct PartitionCommit {
+    pub(super) tp: TopicPartition,
+    pub(super) cursor: Cursor,
+    pub(super) metadata: String,
+}
+
+impl Consumer {
+    pub(super) async fn commit(&mut self, offsets: Vec<PartitionCommit>) -> RestResult<()> {
+        let image = self.service.images().borrow().clone();
+        let mut request = OffsetCommitRequest::default()
+            .with_group_id(self.group.clone())
+            .with_generation_id_or_member_epoch(-1);
+        if self.subscription.is_some() {
+            request.member_id = self.member_id.clone();
+            request.generation_id_or_member_epoch = self.member_epoch.0;
+        }
+        for offset in &offsets {
+            // A deleted topic's offsets must not go to a new topic of the same name.
+            let Some(topic) = image.topics.get(&offset.tp.topic_id) else {
+                continue;
+            };
+            let partition = OffsetCommitRequestPartition::default()
+                .with_partition_index(offset.tp.partition.get())
+                .with_committed_offset(offset.cursor.offset.get())
+                .with_committed_leader_epoch(LeaderEpoch::to_wire(offset.cursor.epoch))
+                .with_committed_metadata(Some(offset.metadata.clone().into()));
+            request.topics.push(
+                OffsetCommitRequestTopic::default()
+                    .with_name(StrBytes::from(topic.name.to_string()).into())
+                    .with_partitions(vec![partition]),
+            );
+        }
+        if request.topics.is_empty() {
+            return Ok(());
+        }
+        for topic in Box::pin(self.service.commit_offsets(API_VERSION, request))
+            .await
+            .topics
+        {
+            for partition in &topic.partitions {
+                let Some(code) = error_of(partition.error_code) else {
+                    continue;
+                };
+                let why = if code == ErrorCode::UnknownMemberId {
+                    ", because the instance is not one of the group's members"
+                } else {
+                    ""
+                };
+                return Err(RestError::kafka(
+                    code,
+                    format!(
+                        "the commit for {}-{} failed{why}",
+                        topic.name.as_str(),
+                        partition.partition_index
+                    ),
+                ));
+            }
+        }
+        for offset in offsets {
+            self.positions
+                .entry(offset.tp)
+                .and_modify(|position| position.to_commit = None);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn commit_positions(
+        &mut self,
+        cursor_of: fn(&Position) -> Option<Cursor>,
+    ) -> RestResult<()> {
+        let offsets = self
+            .positions
+            .iter()
+            .filter_map(|(&tp, position)| {
+                Some(PartitionCommit {
+                    tp,
+                    cursor: cursor_of(position)?,
+                    metadata: String::new(),
+                })
+            })
+            .collect();
+        self.commit(offsets).await
+    }
+
+    /// Commits the processed records. As in Kafka's consumer, a commit that the group refuses does not stop the instance.
+    pub(super) async fn auto_commit(&mut self) -> RestResult<()> {
+        if self.settings.auto_commit
+            && let Err(error) = self.commit_positions(|position| position.to_commit).await
+        {
+            if error.is_retriable() {
+                return Err(error);
+            }
+            tracing::debug!(member = ?self.member_id, ?error, "a REST consumer's automatic commit was refused");
+        }
+        Ok(())
+    }
+
+    /// Starts each new partition at its committed offset, or else as `auto.offset.reset` says.
+    pub(super) async fn find_starts(&mut self) -> RestResult<()> {
+        self.start_at_committed().await?;
+        let image = self.service.images().borrow().clone();
+        let has_leader = |tp| {
+            image
+                .partition(tp)
+                .is_some_and(|partition| partition.leader.is_some())
+        };
+        let partitions: Vec<_> = self
+            .positions
+            .iter()
+            .filter(|(tp, position)| position.needs_reset && has_leader(**tp))
+            .map(|(tp, _)| *tp)
+            .collect();
+        let Some(first) = partitions.first() else {
+            return Ok(());
+        };
+        let at = self.settings.reset.ok_or_else(|| {
+            RestErrorCode::IllegalState.error(format!(
+                "{}-{} has no valid offset, and auto.offset.reset is none. Set its position.",
+                self.positions[first].topic, first.partition
+            ))
+        })?;
+        self.seek_to(&partitions, at).await?;
+        // The start is committed, because an instance that replaces this one would find a later end, and skip records.
+        for tp in partitions {
+            self.positions.entry(tp).and_modify(Position::mark_processed);
+        }
+        Ok(())
+    }
+
+    async fn start_at_committed(&mut self) -> RestResult<()> {
+        let wanted: Vec<_> = self
+            .positions
+            .iter()
+            .filter(|(_, position)| position.returned.is_none() && !position.needs_reset)
+            .map(|(tp, _)| *tp)
+            .collect();
+        let by_topic: Vec<_> = wanted.chunk_by(|a, b| a.topic_id == b.topic_id).collect();
+        for partitions in by_topic {
+            let topic = OffsetFetchRequestTopics::default()
+                .with_name(StrBytes::from(self.positions[&partitions[0]].topic.to_string()).into())
+                .with_partition_indexes(partitions.iter().map(|tp| tp.partition.get()).collect());
+            let request = OffsetFetchRequestGroup::default()
+                .with_group_id(self.group.clone())
+                .with_member_id(None)
+                .with_member_epoch(-1)
+                .with_topics(Some(vec![topic]));
+            let response = Box::pin(self.service.fetch_offsets(API_VERSION, request, true, None)).await;
+            if let Some(code) = error_of(response.error_code) {
+                return Err(RestError::kafka(
+                    code,
+                    "the group's committed offsets cannot be read",
+                ));
+            }
+            // A partition with an error, such as a commit in an open transaction, is tried again later.
+            for found in response
+                .topics
+                .iter()
+                .flat_map(|topic| &topic.partitions)
+                .filter(|found| found.error_code == 0)
+            {
+                let tp = TopicPartition::new(
+                    partitions[0].topic_id,
+                    protocol::PartitionIndex(found.partition_index),
+                );
+                self.positions
+                    .entry(tp)
+                    .and_modify(|position| match found.committed_offset {
+                        ..0 => position.reset(),
+                        offset => position.start_at(Cursor::at(offset)),
+                    });
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves assigned partitions to their starts or their ends.
+    pub(super) async fn seek_to(&mut self, partitions: &[TopicPartition], at: At) -> RestResult<()> {
+        let queries = partitions
+            .iter()
+            .map(|tp| OffsetQuery {
+                read_committed: self.settings.isolation == FetchIsolation::ReadCommitted,
+                ..topics::offset_query(self.positions[tp].topic.as_str(), tp.partition.get(), at)
+            })
+            .collect();
+        let offsets = topics::offsets(&self.service, queries).await?;
+        for (tp, offset) in partitions.iter().zip(offsets) {
+            self.positions
+                .entry(*tp)
+                .and_modify(|position| position.seek(Cursor::at(offset)));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,86 @@
+"""Consumer instances, with each request sent to another broker."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+from confluent_kafka import Producer
+
+from rest.client import TIMEOUT, wait_for
+
+
+def test_automatic_commits_cover_only_earlier_responses(rest, topic):
+    rest.produce(topic, ["a", "b", "c"])
+    instance = rest.subscribe(topic)
+    assert [rest.values(instance, "max_bytes=1") for _ in range(2)] == [["a"], ["b"]]
+    wait_for(lambda: rest.committed(instance, topic) == [1])
+    rest.call("DELETE", instance)
+    assert rest.error("GET", f"{instance}/records") == 40403
+    assert rest.values(rest.subscribe(topic)) == ["c"]
+
+
+def test_the_latest_offset_is_committed_at_the_start(rest, topic):
+    rest.produce(topic, ["old"])
+    instance = rest.subscribe(topic, {"auto.offset.reset": None})
+    wait_for(lambda: rest.committed(instance, topic) == [1])
+    rest.produce(topic, ["new"])
+    assert rest.values(instance) == ["new"]
+
+
+def test_manual_assignments_commits_and_positions(rest, topic):
+    rest.produce(topic, range(5))
+    instance, first = rest.subscribe(topic, {"auto.commit.enable": "false", "name": "a/b c"}), {"topic": topic, "partition": 0}
+    assert rest.error("POST", f"/consumers/{topic}", {"name": "a/b c"}) == 40902
+    assert rest.error("POST", f"{instance}/assignments", {"partitions": [first]}) == 40903
+    rest.call("DELETE", f"{instance}/subscription")
+    rest.call("POST", f"{instance}/assignments", {"partitions": [first]})
+    assert (rest.values(instance), rest.committed(instance, topic)) == ([0, 1, 2, 3, 4], [])
+    for body, stored in [({"offsets": [{**first, "offset": 1}]}, 2), (None, 5)]:
+        rest.call("POST", f"{instance}/offsets", body)
+        assert rest.committed(instance, topic) == [stored]
+    for offset, values in [(3, [3, 4]), (99, [0, 1, 2, 3, 4])]:
+        rest.call("POST", f"{instance}/positions", {"offsets": [{**first, "offset": offset}]})
+        assert rest.values(instance) == values
+    rest.call("POST", f"{instance}/positions/beginning", {"partitions": [first]})
+    assert rest.values(instance, "max_bytes=2") == [0, 1]
+    rest.call("POST", f"{instance}/positions/end", {"partitions": [first]})
+    assert rest.call("GET", f"{instance}/records?timeout=0") == []
+
+
+def test_a_record_that_does_not_fit_is_never_skipped(rest, topic):
+    rest.call("POST", f"/topics/{topic}/partitions/0", {"records": [{"value": text} for text in ("MQ==", "/w==", "Mw==")]}, "binary")
+    instance = rest.subscribe(topic)
+    assert rest.error("GET", f"{instance}/records", headers={"Accept": "application/vnd.kafka.avro.v2+json"}) == 40601
+    assert rest.values(instance) == [1]
+    for _ in range(2):
+        assert "partition 0, offset 1" in rest.send("GET", f"{instance}/records?timeout=60000").json()["message"]
+    rest.call("POST", f"{instance}/positions", {"offsets": [{"topic": topic, "partition": 0, "offset": 2}]})
+    assert rest.values(instance) == [3]
+
+
+def test_an_idle_instance_blocks_no_rebalance(rest, topic):
+    rest.subscribe(topic)
+    second = rest.subscribe(topic)
+    assert rest.error("POST", f"{second}/subscription", {"topic_pattern": "("}) == 422
+    rest.call("POST", f"{second}/subscription", {"topic_pattern": f"{topic[:20]}.*"})
+    assert rest.call("GET", f"{second}/subscription") == {"topics": [topic]}
+    wait_for(lambda: len(rest.call("GET", f"{second}/assignments")["partitions"]) == 1)
+
+
+def test_concurrent_requests_return_each_record_once(rest, topic):
+    for partition in (0, 1):
+        rest.produce(topic, ["x" * 70_000] * 4, partition)
+    instance = rest.subscribe(topic)
+    with ThreadPoolExecutor(4) as threads:
+        responses = list(threads.map(lambda _: rest.records(instance, "max_bytes=1"), range(8)))
+    assert len({(record["partition"], record["offset"]) for [record] in responses}) == 8
+
+
+def test_read_committed_hides_aborted_records(rest, kafka, topic):
+    producer = Producer({**kafka, "transactional.id": topic, "compression.type": "zstd"})
+    producer.init_transactions(TIMEOUT)
+    producer.list_topics(topic, TIMEOUT)
+    for value, end in [("1", producer.abort_transaction), ("2", producer.commit_transaction)]:
+        producer.begin_transaction()
+        producer.produce(topic, value, partition=0)
+        producer.flush(TIMEOUT)
+        end(TIMEOUT)
+    assert rest.values(rest.subscribe(topic, {"isolation.level": "read_committed"})) == [2]

@@ -1,0 +1,139 @@
+"""No record is skipped when a broker dies, whether it coordinates the group or only forwards a response."""
+
+import json
+import subprocess
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+
+import java_tools
+import pytest
+import requests
+from confluent_kafka.admin import AdminClient
+from own_cluster import OwnCluster, free_base_port
+
+from rest.client import RestClient, ottla, wait_for
+
+NAME = "orders"
+# Without a master process, nginx keeps its user, but as root it still looks up the configured one.
+NGINX = """
+user root; daemon off; master_process off; pid nginx.pid; events {}
+http {
+    access_log off;
+    client_body_temp_path temp; proxy_temp_path temp; fastcgi_temp_path temp; uwsgi_temp_path temp; scgi_temp_path temp;
+    upstream brokers { %s }
+    server { listen %s; location / { proxy_pass http://brokers; proxy_set_header Host $http_host; } }
+}
+"""
+
+
+@pytest.fixture
+def cluster():
+    with closing(OwnCluster(settings=["offsets.topic.num.partitions=3"])) as cluster:
+        cluster.start()
+        ottla(cluster.bootstrap, "topics", "create", NAME, "-p", "6", "-r", "3")
+        yield cluster
+
+
+def describe_group(cluster):
+    admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
+    return admin.describe_consumer_groups([NAME])[NAME].result()
+
+
+def test_a_response_that_died_with_its_broker_is_returned_again(cluster):
+    rest = RestClient(cluster.bootstrap)
+    rest.produce(NAME, [1, 2])
+    instance = rest.subscribe(NAME)
+    coordinator = describe_group(cluster).coordinator.id
+    forwarder = coordinator % 3 + 1
+    assert RestClient(rest.addresses[forwarder - 1]).values(instance) == [1, 2]
+    cluster.kill(forwarder)
+    assert RestClient(rest.addresses[coordinator - 1]).values(instance) == [1, 2]
+
+
+def test_a_write_without_enough_replicas_is_retriable(cluster):
+    cluster.kill(2)
+    cluster.kill(3)
+    response = RestClient(cluster.bootstrap).send("POST", f"/topics/{NAME}", {"records": [{"value": 1}]})
+    assert (response.status_code, response.json()["offsets"][0]["error_code"]) == (503, 2)
+
+
+def retried(rest, *request):
+    """Repeats a request until its status is below 500."""
+
+    def attempt():
+        try:
+            response = rest.send(*request)
+        except requests.RequestException:
+            return None
+        return [response] if response.status_code < 500 else None
+
+    return wait_for(attempt)[0]
+
+
+def produce(rest, written, stop):
+    while not stop.wait(0.05):
+        values = range(len(written), len(written) + 30)
+        retried(rest, "POST", f"/topics/{NAME}", {"records": [{"key": value, "value": value} for value in values]}).raise_for_status()
+        written.extend(values)
+
+
+def consume(rest, name, values, stop):
+    instance = f"/consumers/{NAME}/instances/{name}"
+    while not stop.is_set():
+        response = retried(rest, "GET", f"{instance}/records")
+        if response.ok:
+            values.extend(record["value"] for record in response.json())
+            if name == "manual":
+                retried(rest, "POST", f"{instance}/offsets")
+            continue
+        assert response.json()["error_code"] == 40403, response.text
+        settings = {"name": name, "format": "json", "auto.offset.reset": "earliest", "auto.commit.enable": name != "manual"}
+        retried(rest, "POST", f"/consumers/{NAME}", settings)
+        retried(rest, "POST", f"{instance}/subscription", {"topics": [NAME]})
+
+
+def read_java(process, values):
+    for line in process.stdout:
+        if '"record_data"' in line:
+            values.append(int(json.loads(line)["value"]))
+
+
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_two_instances_behind_nginx_share_a_group_with_java(cluster, tmp_path, protocol):
+    address = f"127.0.0.1:{free_base_port()}"
+    (tmp_path / "nginx.conf").write_text(NGINX % (" ".join(f"server {broker};" for broker in cluster.bootstrap.split(",")), address))
+    rest, written, read = RestClient(address), [], {"automatic": [], "manual": [], "java": []}
+    stop_producing, stop = threading.Event(), threading.Event()
+    with ThreadPoolExecutor(4) as threads, ExitStack() as cleanup:
+        nginx = subprocess.Popen(["nginx", "-p", tmp_path, "-c", "nginx.conf", "-e", "error.log"])
+        cleanup.callback(nginx.terminate)
+        options = ["--bootstrap-server", cluster.bootstrap, "--topic", NAME, "--group-id", NAME, "--group-protocol", protocol, "--verbose"]
+        java = subprocess.Popen(java_tools.command("kafka-verifiable-consumer", *options), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
+        for end in (java.kill, stop.set, stop_producing.set):
+            cleanup.callback(end)
+        threads.submit(read_java, java, read["java"])
+        producer = threads.submit(produce, rest, written, stop_producing)
+        consumers = [threads.submit(consume, rest, name, read[name], stop) for name in ("automatic", "manual")]
+
+        def wait_until_all_consume():
+            newest = len(written) + 300
+            wait_for(lambda: all(max(values, default=0) > newest for values in read.values()))
+
+        wait_until_all_consume()
+        for role in ("another broker", "the coordinator"):
+            cluster.start()
+            coordinator, began = describe_group(cluster).coordinator.id, time.monotonic()
+            cluster.kill(coordinator if role == "the coordinator" else coordinator % 3 + 1)
+            wait_until_all_consume()
+            print(f"\n{protocol}: killed {role}; all three read new records after {time.monotonic() - began:.1f} s", end="")
+        assert len(describe_group(cluster).members) == 3
+        stop_producing.set()
+        producer.result()
+        wait_for(lambda: set(written) == set().union(*read.values()))
+        stop.set()
+        for consumer in consumers:
+            consumer.result()
+    counts = {name: len(values) for name, values in read.items()}
+    print(f"\n{protocol}: {len(written)} written, none skipped, {sum(counts.values()) - len(written)} duplicates, read by {counts}")
