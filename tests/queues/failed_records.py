@@ -95,10 +95,21 @@ def delay(cluster: OwnCluster) -> None:
             assert waited >= DELAY_MS - CLOCK_TOLERANCE_MS
 
 
+def mirror_delayed(source: OwnCluster) -> None:
+    ottla(source, "topics create tomorrow -p 1 --config ottla.delivery.delay.ms=86400000")
+    produce(source, "tomorrow", ["reminder"])
+    with started(1) as target:
+        ottla(target, f"mirror create copy --source-servers {source.bootstrap} --topics tomorrow")
+        end = "groups reset-offsets probe --topic tomorrow --to-latest"
+        wait_until("the link copies the waiting record", lambda: column(target, end, "after") == [1])
+        assert "86400000" in ottla(target, "configs describe --topic tomorrow --output json")
+
+
 def main() -> None:
     argparse.ArgumentParser(description=__doc__).parse_args()
     with started(3, "offsets.topic.num.partitions=1") as cluster:
         delay(cluster)
+        mirror_delayed(cluster)
         for protocol in ("classic", "consumer"):
             skip_while_running(cluster, protocol)
         ottla(cluster, "topics create jobs -p 1 -r 3")

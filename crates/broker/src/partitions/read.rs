@@ -62,7 +62,9 @@ impl PartitionFetchParams {
     fn preferred_replica(&self) -> Option<BrokerId> {
         match self.replicas {
             ConsumerReadReplicaPolicy::Elsewhere(id) => Some(id),
-            ConsumerReadReplicaPolicy::Leader | ConsumerReadReplicaPolicy::AnyReplica => None,
+            ConsumerReadReplicaPolicy::Leader
+            | ConsumerReadReplicaPolicy::LeaderWithoutDelay
+            | ConsumerReadReplicaPolicy::AnyReplica => None,
         }
     }
 }
@@ -93,6 +95,8 @@ pub(crate) enum ConsumerReadReplicaPolicy {
     /// Only the leader.
     #[default]
     Leader,
+    /// Only the leader, which also returns the records that wait for a delivery delay.
+    LeaderWithoutDelay,
     /// The leader, or any follower that is connected to it (KIP-392).
     AnyReplica,
     /// The consumer is redirected to this preferred read replica and gets no records from this broker.
@@ -401,12 +405,17 @@ async fn read_part(
         last_fetched_epoch: wanted.last_fetched_epoch.filter(|_| from == wanted.from),
         from_follower_ok: wanted.replicas == ConsumerReadReplicaPolicy::AnyReplica,
     };
+    let attempt = if wanted.replicas == ConsumerReadReplicaPolicy::LeaderWithoutDelay {
+        replica.fetch_undelayed(request, wanted.transfer).await
+    } else {
+        replica.try_fetch(request, wanted.transfer).await
+    };
     let FetchAttempt {
         found: read,
         next,
         is_downloading,
         is_delayed,
-    } = match replica.try_fetch(request, wanted.transfer).await {
+    } = match attempt {
         Ok(read) => read,
         Err(error) => return failed(error.code()),
     };

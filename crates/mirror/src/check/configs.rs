@@ -95,9 +95,9 @@ fn check_topic_entry(
             return;
         }
         ("ottla.delivery.delay.ms", delay) if delay != "0" => {
-            let problem = "These topics have a delivery delay. A link copies only deliverable records, so a failover loses the waiting ones.";
-            let next_step = "Stop the producers one delay before a promotion. Use tiered storage to back up waiting records.";
-            findings.add(Warning, "topic-config", topics, problem, next_step);
+            let problem = "These topics have a delivery delay. A link copies their waiting records only if its client.id begins with ottla-mirror, as the default does.";
+            let next_step = "If the link's client file sets client.id, keep that prefix.";
+            findings.add(Note, "topic-config", topics, problem, next_step);
         }
         ("unclean.leader.election.enable", "true") => {
             let problem = "An unclean leader election may truncate these topics after they have been copied.";

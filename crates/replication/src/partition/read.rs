@@ -178,7 +178,8 @@ impl Partition {
         }
     }
 
-    pub(super) async fn fetch_undelayed(
+    /// Like [`Partition::try_fetch`], without the topic's delivery delay.
+    pub async fn fetch_undelayed(
         &self,
         request: ClientReadRequest,
         transfer: TransferMode,

@@ -22,6 +22,10 @@ use crate::partitions::read::{
 use crate::service::access::AuthorizationGrant;
 use crate::service::{AuthorizedMetadataView, CallerScopedBrokerService, TopicRef};
 
+/// The default `client.id` of a mirror link. A failover would lose the records that a delivery delay withheld from it, and the
+/// mirror topic applies the delay itself.
+const MIRROR_CLIENT_ID: &str = "ottla-mirror";
+
 /// Options that apply to all partitions of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchOptions<'a> {
@@ -157,6 +161,9 @@ impl FetchTopicAndReplicaLookup for CallerFetchResolver<'_> {
     }
 
     fn read_from(&self, replica: &Partition, from: Offset) -> ConsumerReadReplicaPolicy {
+        if self.service.caller().client_id.starts_with(MIRROR_CLIENT_ID) {
+            return ConsumerReadReplicaPolicy::LeaderWithoutDelay;
+        }
         let (image, tp) = (self.view.whole(Self::AUTHORIZED), replica.tp());
         let selected = self.options.rack.and_then(|rack| {
             let (topic, reader) = (image.topics.get(&tp.topic_id)?, Some((rack, from)));
