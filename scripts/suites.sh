@@ -182,7 +182,7 @@ suite_front_ends() { tests/deployments/run.sh --pattern front_ends.py; }
 suite queues full "$client_tools" "share groups and streams groups with killed clients and brokers"
 suite_queues() {
   local scenario
-  for scenario in api_versions administration share streams; do tests/queues/run.sh $scenario; done
+  for scenario in api_versions administration failed_records lag_causes share streams; do tests/queues/run.sh $scenario; done
 }
 
 suite mirroring full "$python_tools" "gaps, restored sources, failovers and reversals of mirror links"

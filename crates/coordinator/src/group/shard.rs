@@ -431,14 +431,19 @@ impl GroupShard {
                 group.delete_windows(is_replaced, &mut fx);
             }
             let group = &entry.group;
-            let expired = now.deletion_ms.map_or_else(Vec::new, |now_ms| {
-                entry.offsets.expiry(id, |topic, offset| match group {
-                    Group::Classic(group) => group.has_expired(topic, offset, now_ms, retention_ms),
-                    Group::Consumer(group) => group.has_expired(topic, offset, now_ms, retention_ms),
-                    Group::Streams(group) => group.has_expired(topic, offset, now_ms, retention_ms),
-                    Group::Share(_) => false,
-                })
-            });
+            // A redrive would send all old dead letters again.
+            let expires = !id.as_str().starts_with(protocol::REDRIVE_GROUP_PREFIX);
+            let expired = now
+                .deletion_ms
+                .filter(|_| expires)
+                .map_or_else(Vec::new, |now_ms| {
+                    entry.offsets.expiry(id, |topic, offset| match group {
+                        Group::Classic(group) => group.has_expired(topic, offset, now_ms, retention_ms),
+                        Group::Consumer(group) => group.has_expired(topic, offset, now_ms, retention_ms),
+                        Group::Streams(group) => group.has_expired(topic, offset, now_ms, retention_ms),
+                        Group::Share(_) => false,
+                    })
+                });
             let abandoned = entry.is_abandoned();
             entry.write(expired, &mut fx);
             if abandoned && entry.offsets.is_empty() {

@@ -15,6 +15,7 @@ pub(crate) mod restore;
 mod restore_state;
 pub(crate) mod tiering;
 mod upgrade_check;
+mod upload;
 
 use std::sync::Arc;
 

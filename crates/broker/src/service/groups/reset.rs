@@ -229,7 +229,11 @@ impl CallerScopedBrokerService {
     }
 
     /// Commits the new offsets. An error applies to all of them.
-    async fn commit_reset(&self, group: &str, offsets: &mut [ResetOffset]) -> Result<(), KafkaError> {
+    pub(super) async fn commit_reset(
+        &self,
+        group: &str,
+        offsets: &mut [ResetOffset],
+    ) -> Result<(), KafkaError> {
         let mut topics: BTreeMap<String, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
         for offset in offsets.iter() {
             if let Some(after) = offset.after {
