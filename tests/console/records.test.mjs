@@ -127,7 +127,7 @@ test("fields become columns, and a saved filter brings them back", async () => {
 test("a retention is typed and shown with its unit", async () => {
   await visit("/topics/strange/settings", async (page) => {
     await page.getByRole("button", { name: "Change retention.ms" }).click();
-    await page.getByLabel("Value").fill("3d");
+    await page.getByRole("textbox", { name: "Value" }).fill("3d");
     await page.getByRole("button", { name: "Save" }).click();
     await page.getByRole("link", { name: "3d" }).waitFor();
     await page.getByText("(259200000)").waitFor();

@@ -87,16 +87,15 @@ function ClusterOverview() {
   const who =
     behind.length === 1 ? `group ${behind[0]?.groupId.slice(0, 80)} is` : `${count(behind.length)} groups are`;
   const isOnlyLag = health.data?.level === "OK" && behind.length > 0;
+  // The broker's summary of a healthy cluster counts internal topics, which the figures below do not.
+  const title = (data: DescribeHealthResponse): string =>
+    data.level === "OK" ? `The cluster is healthy${isOnlyLag ? `, but ${who} behind` : ""}.` : headline(data);
   const tone = health.data ? toneOf(health.data.level) : "none";
   return (
     <>
       <div class={`health ${tone}`}>
         <Icon tone={isOnlyLag ? "warn" : tone} />
-        <Title
-          of={
-            isOnlyLag ? `The cluster is healthy, but ${who} behind.` : health.data ? headline(health.data) : "Overview"
-          }
-        />
+        <Title of={health.data ? title(health.data) : "Overview"} />
       </div>
       <QueryResult of={health} what="The cluster's health">
         {(data) => (
