@@ -376,10 +376,14 @@ impl GroupHistory {
         let (earlier_seconds, later_seconds) = halves(|sample| sample.behind.as_secs_f64());
         let keeps_up = self.kept_up_at.is_some_and(|at| last.at - at <= COMMIT_PAUSE)
             || later_seconds - earlier_seconds < INTERVAL.as_secs_f64() / 2.0;
+        // A first commit turns a partition's backlog into unread records, although the lag has not grown.
+        let (earlier_records, later_records) = halves(|sample| sample.records as f64);
         let (earlier, later) = halves(|sample| sample.unread as f64);
         let threshold = (earlier.max(later) * MIN_TREND_CHANGE.0).max(MIN_TREND_CHANGE.1);
         match later - earlier {
-            more if more > threshold && !keeps_up => LagTrend::FallingBehind,
+            more if more > threshold && !keeps_up && later_records > earlier_records => {
+                LagTrend::FallingBehind
+            }
             less if less < -threshold => LagTrend::CatchingUp,
             _ => LagTrend::Steady,
         }
@@ -434,6 +438,16 @@ mod tests {
         never_alarms("traffic begins after a long pause", |round| match round {
             ..30 => (lag(0, 0), 0),
             _ => (lag(5000, 5), round - 30),
+        });
+        never_alarms("a new group drains a backlog", |round| match round {
+            0 => (
+                ConsumerLag {
+                    records: 1000,
+                    ..lag(0, 0)
+                },
+                0,
+            ),
+            _ => (lag(1000 - round, 100 + 10 * round), round),
         });
         never_alarms("traffic grows", |round| (lag(1000 * round, 4), round));
         never_alarms("a constant delay", |round| (lag(1000 * round, 40), round));

@@ -28,8 +28,15 @@ pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
             group.diagnosis.as_ref().filter(|found| !found.title.is_empty())?,
         ))
     });
-    let (mut unread, lagging): (Vec<_>, Vec<_>) =
+    let (mut unread, mut lagging): (Vec<_>, Vec<_>) =
         named.partition(|(_, found)| found.cause() == LagCause::NoMember);
+    // Groups that make no progress come before those that are only slow.
+    lagging.sort_by_key(|(_, found)| {
+        matches!(
+            found.cause(),
+            LagCause::Quota | LagCause::HotPartition | LagCause::TooSlow
+        )
+    });
     for (group, found) in lagging.iter().take(MAX_GROUPS) {
         let (id, age) = (&group.group_id, units::duration(group.seconds));
         let (check, opening) = match found.cause() {
