@@ -56,6 +56,9 @@ suite_alert_rules() { deploy/check.sh rules; }
 suite serializers default "$python_tools" "the stock Avro, Protobuf and JSON Schema serializers"
 suite_serializers() { tests/schemas/run.sh serializers; }
 
+suite rest default "$python_tools" "the REST Proxy API, with the stock serializers"
+suite_rest() { tests/rest/run.sh api; }
+
 suite restart default "kcat python3" "a rolling restart under load"
 suite_restart() { tests/upgrade/run.sh; }
 
@@ -184,6 +187,9 @@ suite_queues() {
   local scenario
   for scenario in api_versions administration failed_records lag_causes share streams; do tests/queues/run.sh $scenario; done
 }
+
+suite rest-failover full "nginx $client_tools" "HTTP consumers behind a load balancer while brokers are killed"
+suite_rest_failover() { tests/rest/run.sh failover; }
 
 suite mirroring full "$python_tools" "gaps, restored sources, failovers and reversals of mirror links"
 suite_mirroring() { tests/mirroring/run.sh; }

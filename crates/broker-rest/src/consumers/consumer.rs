@@ -172,7 +172,7 @@ impl Consumer {
             Some(ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch | ErrorCode::GroupIdNotFound)
                 if self.member_epoch != GroupEpoch::JOINING =>
             {
-                self.forget_assignment()
+                self.forget_assignment();
             }
             Some(code) => {
                 return Err(RestError::kafka(

@@ -92,7 +92,7 @@ fn apply_result(
     ) {
         (Some(ErrorCode::None), Some(version), _) => partition.committed(version),
         (Some(ErrorCode::None), None, Some(window)) => {
-            partition.loaded(result.state_epoch, &window, broker.clock.cluster_ms())
+            partition.loaded(result.state_epoch, &window, broker.clock.cluster_ms());
         }
         (Some(ErrorCode::None), None, None) => {
             let starting = start_window(Arc::clone(broker), Arc::clone(partition), result.state_epoch);

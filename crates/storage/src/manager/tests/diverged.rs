@@ -103,7 +103,7 @@ fn a_copy_of_uploaded_records_looks_diverged_to_older_versions() {
     let stray = manager.aside().pop().expect("a stray");
     assert_eq!(
         (stray.reason, stray.log_end, stray.expires_ms),
-        (crate::StrayReason::Uploaded, Some(Offset(4)), None)
+        (StrayReason::Uploaded, Some(Offset(4)), None)
     );
     let note = fs::read_to_string(path.join("aside.properties")).expect("read");
     assert!(note.contains("reason=diverged\n"), "{note}");

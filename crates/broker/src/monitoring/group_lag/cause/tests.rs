@@ -75,7 +75,7 @@ fn a_group_is_too_slow_unless_it_commits_rarely_or_catches_up_soon() {
             partition.rates = Some(Rates {
                 produced: 10.0,
                 consumed,
-            })
+            });
         }))
     };
     assert_eq!(
@@ -112,7 +112,7 @@ fn a_stuck_partition_is_named_with_its_reader_and_an_unassigned_one_is_not_stuck
 fn a_transaction_counts_only_if_the_group_waits_at_its_start() {
     let open_at = |offset| {
         cause(each(move |partition| {
-            (partition.open_transaction, partition.waiting) = (Some(offset), STUCK_THRESHOLD)
+            (partition.open_transaction, partition.waiting) = (Some(offset), STUCK_THRESHOLD);
         }))
     };
     assert_eq!(
