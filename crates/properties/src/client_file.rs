@@ -47,6 +47,12 @@ fn parse(bytes: &[u8]) -> anyhow::Result<ClientProperties> {
     let mut properties = ClientProperties::new();
     PropertiesIter::new_with_encoding(text.as_bytes(), UTF_8)
         .read_into(|key, value| drop(properties.insert(key, value)))?;
+    // The broker has PLAIN's passwords in a file that it reads as Latin-1, so the same text must give the same password here.
+    let as_java = java_properties::read(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes));
+    let login = as_java
+        .ok()
+        .and_then(|mut all| all.remove_entry("sasl.jaas.config"));
+    properties.extend(login.filter(|(_, login)| login.contains("PlainLoginModule")));
     Ok(properties)
 }
 
@@ -221,6 +227,14 @@ mod tests {
         assert!(!tls.verify_host_name);
         let both = read(b"sasl.username=a\nsasl.password=b\nsasl.jaas.config=java");
         assert_eq!(both["sasl.jaas.config"], "java");
+    }
+
+    #[test]
+    fn a_plain_login_is_read_as_the_broker_reads_it() {
+        for (module, password) in [("PlainLoginModule", "Ã¶"), ("ScramLoginModule", "ö")] {
+            let file = read(format!("sasl.jaas.config={module} ö").as_bytes());
+            assert_eq!(file["sasl.jaas.config"], format!("{module} {password}"));
+        }
     }
 
     #[test]
