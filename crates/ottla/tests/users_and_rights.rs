@@ -224,7 +224,7 @@ fn subjects_have_the_acls_of_their_topics() {
     );
     let wrong = run_as(&cluster, "alice", "wrong", "schemas list");
     assert!(
-        !wrong.is_success && wrong.text.contains("authentication"),
+        !wrong.is_success && wrong.text.contains("the password is wrong"),
         "{wrong:?}"
     );
 }

@@ -5,6 +5,7 @@ pub mod append;
 mod change_queue;
 pub mod fetch_request;
 pub mod fetch_session;
+pub(crate) mod first_record;
 pub mod read;
 mod schema_validation;
 pub(crate) mod settings_cache;

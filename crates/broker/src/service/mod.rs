@@ -37,7 +37,6 @@ pub use groups::mismatch;
 pub use records::fetch::FetchOptions;
 pub use records::offset_search::{FoundOffset, OffsetSpec};
 pub use records::partition_offsets::LeaderOffsetLookup;
-pub(crate) use records::partition_offsets::first_record::first_record;
 pub use records::produce::{
     CooperativeYieldBudget, PartitionRecordsToProduce, ProduceOptions, ProducerTransaction,
 };

@@ -339,7 +339,7 @@ fn mirror_link_and_tiering_methods_need_rights_on_the_cluster() {
         is_for_tiering || method.input().parent_file().name().ends_with("mirror.proto")
     };
     let methods: Vec<_> = admin.methods().filter(is_selected).collect();
-    assert_eq!(methods.len(), 17);
+    assert_eq!(methods.len(), 18);
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         for source in [STRANGER, Ipv4Addr::LOCALHOST] {
             let endpoint = Endpoint::from_shared(format!("http://{}", node.address())).unwrap();

@@ -10,8 +10,8 @@ use tokio::time::timeout;
 
 use super::open_partition;
 use crate::context::BrokerContext;
+use crate::partitions::first_record::first_record;
 use crate::relay::kafka_error;
-use crate::service::first_record;
 use crate::share::{ShareError, SharePartition};
 
 const TIMEOUT: Duration = Duration::from_secs(10);

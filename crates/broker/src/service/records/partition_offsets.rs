@@ -1,7 +1,5 @@
 //! Looks up partition offsets (earliest, latest or by timestamp) at the partitions' leaders.
 
-pub(in crate::service) mod first_record;
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -14,10 +12,10 @@ use security::acl::Operation;
 use tokio::time::Instant;
 
 use crate::context::BrokerContext;
+use crate::partitions::first_record::first_record;
 use crate::relay::{code_of, kafka_error};
 use crate::service::access::AuthorizationGrant;
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy, ServiceError, fan_out};
-use first_record::first_record;
 
 /// The overall timeout for an offset lookup at the partition leaders, including retries.
 const TIMEOUT: Duration = Duration::from_secs(5);
