@@ -22,4 +22,5 @@ if [ -z "${OTTLA_BIN:-}" ]; then
 fi
 kafka=$target/bench/kafka-$(kafka_version bench/kafka/pom.xml)
 fetch_jars bench/kafka/pom.xml "$kafka"
+[ -z "${BENCH_PREPARE_ONLY:-}" ] || exit 0
 PYTHONPATH=bench:fixtures/python PYTHONDONTWRITEBYTECODE=1 exec "${venv:?}/bin/python" -m compare.fixture --kafka "$kafka/libs" "$@"

@@ -11,4 +11,5 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 require perf
 PATH=$PATH:$target/bench/inferno/bin
 has inferno-flamegraph || cargo install --quiet --locked --debug --root "$target/bench/inferno" inferno
+[ -z "${BENCH_PREPARE_ONLY:-}" ] || exit 0
 exec python3 -m compare.flamegraph --out "$target/bench" --ottla "$ottla" --load "$load" "$@"

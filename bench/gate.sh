@@ -27,4 +27,5 @@ if [ ! -f "$before" ]; then
   cargo build --quiet --release --locked --package ottla --manifest-path "$clone/Cargo.toml" --target-dir "$clone/target"
   before=$clone/target/release/ottla
 fi
+[ -z "${BENCH_PREPARE_ONLY:-}" ] || exit 0
 exec python3 -m compare.gate --before "$before" --ottla "$ottla" --load "$load" "$@"

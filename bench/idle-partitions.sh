@@ -23,6 +23,10 @@ while [ $# -gt 0 ]; do
   esac
 done
 require kcat
+if [ -n "${BENCH_PREPARE_ONLY:-}" ]; then
+  [ -n "${OTTLA_BIN:-}" ] || { require cargo && cargo fetch --quiet --locked; }
+  exit
+fi
 bound_descriptors=$((4 * partitions))
 bound_kb=$((300 * 1000 * 1000 / 1024))
 base_port=$((10000 + RANDOM % 600 * 16))

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The keyed workload on Ottla, Apache Kafka and the floor, in alternating rounds. docs/benchmarks.md describes the method.
+# The keyed workload on Ottla, Apache Kafka and the floor, in alternating rounds. docs/internals/benchmarking.md describes the method.
 #
 #   bench/keyed.sh --help
 #
@@ -9,4 +9,5 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 # shellcheck source=/dev/null
 . "$root/scripts/requirements.sh"
 require python3
+# With BENCH_PREPARE_ONLY, the program only downloads and builds.
 PYTHONPATH="$root/bench" PYTHONDONTWRITEBYTECODE=1 exec python3 -m compare.keyed "$@"

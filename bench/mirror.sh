@@ -21,5 +21,6 @@ kafka=$target/bench/kafka-$(kafka_version bench/kafka/pom.xml)
 tools=$target/bench/kafka-tools-$(kafka_version tests/clients/java/pom.xml)
 fetch_jars bench/kafka/pom.xml "$kafka"
 fetch_jars tests/clients/java/pom.xml "$tools"
+[ -z "${BENCH_PREPARE_ONLY:-}" ] || exit 0
 PYTHONPATH=bench PYTHONDONTWRITEBYTECODE=1 exec python3 -m compare.mirror --ottla "$OTTLA_BIN" --kafka "$kafka/libs" \
   --tools "$tools/libs" "$@"

@@ -3,7 +3,7 @@
 
     bench/security.py tls|quotas|connections [--seconds 15] [--rounds 3] [--ottla target/release/ottla] [--base-port P]
 
-Needs confluent-kafka (the environment of tests/clients has it) and, for `tls`, the Kafka that bench/compare.sh has fetched.
+Needs confluent-kafka (the environment of tests/clients has it) and, for `tls`, the Kafka that bench/kafka-tools.sh has fetched.
 Prints one line for each measurement, and all of them as JSON at the end.
 """
 

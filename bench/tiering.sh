@@ -8,4 +8,6 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 # shellcheck source=/dev/null
 . bench/release-build.sh
+require curl weed
+[ -z "${BENCH_PREPARE_ONLY:-}" ] || exit 0
 exec scripts/with-s3.sh python3 -m compare.tiering --ottla "${ottla:?}" --load "${load:?}" "$@"

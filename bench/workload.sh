@@ -6,4 +6,5 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 # shellcheck source=bench/release-build.sh
 . bench/release-build.sh
+[ -z "${BENCH_PREPARE_ONLY:-}" ] || exit 0
 exec python3 -m compare.one_workload --ottla "$ottla" --load "$load" "$@"

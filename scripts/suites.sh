@@ -2,14 +2,17 @@
 # The suites of scripts/test.sh, in the order in which they run.
 
 suites=()
-declare -A suite_set suite_tools suite_description
+declare -A suite_set suite_tools suite_description suite_stage
 
-# suite NAME default|full TOOLS DESCRIPTION: declares the suite that the function suite_NAME runs. TOOLS lists everything that
-# its scripts require, so that one check at the start finds all that is missing.
+# suite NAME default|full|extra TOOLS DESCRIPTION: declares the suite that the function suite_NAME runs. TOOLS lists everything that
+# its scripts require, so that one check at the start finds all that is missing. `stage` says what may run beside it.
 suite() {
   suites+=("$1")
-  suite_set[$1]=$2 suite_tools[$1]=$3 suite_description[$1]=$4
+  suite_set[$1]=$2 suite_tools[$1]=$3 suite_description[$1]=$4 suite_stage[$1]=$stage
 }
+
+target=${CARGO_TARGET_DIR:-$PWD/target}
+given_binary=${OTTLA_BIN:-}
 
 python_tools="python3 python3-venv"
 client_tools="$python_tools kcat curl openssl java javac mvn krb5kdc kadmin.local libsasl2-modules-gssapi-mit"
@@ -21,13 +24,24 @@ enforces_rust_lints() {
   return 1
 }
 
+# The default suites test the development build, with its assertions. The long ones would take many times as long with it.
+use_release_build() {
+  [ -n "$given_binary" ] || cargo build --quiet --locked --release --workspace --bin ottla --bin chaos
+  export OTTLA_BIN=${given_binary:-$target/release/ottla}
+}
+
+slow_tests() { tests/system/run.sh -m 'slow and not release and not isolated' "$@"; }
+
+# These run while the binaries are built. They must not build with cargo, or change Rust sources.
+stage=sources
+
 suite format default rustfmt "Rust formatting"
 suite_format() { cargo fmt --all --check || ! enforces_rust_lints; }
 
 suite scripts default "shellcheck $python_tools" "shell and Python lints, and the benchmark's tables"
 suite_scripts() {
   scripts/lint.sh
-  python3 -B -m unittest --quiet bench.compare.headline.test_report bench.compare.keyed.test_report
+  python3 -B -m unittest --quiet bench.compare.kafka_tools.test_report bench.compare.keyed.test_report
 }
 
 suite console default node "the console's types, lints, unit tests and built files"
@@ -38,8 +52,6 @@ suite_console() {
   cd ../tests/console || return
   ../../console/node_modules/.bin/biome lint --error-on-warnings .
 }
-
-# The Rust tests compile beside the suites from `go` to `backup`. These must not run cargo when OTTLA_BIN is set, or change sources.
 
 suite go default go "Go lints, and franz-go for the client tests"
 suite_go() {
@@ -53,23 +65,17 @@ suite_go() {
 suite alert-rules default "" "the alert rules and the dashboard's queries"
 suite_alert_rules() { deploy/check.sh rules; }
 
-suite serializers default "$python_tools" "the stock Avro, Protobuf and JSON Schema serializers"
-suite_serializers() { tests/schemas/run.sh serializers; }
+suite book default "mdbook python3" "the manual as a book, and its links"
+suite_book() { PYTHONPATH=tests/system python3 -B -m unittest --verbose manual.book; }
 
-suite rest default "$python_tools" "the REST Proxy API, with the stock serializers"
-suite_rest() { tests/rest/run.sh api; }
+suite downloads default "$client_tools" "the clients that the later suites use"
+suite_downloads() {
+  # The script needs no binary, and would build one.
+  OTTLA_BIN=none tests/clients/run.sh --script /dev/null
+}
 
-suite restart default "kcat python3" "a rolling restart under load"
-suite_restart() { tests/upgrade/run.sh; }
-
-suite released-data default "$python_tools" "the log directories, bucket and schemas of the last release"
-suite_released_data() { tests/upgrade/data.sh; }
-
-suite demo default kcat "the README's demo"
-suite_demo() { scripts/demo.sh --test; }
-
-suite examples default "kcat curl ip user-namespaces" "the commands of the README and the quickstart, as written"
-suite_examples() { tests/manual/examples.sh; }
+# These run while the Rust tests are compiled and linted. They must not build with cargo when OTTLA_BIN is set.
+stage=binary
 
 suite reference default python3 "the generated references of commands and metrics are current"
 suite_reference() {
@@ -77,8 +83,20 @@ suite_reference() {
   python3 -B -m scripts.manual
 }
 
-suite book default "mdbook python3" "the manual as a book, and its links"
-suite_book() { python3 -B -m unittest --verbose tests/manual/test_book.py; }
+suite demo default kcat "the README's demo"
+suite_demo() { scripts/demo.sh --test; }
+
+suite examples default "kcat curl ip user-namespaces" "the commands of the README and the quickstart, as written"
+suite_examples() { tests/system/manual/examples.sh; }
+
+suite restart default "kcat python3" "a rolling restart under load"
+suite_restart() { tests/upgrade/run.sh; }
+
+suite system default "openssl strace $python_tools" "tests/system, without its slow tests"
+suite_system() {
+  tests/system/run.sh -m 'not slow and not release'
+  tests/rest/run.sh api
+}
 
 suite damage default "strace $python_tools" "damaged files, and a sample of the damage matrix"
 suite_damage() {
@@ -91,14 +109,14 @@ suite_damage() {
   return $status
 }
 
-suite deployments default "openssl $python_tools" "second starts, renewals, Kafka's tools and the image's scripts"
-suite_deployments() { tests/deployments/run.sh; }
+suite clients default "$client_tools" "stock clients, Kafka's tools, logins and a mirror link from Kafka"
+suite_clients() { tests/clients/run.sh; }
 
-suite backup default "openssl $python_tools" "a restore under an exactly-once application, and a clone beside its original"
-suite_backup() { tests/tiering/run.sh; }
+suite browser default "node chromium kill" "the console in a browser"
+suite_browser() { tests/console/run.sh --short; }
 
-suite s3 default "weed curl" "tiered storage on an S3 server"
-suite_s3() { scripts/with-s3.sh cargo test --workspace --locked --test tiered_storage -- --ignored; }
+# A run of all suites starts these at a low priority: clippy after the Rust tests are compiled, and the simulator after clippy.
+stage=background
 
 suite clippy default clippy "Rust lints"
 suite_clippy() {
@@ -107,11 +125,30 @@ suite_clippy() {
   nice -n 19 cargo clippy --workspace --all-targets --locked --quiet -- $level
 }
 
+suite simulator default "glibc nm git python3" "some seeds of the simulator, its C library imports, and that its mutations apply"
+suite_simulator() {
+  # An optimised build would take longer than the seeds.
+  local sim=$target/debug/sim
+  [ -n "${binaries_are_built:-}" ] || cargo build --locked "${as_tested[@]}" --bin sim
+  scripts/simulator-imports.sh "$sim"
+  nice -n 10 "$sim" --seeds 1 --twice
+  nice -n 10 "$sim" --from 7 --seeds 5
+  scripts/mutations.py --check
+}
+
+# These need the lock on the build directory, and run beside the simulator.
+stage=cargo
+
+suite applications default "go java javac mvn $python_tools" "the example programs, and the fixtures for pytest, JUnit and Go"
+suite_applications() { tests/system/manual/applications.sh; }
+
+suite s3 default "weed curl" "tiered storage on an S3 server"
+suite_s3() { scripts/with-s3.sh cargo test --workspace --locked --test tiered_storage -- --ignored; }
+
 suite rust default "kcat kill faketime openssl java" "the tests of every crate"
 suite_rust() {
   local status=0 cargo_test=(cargo test --workspace --locked --no-fail-fast)
   "${cargo_test[@]}" --no-run
-  "${cargo_test[@]}" --lib --no-run --color never 2>&1 | sed -n 's/.*(\(.*\/storage-[0-9a-f]*\))$/\1/p' >"$work/storage-tests"
   # Two halves run at a time, because many tests mostly wait.
   "${cargo_test[@]}" --test '[!a-g]*' >"$work/rust.second-half" 2>&1 &
   "${cargo_test[@]}" --lib --bins --test '[a-g]*' || status=$?
@@ -120,35 +157,8 @@ suite_rust() {
   return $status
 }
 
-# Whether the suite `rust` no longer needs cargo's lock on the build directory.
-rust_tests_have_started() {
-  [ -e "$work/rust.result" ] || { grep -qs '^running ' "$work/rust.output" && grep -qs '^running ' "$work/rust.second-half"; }
-}
-
-suite simulator default "glibc nm git python3" "some seeds of the simulator, its C library imports, and that its mutations apply"
-suite_simulator() {
-  # An optimised build would take longer than the seeds.
-  local sim=${CARGO_TARGET_DIR:-$PWD/target}/debug/sim
-  [ -n "${binaries_are_built:-}" ] || cargo build --locked "${as_tested[@]}" --bin sim
-  scripts/simulator-imports.sh "$sim"
-  nice -n 10 "$sim" --seeds 1 --twice
-  nice -n 10 "$sim" --from 7 --seeds 5
-  scripts/mutations.py --check
-}
-
-suite clients default "$client_tools" "stock clients, Kafka's tools, Kafka Streams and a mirror link from Kafka"
-suite_clients() { tests/clients/run.sh; }
-
-suite applications default "go java javac mvn $python_tools" "the example programs, and the fixtures for pytest, JUnit and Go"
-suite_applications() { tests/manual/applications.sh; }
-
-conformance_tools="java javac mvn python3 openssl ip user-namespaces"
-
-suite conformance default "$conformance_tools" "a selection of Apache Kafka's own integration tests"
-suite_conformance() { tests/conformance/run.sh; }
-
-suite browser default "node chromium kill" "the console in a browser"
-suite_browser() { tests/console/run.sh --short; }
+# These have the machine to themselves.
+stage=alone
 
 suite chaos default "" "30 seconds of faults, and a loss that the checker must notice"
 suite_chaos() {
@@ -164,92 +174,15 @@ suite_rustdoc() {
   cargo test --workspace --locked --doc
 }
 
-suite schema-verdicts full "$python_tools" "the registry's compatibility verdicts, against independent libraries"
-suite_schema_verdicts() { tests/schemas/run.sh verdicts; }
-
-suite clients-full full "go $client_tools" "every client scenario, and the comparisons with Kafka"
-suite_clients_full() {
-  tests/clients/run.sh --full
-  tests/clients/run.sh --script tests/clients/mirror_settings.py
-}
-
-suite conformance-full full "$conformance_tools" "all of Apache Kafka's published integration tests"
-suite_conformance_full() { tests/conformance/run.sh --full; }
-
-suite browser-full full "node chromium kill" "every page of the console in a browser"
-suite_browser_full() { tests/console/run.sh --full; }
-
-suite front-ends full "strace $python_tools" "what the commands report and advise, with dead nodes, mirrors and tiered topics"
-suite_front_ends() { tests/deployments/run.sh --pattern front_ends.py; }
-
-suite queues full "$client_tools" "share groups and streams groups with killed clients and brokers"
-suite_queues() {
-  local scenario
-  for scenario in api_versions administration failed_records lag_causes share streams; do tests/queues/run.sh $scenario; done
-}
-
-suite rest-failover full "nginx $client_tools" "HTTP consumers behind a load balancer while brokers are killed"
-suite_rest_failover() { tests/rest/run.sh failover; }
-
-suite mirroring full "$python_tools" "gaps, restored sources, failovers and reversals of mirror links"
-suite_mirroring() { tests/mirroring/run.sh; }
-
-suite migration full "$client_tools" "imports, exports and mirror links with real Kafka clusters"
-suite_migration() { tests/migration/run.sh; }
-
-suite upgrade full "history kcat $python_tools" "rolling upgrades from 0.3.0 and 0.2.0, and back"
-suite_upgrade() {
-  local commit source
-  for commit in "$last_release" "$oldest_tested_release"; do
-    source=${CARGO_TARGET_DIR:-$PWD/target}/release-$commit
-    mkdir -p "$source"
-    git archive "$commit" | tar -x -C "$source"
-    cargo build --locked --manifest-path "$source/Cargo.toml" --target-dir "$source/target" --package ottla
-    tests/upgrade/run.sh --from "$source/target/debug/ottla"
-  done
-  OTTLA_RELEASED_BIN=$source/target/debug/ottla tests/deployments/run.sh -k upgrade
-}
-
-suite damage-full full "$python_tools" "the whole damage matrix"
-suite_damage_full() {
-  tests/damage/run.sh matrix
-  tests/damage/run.sh matrix --snapshots --only 'killed first .*[*][.]checkpoint any (flipped|truncated|emptied|removed) leader'
-}
-
-suite backup-full full "openssl faketime ip user-namespaces weed node curl $python_tools" \
-  "ownership, restores, credentials, and SeaweedFS and Azurite over TLS"
-suite_backup_full() {
-  local part
-  for part in faults credentials servers; do tests/tiering/run.sh $part; done
-}
+suite minimum-rust full rustup "the oldest supported Rust compiles everything"
+suite_minimum_rust() { rustup run --install "$rust_needed" cargo check --workspace --all-targets --locked; }
 
 suite simulation full glibc "ten minutes of the optimised simulator, and more seeds of the mirror model"
 suite_simulation() {
   scripts/simulate.sh --seeds 10 --twice
   scripts/simulate.sh --from 10 --seconds 600
-  OTTLA_MODEL_SEEDS=1000 cargo test --locked --package mirror-model
+  OTTLA_MODEL_SEEDS=1000 cargo test --workspace --locked --lib no_history_skips_resurrects_or_exposes_anything
 }
-
-suite mutations full "glibc git python3" "the simulator catches each mutation of the real code; this takes hours"
-suite_mutations() { scripts/mutations.py; }
-
-suite chaos-full full "strace faketime" "two minutes of each set of faults"
-suite_chaos_full() {
-  local deck
-  for deck in usual slow operator moving voters healing outages; do env -u OTTLA_BIN scripts/chaos.sh --deck $deck --minutes 2 --seed 1; done
-}
-
-suite chaos-tiered full "weed curl" "two minutes of faults with an object store"
-suite_chaos_tiered() { env -u OTTLA_BIN scripts/chaos.sh --deck tiered --minutes 2 --seed 1; }
-
-suite power-loss full "root losetup mkfs.ext4 mkfs.xfs $python_tools" "power losses on ext4 and XFS"
-suite_power_loss() {
-  env -u OTTLA_BIN tests/power-loss/run.sh
-  env -u OTTLA_BIN tests/power-loss/journal.sh
-}
-
-suite alerts full "root ip strace faketime $python_tools" "each alert with a real fault and Prometheus"
-suite_alerts() { tests/deploy/run.sh alerts; }
 
 suite chart full helm "the Helm chart's rendering, its errors for invalid values, and its archive"
 suite_chart() {
@@ -257,22 +190,96 @@ suite_chart() {
   tests/deploy/chart-archive.sh
 }
 
-suite kubernetes full "root cgroup-v1 history micromamba dpkg-deb ip nft openssl strip $python_tools" "the Helm chart on a real Kubernetes"
-suite_kubernetes() { tests/kubernetes/run.sh; }
-
 suite packages full "root debootstrap ip lintian systemd-analyze git strip dpkg-deb" "the .deb, the tarball and cargo install"
 suite_packages() {
-  local method
-  for method in deb tarball cargo; do tests/deploy/packages.sh $method; done
+  tests/deploy/packages.sh deb
+  tests/deploy/packages.sh tarball
+  # `cargo install` cannot reuse another build, and the optimised one takes twice as long.
+  tests/deploy/packages.sh cargo --debug
 }
 
 suite images full "root docker docker-compose ip iptables kcat curl readelf busybox nc.openbsd pgrep javac mvn $python_tools" \
   "both images with Compose and Testcontainers"
 suite_images() { deploy/test.sh; }
 
-suite arm64 full "root x86-64 ip python3 readelf dpkg-deb qemu-aarch64 aarch64-linux-gnu-g++ rust-arm64" \
-  "the arm64 packages and images, and an emulated arm64 broker among x86-64 brokers"
-suite_arm64() { env -u DEPLOY_BINARY tests/deploy/arm64.sh; }
+# These also test the release build.
+stage=optimized
+
+suite schemas full "$python_tools" "the registry's compatibility verdicts, against independent libraries"
+suite_schemas() { slow_tests schemas; }
+
+suite deployments full "root ip strace openssl busybox nc.openbsd pgrep $python_tools" "the image's scripts, and what the commands report and advise"
+suite_deployments() { slow_tests deployments; }
+
+suite queues full "java javac mvn $python_tools" "share groups and streams groups with killed clients and brokers"
+suite_queues() { slow_tests queues; }
+
+suite mirroring full "$python_tools" "gaps, restored sources, failovers and reversals of mirror links"
+suite_mirroring() { slow_tests mirroring; }
+
+suite migration full "java javac mvn openssl $python_tools" "imports, exports and mirror links with real Kafka clusters"
+suite_migration() { slow_tests migration; }
+
+suite tiering full "openssl faketime ip user-namespaces weed node curl $python_tools" "ownership, restores, credentials, SeaweedFS and Azurite"
+suite_tiering() {
+  slow_tests tiering
+  tests/system/run.sh --isolated
+}
+
+suite damage-full full "$python_tools" "16 rounds of the damage matrix for each of replicas, brokers and controllers"
+suite_damage_full() {
+  tests/damage/run.sh matrix --rounds 16 --seed "$CLIENTS_SEED"
+  tests/damage/run.sh matrix --snapshots --only 'killed first .*[*][.]checkpoint any (flipped|truncated|emptied|removed) leader'
+}
+
+suite rest-failover full "nginx $client_tools" "HTTP consumers behind a load balancer while brokers are killed"
+suite_rest_failover() { tests/rest/run.sh failover; }
+
+suite clients-full full "go $client_tools" "every client scenario, and the comparisons with Kafka"
+suite_clients_full() {
+  tests/clients/run.sh --full
+  tests/clients/run.sh --script tests/clients/mirror_settings.py
+}
+
+suite conformance full "java javac mvn python3 openssl ip user-namespaces" "Apache Kafka's published integration tests"
+suite_conformance() { tests/conformance/run.sh --full; }
+
+suite browser-full full "node chromium kill" "every page of the console in a browser"
+suite_browser_full() { tests/console/run.sh --full; }
+
+suite upgrade full "history kcat $python_tools" "rolling upgrades from 0.3.0 and 0.2.0, and back"
+suite_upgrade() {
+  local commit releases=$target/releases
+  for commit in "$last_release" "$oldest_tested_release"; do
+    if [ ! -x "$releases/ottla-$commit" ]; then
+      # The releases share their dependencies' builds. New modification times make cargo build their own crates again.
+      mkdir -p "$releases/$commit"
+      git archive "$commit" | tar -x --touch -C "$releases/$commit"
+      cargo build --locked --manifest-path "$releases/$commit/Cargo.toml" --target-dir "$releases/target" --package ottla
+      cp "$releases/target/debug/ottla" "$releases/ottla-$commit"
+    fi
+    tests/upgrade/run.sh --from "$releases/ottla-$commit"
+  done
+  OTTLA_RELEASED_BIN=$releases/ottla-$oldest_tested_release tests/system/run.sh -m release
+}
+
+suite chaos-full full "strace faketime" "two minutes of each set of faults"
+suite_chaos_full() {
+  local deck
+  for deck in usual slow operator moving voters healing outages; do scripts/chaos.sh --deck $deck --minutes 2 --seed 1; done
+}
+
+suite chaos-tiered full "weed curl" "two minutes of faults with an object store"
+suite_chaos_tiered() { scripts/chaos.sh --deck tiered --minutes 2 --seed 1; }
+
+suite power-loss full "root losetup mkfs.ext4 mkfs.xfs $python_tools" "power losses on ext4 and XFS"
+suite_power_loss() {
+  tests/power-loss/run.sh
+  tests/power-loss/journal.sh
+}
+
+suite alerts full "root ip strace faketime $python_tools" "each alert with a real fault and Prometheus"
+suite_alerts() { tests/deploy/run.sh alerts; }
 
 suite kafka-metrics full "root ip $client_tools" "Kafka's metric names beside a real Kafka's, and Kafka's alerts in Prometheus"
 suite_kafka_metrics() {
@@ -280,7 +287,26 @@ suite_kafka_metrics() {
   tests/deploy/kafka-metrics.sh alerts
 }
 
-suite fuzz full "rustup cargo-fuzz" "one minute of each fuzz target"
+suite kubernetes full "root cgroup-v1 history micromamba dpkg-deb ip nft openssl strip $python_tools" "the Helm chart on a real Kubernetes"
+suite_kubernetes() { tests/kubernetes/run.sh; }
+
+suite arm64 full "root x86-64 ip python3 readelf dpkg-deb qemu-aarch64 aarch64-linux-gnu-g++ rust-arm64" \
+  "the arm64 packages and images, and an emulated arm64 broker among x86-64 brokers"
+suite_arm64() { env -u DEPLOY_BINARY tests/deploy/arm64.sh; }
+
+# These test the tests, or search without an end, so they are not a part of any run.
+stage=alone
+
+suite mutations extra "glibc git python3" "the simulator catches each mutation of the real code; this takes hours"
+suite_mutations() { scripts/mutations.py; }
+
+suite whole-matrix extra "$python_tools" "every round of the damage matrix; this takes hours"
+suite_whole_matrix() {
+  use_release_build
+  tests/damage/run.sh matrix
+}
+
+suite fuzz extra "rustup cargo-fuzz" "one minute of each fuzz target"
 suite_fuzz() {
   local targets target corpora
   # The fuzz workspace would otherwise resolve newer versions than the product's, and pre-releases are incompatible.
@@ -293,6 +319,3 @@ suite_fuzz() {
     cargo +nightly fuzz run "$target" "${corpora[@]}" -- -max_total_time=60
   done
 }
-
-suite minimum-rust full rustup "the oldest supported Rust compiles everything"
-suite_minimum_rust() { rustup run --install "$rust_needed" cargo check --workspace --all-targets --locked; }

@@ -1,1 +1,1 @@
-"""Ottla and Apache Kafka side by side on one machine: see docs/benchmarks.md and bench/compare.sh."""
+"""Ottla and Apache Kafka side by side on one machine: see docs/internals/benchmarking.md."""

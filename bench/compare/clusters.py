@@ -194,10 +194,10 @@ class Floor(Cluster):
 
     name = "floor"
 
-    def __init__(self, folder, base_port, program, brokers, partitions, write_through):
+    def __init__(self, folder, base_port, program, brokers, partitions, mode):
         super().__init__(folder, base_port, {}, brokers, controllers=0)
         self.program, self.partitions = program, partitions
-        self.mode = ["write-through"] if write_through else []
+        self.mode = [mode] if mode else []
 
     def ports(self):
         return range(self.base_port, self.base_port + 2 * BROKERS)

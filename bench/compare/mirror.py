@@ -20,11 +20,11 @@ from contextlib import ExitStack
 from dataclasses import astuple, dataclass
 from pathlib import Path
 
-from .__main__ import refuse_used_ports
 from .clusters import BROKERS, JAVA, Cluster, Kafka, Ottla, run
-from .headline.usage import cpu_seconds
 from .measure import machine
 from .processes import Node
+from .runs import refuse_used_ports
+from .usage import cpu_seconds
 
 TOPIC = "copied"
 RECORD_BYTES = 1024

@@ -13,9 +13,9 @@ import tempfile
 import uuid
 from pathlib import Path
 
-from .__main__ import refuse_used_ports
 from .clusters import Cluster, Kafka, Ottla, run
 from .measure import machine
+from .runs import refuse_used_ports
 
 TOPIC = "jobs"
 TIMEOUT_SECONDS = 1800

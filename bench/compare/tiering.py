@@ -17,10 +17,10 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from .__main__ import refuse_used_ports
 from .client import Client
 from .clusters import Ottla, run
 from .measure import machine, produced
+from .runs import refuse_used_ports
 from .slow_store import SlowStore, yield_to_brokers
 
 BROKERS, REPLICAS, PARTITIONS = 4, 3, 12

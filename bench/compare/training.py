@@ -17,14 +17,14 @@ from pathlib import Path
 from . import cleaner
 from .client import Client, Failed
 from .clusters import BROKERS, Cluster, Ottla, run
-from .headline.__main__ import issue_certificate, positive_seconds
-from .headline.keyed_load import KeyedLoad
 from .keyed import programs
+from .keyed.load import KeyedLoad
 from .keyed.options import executable, positive
 from .keyed.runner import await_condition, remove_files, start
 from .measure import FLUSH, produced
 from .ottla_alone import PROPERTIES, say
 from .processes import Ended
+from .runs import positive_number
 from .workloads import ONE_BY_ONE, WORKLOADS, WorkloadsTurn
 
 # Records per second, replicas, and the length as a multiple of --seconds.
@@ -32,6 +32,15 @@ KEYED_LOADS = ((500, BROKERS, 7), (5000, BROKERS, 10), (5000, 1, 3))
 KEYED_PARTITIONS = 100
 CODECS = ("gzip", "snappy", "lz4", "zstd")
 TIMEOUT_SECONDS = 180
+
+
+def issue_certificate(ottla: Path, work: Path) -> tuple[Path, Path]:
+    """Returns a keystore for the TLS listeners, and the certificate of its CA."""
+    authority, keystore = work / "authority", work / "broker.pem"
+    run([ottla, "certificates", "create-authority", "--authority", authority], timeout=30)
+    subject = ("--node", 1, "--host", "127.0.0.1")
+    run([ottla, "certificates", "issue", "--authority", authority, *subject, "--out", keystore], timeout=30)
+    return keystore, authority / "ca.pem"
 
 
 class Training:
@@ -148,7 +157,7 @@ def main() -> int:
     for flag in ("--ottla", "--load", "--llvm-profdata"):
         parser.add_argument(flag, type=executable, required=True)
     parser.add_argument("--out", type=Path, required=True)
-    parser.add_argument("--seconds", type=positive_seconds, required=True)
+    parser.add_argument("--seconds", type=positive_number, required=True)
     parser.add_argument("--base-port", type=positive, required=True)
     options = parser.parse_args()
     try:

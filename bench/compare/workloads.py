@@ -1,4 +1,4 @@
-"""Named workloads, each with one figure of cost: the rows of `compare.sh --workloads`, `gate.sh` and `flamegraph.sh`."""
+"""Named workloads, each with one figure of cost: the rows of `gate.sh`, `workload.sh` and `flamegraph.sh`."""
 
 import resource
 import time
@@ -57,8 +57,6 @@ WORKLOADS = {
     f"{MANY}-partitions": Workload(Kind.PACED, partitions=MANY, flush="page cache", options=ONE_BY_ONE),
 }
 COMMIT_COMMANDS = {Kind.TRANSACTIONS: "transactions", Kind.OFFSET_COMMITS: "commits"}
-# Commits have their own comparisons with Kafka, which give both systems' internal topics the same durability.
-COMPARED_WITH_KAFKA = {name: workload for name, workload in WORKLOADS.items() if workload.kind not in COMMIT_COMMANDS}
 # As many as a consumer reads over and over.
 CONSUMED_RECORDS = 524_288
 # For the logs of many partitions to be made.
@@ -66,22 +64,13 @@ PATIENCE_SECONDS = 240
 
 
 class WorkloadsTurn(Turn):
-    """Every workload once."""
+    """Measures workloads on a running cluster."""
 
     # The load before each window.
     warm_up_seconds = 2.0
 
     def window(self, seconds: float) -> tuple[object, ...]:
         return (*super().window(seconds), "--warm-up-seconds", self.warm_up_seconds)
-
-    def run(self) -> None:
-        self.start()
-        for name in COMPARED_WITH_KAFKA:
-            self.attempt("workload", {"name": name}, self.row)
-
-    def row(self, row: dict[str, str]) -> None:
-        with self.topic_for(row["name"]):
-            self.measured("workload", row, **self.measure(row["name"]))
 
     @contextmanager
     def topic_for(self, name: str) -> Iterator[None]:

@@ -25,7 +25,7 @@ void fetch_open(void) {
 
 void fetch_retain(int index, int64_t request, const uint8_t *bytes, int length) {
     Partition *partition = &partitions[index];
-    size_t copied = options.write_through ? 0 : length;
+    size_t copied = options.mode == WRITE_THROUGH ? 0 : length;
     Batch *batch = malloc(sizeof *batch + copied);
     CHECK(batch);
     *batch = (Batch){
@@ -82,7 +82,7 @@ static void put_partition(Buffer *out, int index, int64_t committed) {
     size_t records = begin_length(out);
     ssize_t on_disk = 0;
     for (Batch *batch = partition->oldest; batch && batch->request <= committed; batch = batch->next) {
-        if (options.write_through)
+        if (options.mode == WRITE_THROUGH)
             on_disk += batch->length;
         else
             put_bytes(out, batch->bytes, batch->length);

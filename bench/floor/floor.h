@@ -37,13 +37,27 @@ enum {
     CHECKPOINT_US = 15000000,
 };
 
+typedef enum {
+    BUFFERED,
+    // Each append is one pwrite, and each read is one pread.
+    WRITE_THROUGH,
+    // Batches go only to the journal, which syncs without a pause. This is the disk's limit for a producer.
+    SYNC_ONLY,
+    // Batches are acknowledged and dropped. This is the producer's own limit.
+    DISCARD,
+} Mode;
+
 typedef struct {
     int node, nodes, base_port, partitions;
-    // Whether each append is one pwrite and each read is one pread.
-    bool write_through;
+    Mode mode;
 } Options;
 
 extern Options options;
+
+// Whether batches are checked, written to segments and served to a consumer.
+static inline bool keeps_logs(void) {
+    return options.mode == BUFFERED || options.mode == WRITE_THROUGH;
+}
 
 static inline int64_t now_us(void) {
     struct timespec now;

@@ -45,7 +45,8 @@ static void *sync_groups(void *blocks) {
         for (int leader = 0; leader < options.nodes; leader++)
             atomic_store_explicit(&durable[leader], requests[leader], memory_order_release);
         eventfd_write(synced_event, 1);
-        sleep_until(began + SYNC_INTERVAL_US);
+        if (options.mode != SYNC_ONLY)
+            sleep_until(began + SYNC_INTERVAL_US);
     }
     return NULL;
 }

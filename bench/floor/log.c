@@ -55,12 +55,15 @@ static void write_tail(Partition *partition) {
 
 void log_append(int index, const uint8_t *batch, int length) {
     Partition *partition = &partitions[index];
+    partition->end_offset += load(batch + LAST_OFFSET_DELTA_AT, 4) + 1;
+    if (options.mode != DISCARD)
+        journal_stage(index, batch, length);
+    if (!keeps_logs())
+        return;
     CHECK(crc32c(batch + ATTRIBUTES_AT, length - ATTRIBUTES_AT) == (uint32_t)load(batch + CRC_AT, 4));
-    journal_stage(index, batch, length);
     put_bytes(&partition->tail, batch, length);
     partition->size += length;
-    partition->end_offset += load(batch + LAST_OFFSET_DELTA_AT, 4) + 1;
-    if (options.write_through || partition->tail.length >= TAIL_BYTES)
+    if (options.mode == WRITE_THROUGH || partition->tail.length >= TAIL_BYTES)
         write_tail(partition);
 }
 
@@ -76,7 +79,8 @@ static void *sync_segments(void *unused) {
 void log_start_checkpoints(void) {
     next_tail_due = now_us();
     pthread_t thread;
-    CHECK(pthread_create(&thread, NULL, sync_segments, NULL) == 0);
+    if (keeps_logs())
+        CHECK(pthread_create(&thread, NULL, sync_segments, NULL) == 0);
 }
 
 void log_write_due_tails(void) {

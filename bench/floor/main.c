@@ -1,4 +1,4 @@
-// The floor's command line and event loop. floor.h describes the program, and bench/keyed.sh builds and runs it.
+// The floor's command line and event loop. floor.h describes the program, and the benchmarks build and run it.
 #include "fetch.h"
 #include "journal.h"
 #include "log.h"
@@ -23,12 +23,22 @@ static int parse_number(const char *name, const char *text, int lowest, int high
     return value;
 }
 
+// Returns BUFFERED for an unknown name.
+static Mode parse_mode(const char *text) {
+    static const char *names[] = {[WRITE_THROUGH] = "write-through", [SYNC_ONLY] = "sync-only", [DISCARD] = "discard"};
+    for (Mode mode = WRITE_THROUGH; mode <= DISCARD; mode++) {
+        if (strcmp(text, names[mode]) == 0)
+            return mode;
+    }
+    return BUFFERED;
+}
+
 static void parse_options(int argc, char **argv) {
-    options.write_through = argc == 7 && strcmp(argv[6], "write-through") == 0;
-    if (argc == 6 || options.write_through)
+    options.mode = argc == 7 ? parse_mode(argv[6]) : BUFFERED;
+    if (argc == 6 || options.mode != BUFFERED)
         options.nodes = parse_number("NODES", argv[2], 1, MAX_NODES);
     if (options.nodes != 1 && options.nodes != MAX_NODES) {
-        fputs("usage: floor NODE NODES BASE_PORT PARTITIONS DIRECTORY [write-through]\n"
+        fputs("usage: floor NODE NODES BASE_PORT PARTITIONS DIRECTORY [write-through | sync-only | discard]\n"
               "NODES is 1 or 3, and NODE counts from 0. A cluster uses six ports.\n",
               stderr);
         exit(2);
@@ -61,14 +71,15 @@ int main(int argc, char **argv) {
     log_open();
     fetch_open();
     network_open();
-    network_watch(journal_open(), on_journal_synced);
+    if (options.mode != DISCARD)
+        network_watch(journal_open(), on_journal_synced);
     replication_connect();
     network_watch(network_listen(options.base_port + options.node), on_new_client);
     log_start_checkpoints();
 
     // A turn handles everything that is readable, so all of its output shares one send per socket.
     for (;;) {
-        int64_t committed = replication_advance();
+        int64_t committed = options.mode == DISCARD ? INT64_MAX : replication_advance();
         produce_respond(committed);
         fetch_respond(committed);
         bool is_blocked = network_flush();

@@ -19,7 +19,8 @@ static void append_batch(Pending *pending, Reader *request) {
     int64_t base_offset = partitions[index].end_offset;
     store(batch, 8, base_offset);
     log_append(index, batch, length);
-    fetch_retain(index, pending->request, batch, length);
+    if (keeps_logs())
+        fetch_retain(index, pending->request, batch, length);
     replication_add(index, batch, length);
 
     Buffer *out = &pending->response;

@@ -99,7 +99,7 @@ void request_handle(Connection *client, Reader *request) {
         put_start_offsets(out, request);
         break;
     default:
-        fprintf(stderr, "floor: unsupported API key %d; use the clients of bench/keyed.sh\n", key);
+        fprintf(stderr, "floor: unsupported API key %d; use the clients of bench/keyed.sh or bench/kafka-tools.sh\n", key);
         exit(1);
     }
     end_length(out, frame);

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Apache Kafka's broker, its tools and everything they need, at pinned versions: the other side of compare.sh.
+<!-- Apache Kafka's broker, its tools and everything they need, at pinned versions: the other side of the benchmarks.
      mvn -f bench/kafka/pom.xml dependency:copy-dependencies -DoutputDirectory=DIR -->
 <project xmlns="http://maven.apache.org/POM/4.0.0"
          xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"

@@ -2,29 +2,32 @@
 
 import argparse
 import json
-import mmap
-import os
-import signal
 import subprocess
 import sys
-import tempfile
 import time
 from dataclasses import asdict
-from datetime import UTC, datetime
 from itertools import cycle
 from pathlib import Path
 
-from ..__main__ import Log, Results
 from ..client import Failed
-from ..headline import Figures
-from ..headline.__main__ import Interrupted, interrupt
-from ..measure import RECORD_BYTES, machine
+from ..measure import RECORD_BYTES
+from ..runs import (
+    PREPARE_ONLY,
+    Figures,
+    Interrupted,
+    Log,
+    Results,
+    failures,
+    raise_on_signals,
+    touch_memory,
+    work_directory,
+)
 from . import counters, plot, programs, tables
 from .options import KAFKA, Row, Side, parse
 from .runner import Runner
-from .summary import failures, is_warm
+from .summary import is_warm
 
-LOGGED = (*tables.TIMES, "stolen_cores", "jit_share", "allocations_per_record", "system_calls_per_record")
+LOGGED = (*tables.TIMES, "stolen_cores", "jit_share", "disk_bytes_per_byte", "allocations_per_record", "system_calls_per_record")
 
 
 class Comparison:
@@ -32,11 +35,10 @@ class Comparison:
         self.options, self.runner = options, runner
         self.say = Log(options.out / "run.log")
         head = {
-            "started": datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC"),
-            "machine": machine(),
             "nodes": options.nodes,
             "seconds": options.seconds,
             "warm_up_seconds": options.warm_up_seconds,
+            "sync_delay_ms": options.sync_delay_ms,
             "producer": "librdkafka" if options.librdkafka else "franz-go",
             "sides": {side.name: {"broker": side.broker_settings, "topic": side.topic_settings} for side in options.sides},
         }
@@ -47,20 +49,14 @@ class Comparison:
             self.say(f"{side.name} is {self.runner.servers[side.name]}")
             if side.name == KAFKA:
                 self.warm_up(side)
-        self.touch_memory()
+        records = max(row.rate for row in self.options.rows) * (self.options.warm_up_seconds + self.options.seconds)
+        touch_memory(2 * records * RECORD_BYTES * self.options.nodes)
         for number in range(1, self.options.rounds + 1):
             self.run_round("timed", number)
         if self.options.count:
             self.run_round("counted", 1)
         if self.options.profile:
             self.run_round("profiled", 1)
-
-    def touch_memory(self) -> None:
-        """A virtual machine's host backs a page on its first use. The first side to fill the page cache must not pay for that."""
-        options = self.options
-        records = max(row.rate for row in options.rows) * (options.warm_up_seconds + options.seconds)
-        size = min(int(2 * records * RECORD_BYTES * options.nodes), os.sysconf("SC_AVPHYS_PAGES") * mmap.PAGESIZE // 2)
-        mmap.mmap(-1, max(size, mmap.PAGESIZE), flags=mmap.MAP_PRIVATE | mmap.MAP_POPULATE).close()
 
     def warm_up(self, kafka: Side) -> None:
         """Rehearses whole measurements, because new topics, connections and rates make the JVM compile again."""
@@ -101,16 +97,17 @@ def compare(options: argparse.Namespace, work: Path) -> int:
     if options.count:
         programs.shell("require readelf")
     runner = Runner(options, work)
+    if PREPARE_ONLY:
+        return 0
     options.out = options.out or programs.BUILT / time.strftime("keyed-%Y%m%d-%H%M%S")
     options.out.mkdir(parents=True, exist_ok=True)
     comparison = Comparison(options, runner)
-    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
-        signal.signal(number, interrupt)
+    raise_on_signals()
     try:
         comparison.run()
         exit_code = 1 if failures(comparison.results.values) else 0
     except Interrupted as interrupted:
-        exit_code = 128 + interrupted.signal
+        exit_code = interrupted.exit_code
     finally:
         runner.close()
     report = tables.report(comparison.results.values)
@@ -136,9 +133,8 @@ def main() -> int:
         if options.earlier:
             report_saved(options.earlier / "results.json", options.plot)
             return 0
-        # /tmp is often in memory, where a sync costs nothing.
-        with tempfile.TemporaryDirectory(prefix="ottla-bench-", dir=os.environ.get("TMPDIR") or "/var/tmp") as work:
-            return compare(options, Path(work).resolve())
+        with work_directory() as work:
+            return compare(options, work)
     except (Failed, OSError, subprocess.CalledProcessError) as error:
         print(f"bench/keyed.sh: {error}", file=sys.stderr)
         return 2

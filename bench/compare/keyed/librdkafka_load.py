@@ -4,9 +4,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from ..client import Client, Failed, Running
-from ..headline import Figures
-from ..headline.keyed_load import EXIT_TIMEOUT_SECONDS, KeyedLoad
 from ..measure import RECORD_BYTES
+from ..runs import Figures
+from .load import EXIT_TIMEOUT_SECONDS, KeyedLoad
 from .options import Row
 
 # With --told, --seconds only limits the wait for input.
@@ -48,7 +48,7 @@ class LibrdkafkaLoad(KeyedLoad):
             raise Failed(f"the librdkafka producer failed: {produced['first_failure'] or 'no record was acknowledged'}")
         # The producer's window closes a moment after the consumer's.
         records = round(produced["records_per_second"] * results["seconds"])
-        results["acknowledged"] = {"records": records, "latency_ms": produced["acknowledgement_ms"]}
+        results["acknowledged"] = {"records": records, "total": produced["records_sent"], "latency_ms": produced["acknowledgement_ms"]}
         results["consumed"]["latency_ms"] = None
         return results
 

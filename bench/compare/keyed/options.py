@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from ..headline.__main__ import positive_seconds
+from ..runs import positive_number
 
 FLOOR, WRITE_THROUGH_FLOOR, KAFKA = "floor", "floor-write-through", "kafka"
 # By the number of brokers.
@@ -47,6 +47,12 @@ def executable(text: str) -> Path:
     return Path(text).resolve()
 
 
+def jar_directory(text: str) -> Path:
+    if not any(Path(text).glob("kafka*.jar")):
+        raise argparse.ArgumentTypeError(f"{text!r} has no Kafka jars; name Kafka's libs directory")
+    return Path(text).resolve()
+
+
 def parse_rows(text: str) -> list[Row]:
     rows = []
     for item in text.split(","):
@@ -62,11 +68,7 @@ def parse_side(text: str) -> Side:
     if not (match := re.fullmatch(r"(\w[\w.-]*)=(.+)", text)):
         raise argparse.ArgumentTypeError(f"unknown side {text!r}; use floor, kafka, ottla or NAME=OTTLA_BINARY")
     name, path = match.groups()
-    if name != KAFKA:
-        return Side(name, executable(path))
-    if not any(Path(path).glob("kafka*.jar")):
-        raise argparse.ArgumentTypeError(f"{path!r} has no Kafka jars; name Kafka's libs directory")
-    return Side(name, Path(path).resolve())
+    return Side(name, jar_directory(path) if name == KAFKA else executable(path))
 
 
 def parse_setting(text: str) -> tuple[str, ...]:
@@ -88,11 +90,12 @@ def build_parser() -> argparse.ArgumentParser:
     add("--rows", type=parse_rows, metavar="RATExPARTITIONS,...", help=f"({DEFAULT_ROWS[3]}; on one node {DEFAULT_ROWS[1]})")
     add("--rounds", type=positive, default=5, metavar="N", help="how often each side and row is timed (5)")
     for flag, default, meaning in (
-        ("--seconds", 15, "the length of a window"),
+        ("--seconds", 40, "the length of a window"),
         ("--warm-up-seconds", 3, "the load before each window"),
         ("--max-warm-up-seconds", 600, "the limit on Kafka's first warm-up"),
     ):
-        add(flag, type=positive_seconds, default=default, metavar="S", help=f"{meaning} ({default})")
+        add(flag, type=positive_number, default=default, metavar="S", help=f"{meaning} ({default})")
+    add("--sync-delay-ms", type=positive_number, metavar="MS", help="imitate a slow disk: delay each sync of every side")
     add("--count", action="store_true", help="add an untimed round that counts allocations and system calls")
     add("--profile", action="store_true", help="add an untimed round that splits the CPU time into items of work")
     add("--librdkafka", type=executable, metavar="LOAD_BINARY", help="produce with this build of bench/load instead of franz-go")

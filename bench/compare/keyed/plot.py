@@ -5,7 +5,7 @@ from itertools import cycle
 from statistics import mode
 
 from ..client import Failed
-from ..headline import Figures
+from ..runs import Figures
 from . import programs
 from .options import FLOOR, KAFKA
 from .summary import Rounds, by_row_and_side

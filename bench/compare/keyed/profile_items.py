@@ -6,7 +6,7 @@ Optimised binaries have no frame pointers, so inlined code counts towards the fu
 import re
 from collections import defaultdict
 
-from ..headline import Figures
+from ..runs import Figures
 
 # The first match wins. Names without a path are those of libc and of the floor.
 ITEMS = {

@@ -5,7 +5,7 @@ import platform
 import subprocess
 from pathlib import Path
 
-from ..__main__ import ROOT
+from ..runs import ROOT
 from .options import KAFKA, Side
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
@@ -15,7 +15,7 @@ BUILT = TARGET / "bench"
 def shell(script: str, *arguments: str | Path) -> str:
     """Runs `script` in the repository's root with the project's shell functions, and returns its output."""
     prelude = "set -euo pipefail; . scripts/requirements.sh; . bench/kafka/jars.sh"
-    command = ["bash", "-c", f"{prelude}; {script}", "bench/keyed.sh", *arguments]
+    command = ["bash", "-c", f"{prelude}; {script}", "bench", *arguments]
     return subprocess.run(command, cwd=ROOT, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 
 
@@ -33,19 +33,44 @@ def keyed_load() -> Path:
     return BUILT / "keyed-load"
 
 
-def server(side: Side) -> Path:
-    if side.name == KAFKA:
-        shell("require java")
-    if side.path:
-        return side.path
-    if side.is_floor:
-        crc_instructions = "-march=armv8-a+crc" if platform.machine() == "aarch64" else "-msse4.2"
-        return compile_c("floor", sorted(ROOT.glob("bench/floor/*.[ch]")), "-flto", "-pthread", crc_instructions)
-    if side.name == KAFKA:
-        folder = BUILT / f"kafka-{shell('kafka_version bench/kafka/pom.xml')}"
-        shell('require mvn; fetch_jars bench/kafka/pom.xml "$1"', folder)
-        return folder / "libs"
+def floor() -> Path:
+    crc_instructions = "-march=armv8-a+crc" if platform.machine() == "aarch64" else "-msse4.2"
+    return compile_c("floor", sorted(ROOT.glob("bench/floor/*.[ch]")), "-flto", "-pthread", crc_instructions)
+
+
+def slow_sync() -> Path:
+    return compile_c("slow-sync.so", [ROOT / "bench/slow-sync.c"], "-shared", "-fPIC")
+
+
+def jars(name: str, pom: str) -> Path:
+    version = shell('kafka_version "$1"', pom)
+    shell('require java mvn; fetch_jars "$1" "$2"', pom, BUILT / f"{name}-{version}")
+    return BUILT / f"{name}-{version}/libs"
+
+
+def kafka(given: Path | None) -> Path:
+    shell("require java")
+    return given or jars("kafka", "bench/kafka/pom.xml")
+
+
+def kafka_tools() -> Path:
+    return jars("kafka-tools", "tests/clients/java/pom.xml")
+
+
+def nats() -> Path:
+    """Returns the directory of `nats-server` and `nats`. They need a newer Go than the project, which `go` downloads if necessary."""
+    shell('require go; go -C bench/nats build -trimpath -buildvcs=false -o "$1/" tool', BUILT / "nats")
+    return BUILT / "nats"
+
+
+def ottla() -> Path:
     if given := os.environ.get("OTTLA_BIN"):
         return Path(given).resolve()
     shell('require cargo cc make; cargo build --release --locked --package ottla --target-dir "$1"', TARGET)
     return TARGET / "release/ottla"
+
+
+def server(side: Side) -> Path:
+    if side.name == KAFKA:
+        return kafka(side.path)
+    return side.path or (floor() if side.is_floor else ottla())

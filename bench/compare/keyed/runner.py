@@ -12,19 +12,23 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
-from ..__main__ import refuse_used_ports
 from ..client import Failed
 from ..clusters import Cluster, Floor, Kafka, Ottla, run
-from ..headline import Figures
-from ..headline.keyed_load import KeyedLoad
+from ..measure import RECORD_BYTES
+from ..runs import Figures, refuse_used_ports
+from ..usage import disk_written_bytes
 from . import programs, window
 from .librdkafka_load import LibrdkafkaLoad
+from .load import KeyedLoad
 from .options import KAFKA, WRITE_THROUGH_FLOOR, Row, Side
 
 # The floor serves only this topic.
 TOPIC = "keyed"
 TIMEOUT_SECONDS = 120
+UNTIMED_SECONDS = 15
 REMOVAL_THREADS = 64
+# A compiler thread that exits would take its CPU time out of the JIT's share.
+KAFKA_ENVIRONMENT = {"JDK_JAVA_OPTIONS": "-XX:-UseDynamicNumberOfCompilerThreads"}
 KAFKA_SETTINGS = {
     # The controller must not fence brokers for the time in which they were all stopped.
     "broker.session.timeout.ms": "86400000",
@@ -47,10 +51,15 @@ def is_listening(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-def start(cluster: Cluster) -> None:
+def start(cluster: Cluster, sync_delay_ms: float | None = None) -> None:
     refuse_used_ports(cluster)
+    library = str(programs.slow_sync()) if sync_delay_ms else None
+    if sync_delay_ms:
+        cluster.environment |= {"LD_PRELOAD": library, "SYNC_DELAY_US": str(round(sync_delay_ms * 1000))}
     cluster.start()
     await_condition(cluster, "listen", lambda: all(is_listening(cluster.base_port + i) for i in range(cluster.brokers)))
+    if library and not all(library in Path(f"/proc/{node.pid}/maps").read_text() for node in cluster.all_nodes()):
+        raise Failed(f"{cluster.name} did not load {library}, so its syncs cannot be delayed; use a dynamically linked binary")
 
 
 def signal_nodes(cluster: Cluster, number: signal.Signals) -> None:
@@ -72,6 +81,8 @@ class Runner:
         self.options, self.work = options, work
         self.keyed_load = programs.keyed_load()
         self.servers = {side.name: programs.server(side) for side in options.sides}
+        if options.sync_delay_ms:
+            programs.slow_sync()
         self.kafka: Cluster | None = None
 
     def measure(self, side: Side, row: Row, what: str) -> Figures:
@@ -81,12 +92,23 @@ class Runner:
                 load.await_ready()
                 # The window must not pay for creating this topic, or for deleting the previous one.
                 os.sync()
+                written_before = disk_written_bytes(self.work)
                 load.start_schedule()
                 time.sleep(self.options.warm_up_seconds)
-                return window.KINDS[what](cluster, load, self.options.seconds)
+                figures = window.KINDS[what](cluster, load, self.window_seconds(what))
+                if what == "timed" and written_before is not None:
+                    # Bytes are counted from sync to sync, so that a write that is deferred beyond the window still counts.
+                    os.sync()
+                    written = (disk_written_bytes(self.work) or 0) - written_before
+                    figures["disk_bytes_per_byte"] = written / (figures["total_records"] * RECORD_BYTES * cluster.brokers)
+                return figures
             finally:
                 load.kill()
                 cluster.check()
+
+    def window_seconds(self, what: str) -> float:
+        """Only a timed window has to include checkpoints."""
+        return float(self.options.seconds if what == "timed" else min(self.options.seconds, UNTIMED_SECONDS))
 
     def close(self) -> None:
         if self.kafka:
@@ -99,7 +121,7 @@ class Runner:
             if cluster is self.kafka:
                 signal_nodes(cluster, signal.SIGCONT)
             else:
-                start(cluster)
+                start(cluster, self.options.sync_delay_ms)
                 if side.name == KAFKA:
                     self.kafka = cluster
             yield cluster
@@ -133,11 +155,10 @@ class Runner:
         layout = {"brokers": nodes, "controllers": 0 if nodes == 1 else 1}
         if side.name == KAFKA:
             cluster = Kafka(folder, port + 100, KAFKA_SETTINGS | side.broker_settings, server, folder / "formatted", **layout)
-            # A compiler thread that exits would take its CPU time out of the JIT's share.
-            cluster.environment = {"JDK_JAVA_OPTIONS": "-XX:-UseDynamicNumberOfCompilerThreads"}
+            cluster.environment = dict(KAFKA_ENVIRONMENT)
             return cluster
         if side.is_floor:
-            return Floor(folder, port, server, nodes, row.partitions, side.name == WRITE_THROUGH_FLOOR)
+            return Floor(folder, port, server, nodes, row.partitions, "write-through" if side.name == WRITE_THROUGH_FLOOR else None)
         return Ottla(folder, port, side.broker_settings, server, **layout)
 
     def _new_load(self, cluster: Cluster, side: Side, row: Row) -> KeyedLoad:

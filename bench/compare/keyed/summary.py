@@ -3,10 +3,13 @@
 from dataclasses import dataclass
 from statistics import median
 
-from ..headline import Figures
-from ..headline.measurements import RATE_TOLERANCE, SATURATED_SHARE
+from ..runs import Figures
 from .options import Row
 
+# A machine is saturated if at least this share of its cores was busy or taken by the host.
+SATURATED_SHARE = 0.9
+# A side fell behind if its rate differs from the offered one by more than this share. A higher rate comes from an earlier backlog.
+RATE_TOLERANCE = 0.05
 MAX_JIT_SHARE = 0.02
 WARM_WINDOWS = 3
 
@@ -62,7 +65,3 @@ def by_row_and_side(results: Figures) -> dict[Row, dict[str, Rounds]]:
             sides = rows.setdefault(Row(one["rate"], one["partitions"]), {name: Rounds([]) for name in results["sides"]})
             sides[one["side"]].measurements.append(one)
     return rows
-
-
-def failures(results: Figures) -> list[Figures]:
-    return [one for one in results["measurements"] if "failure" in one]

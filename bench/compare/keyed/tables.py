@@ -1,16 +1,17 @@
 """Formats a run as Markdown."""
 
-from ..headline import Figures
-from ..headline.tables import MISSING, number, paragraph, table
+from ..markdown import MISSING, median_and_range, paragraph, table
+from ..runs import Figures, failures
 from .options import FLOOR, KAFKA, Row
 from .profile_items import cores_by_item
-from .summary import Rounds, by_row_and_side, failures, fell_behind
+from .summary import Rounds, by_row_and_side, fell_behind
 
 TIMES = {"brokers_cores": "Brokers' cores", "p50_ms": "p50, ms", "p99_ms": "p99, ms"}
 COUNTS = {
     "allocations_per_record": "Allocations/record",
     "system_calls_per_record": "System calls/record",
     "context_switches_per_record": "Context switches/record",
+    "disk_bytes_per_byte": "Disk bytes/byte",
     "resident_mib": "Resident MiB",
 }
 NOISE = {"stolen_cores": "Stolen cores", "others_cores": "Other processes' cores"}
@@ -18,9 +19,7 @@ NOISE = {"stolen_cores": "Stolen cores", "others_cores": "Other processes' cores
 
 def with_range(rounds: Rounds, key: str) -> str:
     values = rounds.values(key)
-    if not values:
-        return "not counted" if key in COUNTS else MISSING
-    return number(rounds.median(key)) + (f" ({number(min(values))}–{number(max(values))})" if len(values) > 1 else "")
+    return "not counted" if key in COUNTS and not values else median_and_range(values)
 
 
 def ratio(rounds: Rounds, reference: Rounds, key: str) -> str:
@@ -71,6 +70,7 @@ def report(results: Figures) -> str:
     parts = [
         paragraph(
             f"Brokers: {results['nodes']}. Producer: {results['producer']}. Windows: {results['seconds']:g} s.",
+            f"Each sync is delayed by {results['sync_delay_ms']:g} ms." if results.get("sync_delay_ms") else "",
             f"Machine: {machine['cpu']}, {machine['cores']} cores, {machine['congestion_control']}.",
             "Cells show the median and the range. CPU, counts and memory are sums over the brokers.",
         ),

@@ -4,10 +4,10 @@ import time
 from contextlib import ExitStack
 
 from ..clusters import Cluster
-from ..headline import Figures
-from ..headline.keyed_load import KeyedLoad
-from ..headline.usage import CpuSample
+from ..runs import Figures
+from ..usage import CpuSample
 from . import counters, sampling
+from .load import KeyedLoad
 from .options import KAFKA
 
 
@@ -26,6 +26,7 @@ def timed(cluster: Cluster, load: KeyedLoad, seconds: float) -> Figures:
     return {
         "seconds": elapsed,
         "records_per_second": rate,
+        "total_records": acknowledged["total"],
         "consumed_per_second": consumed["records"] / results["seconds"],
         **{f"{rank}_ms": latency for rank, latency in acknowledged["latency_ms"].items()},
         "end_to_end_ms": consumed["latency_ms"],

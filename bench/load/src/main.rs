@@ -1,4 +1,4 @@
-//! The load generator of `bench/compare.sh`. It uses the same stock client (librdkafka) for every broker, and measures
+//! The load generator of the benchmarks. It uses the same stock client (librdkafka) for every broker, and measures
 //! the CPU time of the named processes meanwhile. Each command prints one JSON object, and `members` also prints one
 //! for each event before that.
 //!

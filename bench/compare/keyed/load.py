@@ -8,11 +8,10 @@ from pathlib import Path
 from ..client import Failed
 from ..measure import RECORD_BYTES
 from ..processes import end_with_parent
-from . import Figures
+from ..runs import Figures
 
 RECORDS_PER_SECOND = 5000
 PRODUCERS = 4
-PARTITION_COUNTS = (12, 100, 1000)
 EXIT_TIMEOUT_SECONDS = 30
 
 

@@ -11,25 +11,11 @@ SECTOR_BYTES = 512
 COMPILER_THREADS = ("C1 CompilerThre", "C2 CompilerThre")
 
 
-@dataclass(frozen=True)
-class DiskCounters:
-    """The totals of one block device."""
-
-    # Writes and flushes. The kernel counts a flush request as a write without data, so `cache_flushes` must not be added.
-    requests: int
-    cache_flushes: int
-    written_bytes: int
-
-
-def disk_statistics(folder: Path) -> Path:
-    """Returns the statistics file of the device that holds `folder`. It does not exist for tmpfs, overlayfs or Btrfs."""
+def disk_written_bytes(folder: Path) -> int | None:
+    """Returns the total of the block device that holds `folder`. There is none for tmpfs, overlayfs or Btrfs."""
     device = folder.stat().st_dev
-    return Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")
-
-
-def disk_counters(folder: Path) -> DiskCounters:
-    fields = [int(field) for field in disk_statistics(folder).read_text().split()]
-    return DiskCounters(requests=fields[4], cache_flushes=fields[15], written_bytes=fields[6] * SECTOR_BYTES)
+    statistics = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")
+    return int(statistics.read_text().split()[6]) * SECTOR_BYTES if statistics.exists() else None
 
 
 def task_usage(task: Path) -> tuple[str, float]:
@@ -85,9 +71,6 @@ class CpuSample:
         used = {name: seconds - earlier.groups[name] for name, seconds in self.groups.items()}
         others = max(0.0, self.busy - earlier.busy - sum(used.values()))
         return used | {"others": others, "stolen": self.stolen - earlier.stolen}
-
-    def broker_cores(self, earlier: "CpuSample") -> float:
-        return self.since(earlier)["brokers"] / (self.at - earlier.at)
 
     def jit_share(self, earlier: "CpuSample") -> float:
         """Returns the share of the brokers' CPU time since `earlier` that went into JIT compilation."""

@@ -1,0 +1,1 @@
+"""`bench/kafka-tools.sh`: Kafka's own performance tools against one node of each system. See docs/internals/benchmarking.md."""
