@@ -1,6 +1,6 @@
 """Generates the metric reference from the source, because a node serves many series only after a fault.
 
-tests/manual/examples.sh compares the page with what running nodes serve.
+tests/system/manual/examples.sh compares the page with what running nodes serve.
 """
 
 import re

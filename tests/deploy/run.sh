@@ -17,10 +17,7 @@ shift
 [ "$what" != chart ] || exec "$root/tests/kubernetes/run.sh" "$@"
 target=${CARGO_TARGET_DIR:-$root/target}
 require python3 ip
-python3 -c 'import ensurepip' 2>/dev/null || require python3-venv
-venv=$target/test-deploy
-[ -d "$venv" ] || python3 -m venv "$venv"
-again "$venv/bin/pip" install --quiet --disable-pip-version-check --requirement "$root/tests/deploy/requirements.txt"
+. "$root/tests/clients/venv.sh"
 if [ -z "${OTTLA_BIN:-}" ]; then
   require cargo cc make
   cargo build --quiet "${as_tested[@]}" --bin ottla --locked --manifest-path "$root/Cargo.toml"

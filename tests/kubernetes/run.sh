@@ -6,7 +6,8 @@
 # OTTLA_BIN names a binary to use instead of a development build. OTTLA_RELEASED_BIN names the binary that the last
 # release's chart installs, which is the same one by default.
 set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+cd "$root"
 # shellcheck source=/dev/null
 . scripts/requirements.sh
 require root cgroup-v1 history micromamba dpkg-deb ip nft openssl strip python3 python3-venv
@@ -25,11 +26,11 @@ if [ ! -x "$tools/debian/usr/sbin/runc" ]; then
     rm "$tools/$package"_*.deb
   done
 fi
-[ -d "$tools/venv" ] || python3 -m venv "$tools/venv"
-again "$tools/venv/bin/pip" install --quiet --disable-pip-version-check --requirement tests/kubernetes/requirements.txt
+# shellcheck source=/dev/null
+. tests/clients/venv.sh
 
 # The empty environment keeps the caller's proxies and kubeconfig out.
 exec env -i "PATH=$tools/conda/bin:$tools/debian/usr/bin:$tools/debian/usr/sbin:/usr/bin:/usr/sbin" \
   "CNI_PLUGINS=$tools/debian/usr/lib/cni" "OLDEST_TESTED_RELEASE=${oldest_tested_release:?}" \
   "OTTLA_BIN=$(realpath "$OTTLA_BIN")" "OTTLA_RELEASED_BIN=$(realpath "${OTTLA_RELEASED_BIN:-$OTTLA_BIN}")" \
-  tests/kubernetes/sandbox.sh "$tools/venv/bin/python" -B -m pytest -p no:cacheprovider -v -s --tb=short tests/kubernetes "$@"
+  tests/kubernetes/sandbox.sh "$(realpath "${venv:?}")/bin/python" -B -m pytest -p no:cacheprovider -v -s --tb=short tests/kubernetes "$@"

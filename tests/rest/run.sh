@@ -15,7 +15,7 @@ check=${1:?name a check: api, failover or karapace}
 # shellcheck source=/dev/null
 . "$root/tests/clients/venv.sh"
 require_ottla
-export PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$root/tests:$root/tests/clients no_proxy='*'
+export PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$root/tests:$root/tests/system:$root/tests/clients no_proxy='*'
 pytest=("${PYTHON:-${venv:?}/bin/python}" -m pytest -q --tb=short -p no:cacheprovider)
 
 case $check in

@@ -1,4 +1,4 @@
-//! Builds the files of stopped Kafka nodes for tests. `tests/migration` checks the formats against real clusters.
+//! Builds the files of stopped Kafka nodes for tests. `tests/system/migration` checks the formats against real clusters.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -44,7 +44,7 @@ the supported range (KIP-511). [Coming from Kafka](coming-from-kafka.md) lists t
 const PROTOCOL_NOTES: &str = "
 ## Differences from Kafka 4.4
 
-Every API that both advertise has the same versions. `tests/queues/run.sh api_versions` prints the two lists side by side.
+Every API that both advertise has the same versions. `tests/system/queues/test_api_versions.py` compares the two lists.
 
 | APIs | Keys | Difference |
 |---|---|---|

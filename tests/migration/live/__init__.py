@@ -1,1 +1,0 @@
-"""Scenarios for mirror links, with real clients and real clusters."""

@@ -1,1 +1,0 @@
-"""Offline import from a real Kafka cluster, and export back to it."""

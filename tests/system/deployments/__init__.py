@@ -1,0 +1,1 @@
+"""What deployments do to a node: start scripts, second starts, probes and renewals."""

@@ -1,0 +1,1 @@
+"""Imports, exports and mirror links with real Kafka clusters."""

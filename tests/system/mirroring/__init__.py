@@ -1,0 +1,1 @@
+"""Mirror links between Ottla clusters."""

@@ -1,0 +1,1 @@
+"""Share groups, streams groups and lag, with stock clients."""

@@ -1,0 +1,1 @@
+"""Damaged, removed and restored files, and the files of earlier releases."""
