@@ -4,7 +4,7 @@
 #   scripts/test.sh                  the default suites
 #   scripts/test.sh --full           also the long suites, and those that need root or Docker; resumes this commit's run
 #   scripts/test.sh [--full] NAME…   only these suites; exits 2 if one is skipped
-#   scripts/test.sh --list           the names of all suites
+#   scripts/test.sh --list           the names of all suites; those marked "extra" run only by name
 #
 # A suite is skipped if it needs a tool that Debian does not supply. With --strict, which CI uses, that is a failure, and so
 # are the lints of any Rust version. Random tests use fixed seeds: set PROPTEST_RNG_SEED and CLIENTS_SEED for others.
@@ -34,7 +34,7 @@ done
 named=${#selected[@]}
 if [ "$named" -eq 0 ]; then
   for name in "${suites[@]}"; do
-    if $full || [ "${suite_set[$name]}" = default ]; then selected+=("$name"); fi
+    if [ "${suite_set[$name]}" = default ] || { $full && [ "${suite_set[$name]}" = full ]; }; then selected+=("$name"); fi
   done
 fi
 
@@ -116,6 +116,7 @@ run_suite() {
   (
     set -e
     trap end_jobs EXIT
+    if [ "${suite_stage[$1]}" = optimized ]; then use_release_build; fi
     "suite_${1//-/_}"
   ) > >(tee "$work/$1.output") 2>&1
   [ $? -eq 0 ] || outcome=FAILED
@@ -128,61 +129,67 @@ run_suite() {
   fi
 }
 
-# Many suites mostly wait, so a run of all suites compiles beside them at a low priority: first the Rust tests, then clippy.
-# The simulator follows them. Cargo locks its directory meanwhile, which is why the suites are given binaries that are already built.
-prepare_for() {
+# Most suites mostly wait, so a run of all suites keeps the cores busy with cargo and the simulator in the background. Cargo locks
+# its directory meanwhile, which is why the suites are given binaries that are already built.
+is_wanted() { [[ " ${selected[*]} " == *" $1 "* ]] && [ -z "${result[$1]:-}" ]; }
+declare -A background_jobs=()
+# in_background NAME COMMAND…
+in_background() {
+  touch "$work/$1.log"
+  "${@:2}" >"$work/$1.log" 2>&1 &
+  background_jobs[$1]=$!
+}
+# Follows the output of a background job to its end, and returns its status. There may be no such job.
+finish_job() {
+  local status=0
+  [ -n "${background_jobs[$1]:-}" ] || return 0
+  printf '\n== waiting for the background job "%s" (%s)\n' "$1" "$(date +%T)"
+  tail --lines=+1 --follow --pid="${background_jobs[$1]}" "$work/$1.log" | sed --unbuffered '/^ *Executable /d'
+  wait "${background_jobs[$1]}" || status=$?
+  unset "background_jobs[$1]"
+  return $status
+}
+compile_tests_and_lint() {
+  # After a compile error, the suite `rust` fails too.
+  nice -n 19 cargo test --workspace --locked --no-run || true
+  if is_wanted clippy; then run_suite clippy; fi
+}
+# Begins the stage of scripts/suites.sh that has this name.
+begin_stage() {
   case $1 in
-    go)
-      printf '\n== building the binaries (%s)\n' "$(date +%T)"
-      cargo build --locked "${as_tested[@]}" --bin ottla --bin chaos --bin sim
+    sources)
+      echo "test: building the binaries in the background"
+      in_background binaries cargo build --locked "${as_tested[@]}" --bin ottla --bin chaos --bin sim
+      ;;
+    binary)
+      finish_job binaries
       binaries_are_built=true
-      export OTTLA_BIN=${OTTLA_BIN:-${CARGO_TARGET_DIR:-$PWD/target}/debug/ottla}
-      nice -n 19 cargo test --workspace --locked --no-run >"$work/compile.log" 2>&1 &
-      compile_job=$!
+      export OTTLA_BIN=${OTTLA_BIN:-$target/debug/ottla}
+      in_background compiler compile_tests_and_lint
       ;;
-    s3)
-      printf '\n== building the rest of the Rust tests (%s)\n' "$(date +%T)"
-      # After a compile error, the suite `rust` fails too.
-      wait "$compile_job" || true
-      sed '/^ *Executable /d' "$work/compile.log"
+    cargo)
+      finish_job compiler || true
+      if is_wanted simulator; then in_background simulator run_suite simulator; fi
       ;;
-    clients)
-      STORAGE_TESTS_BIN=$(cat "$work/storage-tests" 2>/dev/null) || true
-      export STORAGE_TESTS_BIN
-      ;;
+    alone) finish_job simulator || true ;;
   esac
 }
 
-declare -A background_jobs=()
+stage=
 for name in "${selected[@]}"; do
-  if [ "$named" -eq 0 ]; then prepare_for "$name"; fi
-  [ -z "${result[$name]:-}" ] || continue
-  if [ "$name" = clippy ] && [ "$named" -eq 0 ] && [ -z "${result[rust]:-}" ]; then
-    {
-      until rust_tests_have_started; do sleep 1; done
-      run_suite clippy
-    } >"$work/clippy.log" 2>&1 &
-    background_jobs[clippy]=$!
-  elif [ "$name" = simulator ] && [ -n "${background_jobs[clippy]:-}" ]; then
-    {
-      until [ -e "$work/clippy.result" ]; do sleep 1; done
-      run_suite simulator
-    } >"$work/simulator.log" 2>&1 &
-    background_jobs[simulator]=$!
-  else
-    run_suite "$name"
+  if [ "$named" -eq 0 ]; then
+    [ "${suite_stage[$name]}" != background ] || continue
+    [ "${suite_stage[$name]}" = "$stage" ] || begin_stage "${suite_stage[$name]}"
+    stage=${suite_stage[$name]}
   fi
-done
-for name in "${!background_jobs[@]}"; do
-  wait "${background_jobs[$name]}" || true
-  cat "$work/$name.log"
+  [ -n "${result[$name]:-}" ] || run_suite "$name"
 done
 
 # A CI service may keep only the end of the output.
 for name in "${selected[@]}"; do
   if [ "${#selected[@]}" -gt 1 ] && grep -qs FAILED "$work/$name.result"; then
     printf '\n== %s failed\n' "$name"
-    grep -aE -m 3 -A 25 '(FAIL|ERROR): |^---- .* ----$' "$work/$name.output" || tail -n 60 "$work/$name.output"
+    grep -aE -m 3 -A 25 '(FAIL|ERROR): |^---- .* ----$|^___+ .* ___+$' "$work/$name.output" || tail -n 60 "$work/$name.output"
   fi
 done | cut -c 1-300
 
@@ -190,6 +197,7 @@ printf '\n== summary\n'
 for name in "${selected[@]}"; do
   printf '%-16s %s\n' "$name" "${result[$name]:-$(cat "$work/$name.result" || echo FAILED)}"
 done | tee "$work/summary"
+echo "The run took $SECONDS s."
 count() { grep -cE "^[^ ]+ +$1" "$work/summary" || true; }
 echo "test: $(count passed) passed, $(count FAILED) failed, $(count skipped) skipped"
 [ "$(count FAILED)" -eq 0 ] || exit 1

@@ -253,16 +253,3 @@ def quick_rows():
     """Undisturbed: each client, in each protocol that it knows, and all of them together."""
     clients = (CONFLUENT, KAFKA_PYTHON, AIOKAFKA, JAVA)
     return [*(_row(COME_AND_GO, kind) for client in clients for kind in kinds(client)), mixed()]
-
-
-def quick_rows_with_kills():
-    """With the coordinator's broker killed: the scenarios that differ most, each with another client."""
-    picked = [
-        (COMMITS, KAFKA_PYTHON, CLASSIC, "auto"),
-        (KILLED, JAVA, CONSUMER, "sync"),
-        (STATIC, CONFLUENT, CLASSIC, "sync"),
-    ]
-    return [
-        Row(scenario, tuple(kind for kind in kinds(client) if kind.protocol == protocol), commit)
-        for scenario, client, protocol, commit in picked
-    ]

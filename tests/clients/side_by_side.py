@@ -22,12 +22,28 @@ OWN = re.compile(r"\b(OwnCluster|Stage)\b")
 SIDES = (0, 1)
 # Seconds after which a suite hangs: some calls of librdkafka wait for ever. It is aborted, and prints where its threads are.
 DEADLINE = 6 * 3600 if FULL else 1200
+# Long suites. The quick form leaves their faults to the simulator and the chaos tests, and their commands to the Rust tests.
+ONLY_FULL = {
+    "test_broker_gone",
+    "test_coordinator_moves",
+    "test_disks",
+    "test_dump_log",
+    "test_java_operators",
+    "test_java_quorum",
+    "test_leader_killed",
+    "test_racks",
+    "test_share_group_tools",
+    "test_streams",
+    "test_transaction_tools",
+}
 
 
 def suites() -> list[list[str]]:
     """What runs in one process: first all that share the cluster."""
     shared, own = [], []
     for file in sorted(HERE.glob("test_*.py")):
+        if file.stem in ONLY_FULL and not FULL:
+            continue
         if OWN.search(file.read_text()):
             own.append([file.stem])
         else:

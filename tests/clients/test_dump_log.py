@@ -131,8 +131,6 @@ def write_random_cleanings(folder):
     root = Path(__file__).resolve().parents[2]
     test = "log::compact::tests::model::a_compacted_log_is_equivalent_to_the_full_log"
     command = ["cargo", "test", "--quiet", "--locked", "--workspace", "--lib", "--", "--exact", test]
-    if os.environ.get("STORAGE_TESTS_BIN"):
-        command = [os.environ["STORAGE_TESTS_BIN"], "--exact", test]
     settings = {"OTTLA_CLEANED_SEGMENTS": str(folder), "PROPTEST_CASES": "20"}
     done = subprocess.run(
         command, cwd=root, env=os.environ | settings, capture_output=True, text=True, timeout=1800, check=False

@@ -17,7 +17,7 @@ from coordinator_killer import CoordinatorKiller
 from group_administration import administered
 from group_crowd import Crowd
 from group_run import ClusterUnderTest, Run
-from group_scenarios import every_row, quick_rows, quick_rows_with_kills
+from group_scenarios import every_row, quick_rows
 from own_cluster import FULL
 
 SEED = int(os.environ.get("CLIENTS_SEED") or random.randrange(1_000_000))
@@ -74,13 +74,14 @@ class LifeTest(unittest.TestCase):
         return problems
 
 
+@unittest.skipUnless(FULL, "only in the full form: tests/clients/run.sh --full")
 class CoordinatorKilledTest(LifeTest):
     def test_every_scenario(self):
         say(f"\nCLIENTS_SEED={SEED}")
         with CoordinatorKiller(SEED, log=say) as killer:
             place = killer.cluster, killer, SEED
-            rows = [row for row in (every_row() if FULL else quick_rows_with_kills()) if row.bears_kills]
-            rows += administered() if FULL else []
+            rows = [row for row in every_row() if row.bears_kills]
+            rows += administered()
             crowd = f"{GROUPS_AT_ONCE} groups at once"
 
             def make(row):
@@ -88,7 +89,7 @@ class CoordinatorKilledTest(LifeTest):
 
             # Those that last longest begin first. A thousand groups have the machine to themselves.
             rows.reverse()
-            for some in [rows, [crowd]] if FULL else [rows]:
+            for some in [rows, [crowd]]:
                 with self.subTest(rows=len(some)):
                     self.live(some, make, killer)
 
