@@ -34,7 +34,8 @@ FIELDS = {1: {"id": "int"}, 2: {"id": "int", "note": "text"}, 3: {"id": "text"}}
 
 
 def new_client(cluster: Cluster) -> SchemaRegistryClient:
-    return SchemaRegistryClient({"url": ",".join(f"http://{cluster.address(broker)}" for broker in cluster.brokers)})
+    """Knows only the running brokers, because it would retry a dead one for seconds in each request."""
+    return SchemaRegistryClient({"url": ",".join(f"http://{address}" for address in cluster.bootstrap.split(","))})
 
 
 def avro_schema(version: int) -> str:
@@ -94,6 +95,7 @@ def write(cluster: Cluster, producer: Producer, version: int) -> None:
     assert producer.flush(60) == 0 and not any(failures), failures
 
 
+@pytest.mark.filterwarnings("ignore:alter_configs has been deprecated")
 def test_schemas_evolve_after_the_loss_of_their_leader(cluster: Cluster) -> None:
     for topic in FORMATS:
         cluster.ottla("topics", "create", topic, "-p", "1", "-r", "3", "--config", "confluent.value.schema.validation=true")
