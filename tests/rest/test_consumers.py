@@ -1,10 +1,13 @@
 """Consumer instances, with each request sent to another broker."""
 
-from concurrent.futures import ThreadPoolExecutor
+import base64
+from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
+from contextlib import closing
 
 from confluent_kafka import Producer
+from own_cluster import OwnCluster
 
-from rest.client import TIMEOUT, wait_for
+from rest.client import TIMEOUT, RestClient, wait_for
 
 
 def test_automatic_commits_cover_only_earlier_responses(rest, topic):
@@ -15,6 +18,40 @@ def test_automatic_commits_cover_only_earlier_responses(rest, topic):
     rest.call("DELETE", instance)
     assert rest.error("GET", f"{instance}/records") == 40403
     assert rest.values(rest.subscribe(topic)) == ["c"]
+
+
+def test_a_repeated_request_id_returns_a_lost_response_again(rest, topic):
+    rest.produce(topic, ["a", "b", "c"])
+    instance = rest.subscribe(topic)
+    responses = [rest.values(instance, f"max_bytes=1&request_id={number}") for number in (1, 2, 2, 2)]
+    assert responses == [["a"], ["b"], ["b"], ["b"]]
+    wait_for(lambda: rest.committed(instance, topic) == [1])
+    assert rest.values(instance, "request_id=3") == ["c"]
+
+
+def test_of_two_waiting_requests_with_one_id_only_the_later_gets_records(rest, topic):
+    instance = rest.subscribe(topic)
+    with ThreadPoolExecutor(2) as threads:
+        requests = [threads.submit(rest.values, instance, "request_id=1") for _ in range(2)]
+        (earlier,), (later,) = wait(requests, TIMEOUT / 4, FIRST_COMPLETED)
+        rest.produce(topic, ["a"])
+        assert (earlier.result(), later.result()) == ([], ["a"])
+
+
+def test_a_response_shrinks_to_the_free_client_memory():
+    budget, value = 16 << 20, base64.b64encode(bytes(1_000_000)).decode()
+    with closing(OwnCluster(brokers=1, settings=[f"ottla.client.memory.bytes={budget}"])) as cluster:
+        cluster.start()
+        rest = RestClient(cluster.bootstrap)
+        for _ in range(8):
+            rest.call("POST", "/topics/large/partitions/0", {"records": [{"value": value}]}, "binary")
+        instance = rest.subscribe("large", {"format": "binary"})
+        response = rest.send("GET", f"{instance}/records?timeout=60000&max_bytes={8 << 20}")
+        # The fetched batches are in memory while their JSON is built.
+        assert 8 * 1_000_000 + len(response.content) <= budget
+        records = response.json()
+        wait_for(lambda: records.extend(rest.records(instance)) or len(records) >= 8)
+        assert [record["offset"] for record in records] == list(range(8))
 
 
 def test_the_latest_offset_is_committed_at_the_start(rest, topic):

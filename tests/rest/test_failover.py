@@ -1,6 +1,8 @@
 """No record is skipped when a broker dies, whether it coordinates the group or only forwards a response."""
 
+import itertools
 import json
+import signal
 import subprocess
 import threading
 import time
@@ -70,6 +72,38 @@ def retried(rest, *request):
         return [response] if response.status_code < 500 else None
 
     return wait_for(attempt)[0]
+
+
+def test_a_manual_instance_keeps_its_latest_start_when_the_coordinator_dies(cluster):
+    rest, numbers = RestClient(cluster.bootstrap), itertools.count()
+    rest.produce(NAME, ["old"])
+    settings = {"name": "reader", "format": "json", "auto.offset.reset": "latest", "auto.commit.enable": False}
+    instance = rest.subscribe(NAME, settings)
+    first = wait_for(lambda: rest.produce(NAME, [next(numbers)]) and rest.call("GET", f"{instance}/records"))[0]
+    cluster.kill(describe_group(cluster).coordinator.id)
+    retried(rest, "POST", f"/consumers/{NAME}", settings).raise_for_status()
+    retried(rest, "POST", f"{instance}/subscription", {"topics": [NAME]}).raise_for_status()
+    assert retried(rest, "GET", f"{instance}/records?timeout=60000").json()[:1] == [first]
+
+
+def test_a_frozen_leader_delays_no_poll_for_long(cluster):
+    rest = RestClient(cluster.bootstrap)
+    for partition in range(6):
+        rest.produce(NAME, [partition], partition)
+    instance, values = rest.subscribe(NAME, {"auto.commit.enable": False}), []
+    wait_for(lambda: values.extend(rest.values(instance)) or len(values) == 6)
+    coordinator = describe_group(cluster).coordinator.id
+    rest, frozen = RestClient(rest.addresses[coordinator - 1]), coordinator % 3 + 1
+    assert frozen in {partition["leader"] for partition in rest.call("GET", f"/topics/{NAME}/partitions")}
+    assert rest.call("GET", f"{instance}/records?timeout=0") == []
+    cluster.signal(frozen, signal.SIGSTOP)
+    try:
+        response = rest.send("GET", f"{instance}/records?timeout=100")
+    finally:
+        cluster.signal(frozen, signal.SIGCONT)
+    assert response.json() == []
+    # A round gives up on a leader after five seconds if the request has the time.
+    assert response.elapsed.total_seconds() < 4
 
 
 def produce(rest, written, stop):

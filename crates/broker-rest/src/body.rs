@@ -24,11 +24,14 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a stream may pause.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
-pub(crate) async fn reserve(memory: &ClientMemoryPool, bytes: usize) -> RestResult<MemoryReservation> {
-    let reserved = timeout(MEMORY_TIMEOUT, memory.clone().for_request(bytes)).await;
-    reserved.map_err(|_| {
-        RestErrorCode::Unavailable.error("This broker's memory for clients is in use. Retry later.")
-    })
+fn out_of_memory() -> RestError {
+    RestErrorCode::Unavailable.error("This broker's memory for clients is in use. Retry later.")
+}
+
+/// Counts a finished response until it is dropped. It does not wait for memory, because it would be uncounted meanwhile.
+pub(crate) fn counted(memory: &ClientMemoryPool, bytes: Bytes) -> RestResult<Bytes> {
+    let held = memory.try_to_read(bytes.len()).ok_or_else(out_of_memory)?;
+    Ok(held.count(bytes))
 }
 
 fn timed_out() -> RestError {
@@ -102,7 +105,9 @@ impl BodyReader {
             let bytes = (2 * self.buffer.len()).min(self.declared_bytes.unwrap_or(self.max_bytes));
             // Requests that kept their memory while they waited for more could block each other.
             self.held = MemoryReservation::default();
-            self.held = reserve(&self.memory, COPIES * bytes).await?;
+            self.held = timeout(MEMORY_TIMEOUT, self.memory.clone().for_request(COPIES * bytes))
+                .await
+                .map_err(|_| out_of_memory())?;
             self.reserved_bytes = bytes;
             self.deadline
                 .get_or_insert_with(|| Instant::now() + TRANSFER_TIMEOUT);
@@ -168,12 +173,7 @@ pub(crate) fn channel() -> (mpsc::Sender<Bytes>, Body) {
 }
 
 /// A response body that is cut off if the client stalls. `on_sent` runs once the connection has taken all of it.
-pub(crate) fn send(
-    bytes: Bytes,
-    memory: &ClientMemoryPool,
-    held: MemoryReservation,
-    on_sent: impl FnOnce() + Send + 'static,
-) -> Body {
+pub(crate) fn send(bytes: Bytes, memory: &ClientMemoryPool, on_sent: impl FnOnce() + Send + 'static) -> Body {
     if bytes.len() <= SMALL_BYTES {
         on_sent();
         return bytes.into();
@@ -190,7 +190,6 @@ pub(crate) fn send(
                 return;
             }
         }
-        drop(held);
         on_sent();
     }));
     body

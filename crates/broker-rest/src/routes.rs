@@ -13,7 +13,6 @@ use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, any};
 use broker::clients::caller::Caller;
-use broker::clients::memory::MemoryReservation;
 use broker::metric_names;
 use broker::service::CallerScopedBrokerService;
 use broker_api::console::ConsoleRights;
@@ -188,7 +187,7 @@ impl RestListener {
                 let (body, held) = reader.into_bytes().await?;
                 let (status, body) =
                     produce::v2::serve(proxy, &service, topic, partition, format, body).await?;
-                Ok(self.respond(status, media_type, body, held, || ()))
+                Ok(self.respond(status, media_type, held.count(body), || ()))
             }
             ("POST", ["v3", "clusters", _, "topics", topic, "records"]) => {
                 body_format(&headers)?;
@@ -238,7 +237,6 @@ impl RestListener {
                     .run_until_cancelled(forwarded)
                     .await
                     .ok_or_else(error::stopping)??;
-                let held = body::reserve(memory, reply.body.len()).await?;
                 let status =
                     StatusCode::from_u16(reply.status as u16).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
                 let media_type = if reply.media_type.is_empty() || media_type == media::JSON {
@@ -247,7 +245,7 @@ impl RestListener {
                     &reply.media_type
                 };
                 let has_records = reply.has_records;
-                Ok(self.respond(status, media_type, reply.body, held, move || {
+                Ok(self.respond(status, media_type, reply.body, move || {
                     if has_records {
                         delivery.complete();
                     }
@@ -255,8 +253,7 @@ impl RestListener {
             }
             ("GET" | "HEAD", path) => {
                 let body = to_json(&topics::describe(&service, path, &self.base_url(&uri, &headers)).await?);
-                let held = body::reserve(memory, body.len()).await?;
-                Ok(self.respond(StatusCode::OK, media_type, body, held, || ()))
+                Ok(self.respond(StatusCode::OK, media_type, body::counted(memory, body)?, || ()))
             }
             (method, ["topics" | "brokers", ..]) => Err(error::wrong_method(method)),
             _ => Err(error::unknown_route()),
@@ -268,7 +265,6 @@ impl RestListener {
         status: StatusCode,
         media_type: &str,
         bytes: Bytes,
-        held: MemoryReservation,
         on_sent: impl FnOnce() + Send + 'static,
     ) -> Response {
         if status == StatusCode::NO_CONTENT {
@@ -278,7 +274,7 @@ impl RestListener {
         let mut response = response(
             status,
             media_type,
-            body::send(bytes, &self.proxy.broker.memory, held, on_sent),
+            body::send(bytes, &self.proxy.broker.memory, on_sent),
         );
         // The length tells a client that a body was cut off.
         response

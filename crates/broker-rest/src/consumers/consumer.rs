@@ -36,6 +36,14 @@ pub(super) struct Subscription {
     pub(super) pattern: String,
 }
 
+/// Identifies a response to a request for records.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Response {
+    pub(super) delivery: DeliveryId,
+    /// The client's number for the request. It repeats the number if it did not get the response.
+    pub(super) request_id: Option<u64>,
+}
+
 #[derive(Debug)]
 pub(super) struct Consumer {
     /// The caller of the latest request, for whom the timer acts too.
@@ -50,7 +58,9 @@ pub(super) struct Consumer {
     /// The partitions in `positions` that the group wants back. They are no longer read.
     pub(super) revoked: BTreeSet<TopicPartition>,
     /// The last response with records, until its outcome is known.
-    pub(super) unconfirmed: Option<DeliveryId>,
+    pub(super) unconfirmed: Option<Response>,
+    /// The latest request for records that had a `request_id`. Its client has given up on all earlier ones.
+    pub(super) latest_numbered: Option<DeliveryId>,
     /// The number of reads, which selects the partition that goes first.
     pub(super) reads: usize,
     pub(super) last_request: Instant,
@@ -86,6 +96,7 @@ impl Consumer {
             positions: BTreeMap::new(),
             revoked: BTreeSet::new(),
             unconfirmed: None,
+            latest_numbered: None,
             reads: 0,
             last_request: Instant::now(),
             last_response: Instant::now(),
@@ -94,10 +105,14 @@ impl Consumer {
         }
     }
 
-    /// Moves the positions back if the last response did not reach the client.
-    pub(super) async fn settle_delivery(&mut self, proxy: &RestProxy) {
+    /// Moves the positions back if the last response did not reach the client. `request_id` is that of the current request.
+    pub(super) async fn settle_delivery(&mut self, proxy: &RestProxy, request_id: Option<u64>) {
         let is_delivered = match self.unconfirmed {
-            Some(delivery) => delivery.is_confirmed(proxy).await,
+            // The broker is asked in any case, so that it forgets the response.
+            Some(last) => {
+                last.delivery.is_confirmed(proxy).await
+                    && (request_id.is_none() || request_id != last.request_id)
+            }
             None => true,
         };
         self.unconfirmed = None;

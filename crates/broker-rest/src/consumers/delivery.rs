@@ -3,6 +3,8 @@
 //! That broker can die after the coordinator has moved the instance's positions. The client or its load balancer then retries
 //! elsewhere, and would skip the lost records. So before an instance's next request, the coordinator asks that broker about the
 //! previous response, and returns the records again unless it confirms.
+//!
+//! No broker can see a loss further on, such as in a load balancer. A client reports that by repeating its `request_id`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +41,7 @@ pub(crate) struct PendingDelivery {
 }
 
 /// Names a response within the cluster.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct DeliveryId {
     pub(super) broker: BrokerId,
     pub(super) id: u64,

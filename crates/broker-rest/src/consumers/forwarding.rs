@@ -21,8 +21,8 @@ use tonic::{Code, Request, Response, Status};
 
 use super::delivery::DeliveryId;
 use super::requests;
-use crate::RestProxy;
 use crate::error::{RestErrorCode, RestResult};
+use crate::{RestProxy, body};
 
 /// How long a request waits for its group to have a coordinator.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(10);
@@ -44,7 +44,14 @@ pub(crate) async fn forward(
     let deadline = Instant::now() + COORDINATOR_TIMEOUT;
     loop {
         let status = match attempt(proxy, request.clone()).await {
-            Ok(reply) => return Ok(reply),
+            // This broker has counted the records that it rendered.
+            Ok((reply, sender)) if reply.has_records && sender == proxy.broker.config.node_id => {
+                return Ok(reply);
+            }
+            Ok((reply, _)) => {
+                let body = body::counted(&proxy.broker.memory, reply.body)?;
+                return Ok(RestForwardReply { body, ..reply });
+            }
             Err(status) => status,
         };
         if status.code() != Code::Aborted || Instant::now() >= deadline {
@@ -61,10 +68,11 @@ pub(crate) async fn forward(
     }
 }
 
+/// Returns the reply, and the broker that served it.
 async fn attempt(
     proxy: &Arc<RestProxy>,
     mut request: RestForwardRequest,
-) -> Result<RestForwardReply, Status> {
+) -> Result<(RestForwardReply, BrokerId), Status> {
     let broker = &proxy.broker;
     let coordinator = broker
         .groups
@@ -72,15 +80,11 @@ async fn attempt(
         .await
         .map_err(|(_, why)| Status::aborted(why))?;
     if coordinator == broker.config.node_id {
-        return serve_here(proxy, coordinator, request).await;
+        return Ok((serve_here(proxy, coordinator, request).await?, coordinator));
     }
     request.hello = Some(broker.peers.hello(coordinator));
-    Ok(broker
-        .peers
-        .rest_client(coordinator)?
-        .forward(request)
-        .await?
-        .into_inner())
+    let reply = broker.peers.rest_client(coordinator)?.forward(request).await?;
+    Ok((reply.into_inner(), coordinator))
 }
 
 pub(super) fn is_coordinator(proxy: &RestProxy, group: &str) -> bool {

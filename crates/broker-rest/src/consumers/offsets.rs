@@ -80,7 +80,7 @@ impl Consumer {
         for offset in offsets {
             self.positions
                 .entry(offset.tp)
-                .and_modify(|position| position.to_commit = None);
+                .and_modify(|position| (position.to_commit, position.start_to_commit) = (None, None));
         }
         Ok(())
     }
@@ -103,15 +103,22 @@ impl Consumer {
         self.commit(offsets).await
     }
 
-    /// Commits the processed records. As in Kafka's consumer, a commit that the group refuses does not stop the instance.
+    /// Commits the processed records, or with manual commits only the starts that `latest` chose. As in Kafka's consumer, a
+    /// commit that the group refuses does not stop the instance.
     pub(super) async fn auto_commit(&mut self) -> RestResult<()> {
-        if self.settings.auto_commit
-            && let Err(error) = self.commit_positions(|position| position.to_commit).await
-        {
+        let cursor_of: fn(&Position) -> _ = if self.settings.auto_commit {
+            |position| position.to_commit.or(position.start_to_commit)
+        } else {
+            |position| position.start_to_commit
+        };
+        if let Err(error) = self.commit_positions(cursor_of).await {
             if error.is_retriable() {
                 return Err(error);
             }
             tracing::debug!(member = ?self.member_id, ?error, "a REST consumer's automatic commit was refused");
+        }
+        for position in self.positions.values_mut() {
+            position.start_to_commit = None;
         }
         Ok(())
     }
@@ -141,9 +148,14 @@ impl Consumer {
             ))
         })?;
         self.seek_to(&partitions, at).await?;
-        // The start is committed, because an instance that replaces this one would find a later end, and skip records.
         for tp in partitions {
-            self.positions.entry(tp).and_modify(Position::mark_processed);
+            self.positions.entry(tp).and_modify(|position| {
+                position.mark_processed();
+                // An instance that replaces this one would otherwise find a later end, and skip records.
+                if position.is_new_to_group && at == topics::LATEST {
+                    position.start_to_commit = position.returned;
+                }
+            });
         }
         Ok(())
     }
@@ -186,7 +198,7 @@ impl Consumer {
                 self.positions
                     .entry(tp)
                     .and_modify(|position| match found.committed_offset {
-                        ..0 => position.reset(),
+                        ..0 => (position.needs_reset, position.is_new_to_group) = (true, true),
                         offset => position.start_at(Cursor::at(offset)),
                     });
             }

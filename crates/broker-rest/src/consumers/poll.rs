@@ -1,6 +1,6 @@
 //! Serves a request for records. It reads in short rounds, so that the instance's timer and other requests get their turn.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use broker::partitions::read::FetchLimits;
@@ -16,8 +16,7 @@ use security::acl::Operation;
 use security::quota::QuotaKey;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::consumer::{Consumer, unless_retriable};
-use super::delivery::DeliveryId;
+use super::consumer::{Consumer, Response, unless_retriable};
 use super::positions::Cursor;
 use super::registry::Instance;
 use super::render::{FetchedPartition, RecordRenderer};
@@ -26,7 +25,9 @@ use crate::{RestProxy, topics};
 
 /// How long a leader waits for records, like a Kafka consumer's `fetch.max.wait.ms`.
 const FETCH_WAIT: Duration = Duration::from_millis(500);
-/// How long a round waits for a leader that does not respond, if no other has records.
+/// How long a leader that does not respond may delay the records of others, or the end of a request.
+const LEADER_GRACE: Duration = Duration::from_millis(500);
+/// How long a round waits for such a leader otherwise.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest round that makes no progress.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -51,7 +52,7 @@ pub(super) async fn poll(
     proxy: &RestProxy,
     service: &CallerScopedBrokerService,
     instance: &Instance,
-    delivery: DeliveryId,
+    response: Response,
     deadline: Instant,
     max_bytes: usize,
 ) -> RestResult<Option<Bytes>> {
@@ -61,14 +62,18 @@ pub(super) async fn poll(
     {
         let retry_at = deadline.min(Instant::now() + RETRY_DELAY);
         let mut consumer = instance.lock().await?;
+        // Nobody would read this response, so it must not take records.
+        if response.request_id.is_some() && consumer.latest_numbered != Some(response.delivery) {
+            break;
+        }
         // A concurrent request may have returned records since the last round.
-        consumer.settle_delivery(proxy).await;
+        consumer.settle_delivery(proxy, response.request_id).await;
         if consumer.needs_maintenance() {
             unless_retriable(consumer.maintain().await)?;
         }
         match consumer.read_round(proxy, deadline, max_bytes).await? {
             RoundOutcome::Records(json) => {
-                (consumer.unconfirmed, consumer.last_response) = (Some(delivery), Instant::now());
+                (consumer.unconfirmed, consumer.last_response) = (Some(response), Instant::now());
                 return Ok(Some(json));
             }
             RoundOutcome::Advanced => {}
@@ -112,7 +117,9 @@ impl Consumer {
                 .partitions
                 .get(&tp.partition)
                 .and_then(|partition| partition.leader);
-            if let Some((leader, cursor)) = leader.zip(position.returned) {
+            if let Some((leader, cursor)) = leader.zip(position.returned)
+                && position.start_to_commit.is_none()
+            {
                 let request = PartitionReadRequest {
                     tp,
                     from: cursor.offset,
@@ -131,13 +138,9 @@ impl Consumer {
         Ok(reads)
     }
 
-    /// Reads from all leaders at once. A read that waits for a single byte ends with the first leader that has any.
-    async fn fetch(
-        &self,
-        reads: &[PlannedRead],
-        max_bytes: usize,
-        wait_until: Option<Instant>,
-    ) -> ReadResults {
+    /// Reads from all leaders at once, until one has records. Every leader first gets to return its existing records, or the
+    /// fastest one would always win. While one of them does not respond, the others are asked again.
+    async fn fetch(&self, reads: &[PlannedRead], max_bytes: usize, deadline: Instant) -> ReadResults {
         let mut by_leader = BTreeMap::new();
         for read in reads {
             by_leader
@@ -146,35 +149,40 @@ impl Consumer {
                 .1
                 .push(read.request);
         }
-        let limits = FetchLimits {
-            isolation: self.settings.isolation,
-            min_bytes: self.settings.min_bytes,
-            max_bytes: max_bytes.div_ceil(by_leader.len().max(1)),
-            wait_until,
-        };
-        let mut pending = FuturesUnordered::new();
-        for (leader, (grant, requests)) in by_leader {
-            pending.push(async move {
-                (
-                    self.service.read_at(grant, leader, &requests, limits).await,
-                    requests,
-                )
-            });
-        }
-        let (mut results, mut deadline) = (ReadResults::new(), Instant::now() + LEADER_TIMEOUT);
-        while let Ok(Some((found, requests))) = timeout_at(deadline, pending.next()).await {
-            results.extend(
-                requests
-                    .iter()
-                    .map(|request| request.tp)
-                    .zip(found)
-                    .filter(|(_, result)| has_news(result)),
-            );
-            if wait_until.is_some() && limits.min_bytes == 1 && !results.is_empty() {
-                break;
+        let read = |leader: BrokerId, waits: bool| {
+            let ((grant, requests), began) = (&by_leader[&leader], Instant::now());
+            let limits = FetchLimits {
+                isolation: self.settings.isolation,
+                min_bytes: self.settings.min_bytes,
+                max_bytes: max_bytes.div_ceil(by_leader.len()),
+                wait_until: waits.then(|| deadline.min(began + FETCH_WAIT)),
+            };
+            async move {
+                let found = self.service.read_at(*grant, leader, requests, limits).await;
+                let results = requests.iter().map(|request| request.tp).zip(found);
+                let news: ReadResults = results.filter(|(_, result)| has_news(result)).collect();
+                (leader, news, waits.then(|| began.elapsed()))
             }
+        };
+        let mut silent: BTreeSet<BrokerId> = by_leader.keys().copied().collect();
+        let mut pending: FuturesUnordered<_> = silent
+            .iter()
+            .map(|&leader| read(leader, self.settings.min_bytes > 1))
+            .collect();
+        let (mut results, now) = (ReadResults::new(), Instant::now());
+        let mut give_up_at = (deadline.max(now) + LEADER_GRACE).min(now + LEADER_TIMEOUT);
+        while let Ok(Some((leader, news, waited))) = timeout_at(give_up_at, pending.next()).await {
+            results.extend(news);
+            silent.remove(&leader);
+            // A read that should wait returns at once if a partition has an error. Repeating it would spin.
+            let asks_again = waited.is_none_or(|waited| waited >= RETRY_DELAY && !silent.is_empty());
             if !results.is_empty() {
-                deadline = deadline.min(Instant::now() + FETCH_WAIT);
+                if silent.is_empty() {
+                    break;
+                }
+                give_up_at = give_up_at.min(Instant::now() + LEADER_GRACE);
+            } else if asks_again && Instant::now() < deadline {
+                pending.push(read(leader, true));
             }
         }
         results
@@ -187,16 +195,7 @@ impl Consumer {
         max_bytes: usize,
     ) -> RestResult<RoundOutcome> {
         let reads = self.plan_reads()?;
-        let mut results = ReadResults::new();
-        // Every leader gets to return its existing records, or the fastest one would always win.
-        if self.settings.min_bytes == 1 {
-            results = self.fetch(&reads, max_bytes, None).await;
-        }
-        if results.is_empty() && (self.settings.min_bytes > 1 || Instant::now() < deadline) {
-            results = self
-                .fetch(&reads, max_bytes, Some(deadline.min(Instant::now() + FETCH_WAIT)))
-                .await;
-        }
+        let mut results = self.fetch(&reads, max_bytes, deadline).await;
         let (format, mut partitions) = (self.settings.format, Vec::new());
         for PlannedRead { grant, request, .. } in reads {
             let Some((result, position)) = results
@@ -238,9 +237,10 @@ impl Consumer {
             .iter()
             .filter_map(|partition| Some(partition.decoder.as_ref()?.cancel_on_drop()))
             .collect();
+        let memory = proxy.broker.memory.clone();
         let rendered = proxy
             .rendering
-            .beside(move || RecordRenderer::new(format, max_bytes).render(partitions))
+            .beside(move || RecordRenderer::render(format, max_bytes, &memory, partitions))
             .await?;
         for (tp, cursor) in rendered.cursors {
             self.positions

@@ -32,6 +32,10 @@ pub(super) struct Position {
     pub(super) to_commit: Option<Cursor>,
     /// Whether the start comes from `auto.offset.reset`, because there is no committed offset or it is out of range.
     pub(super) needs_reset: bool,
+    /// Whether the group had no committed offset when the instance looked for the start.
+    pub(super) is_new_to_group: bool,
+    /// A start at the log's end that has yet to be committed. The partition is not read until then.
+    pub(super) start_to_commit: Option<Cursor>,
 }
 
 impl Position {
@@ -43,6 +47,8 @@ impl Position {
             processed: None,
             to_commit: None,
             needs_reset: false,
+            is_new_to_group: false,
+            start_to_commit: None,
         }
     }
 

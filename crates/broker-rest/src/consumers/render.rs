@@ -4,6 +4,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use broker::clients::memory::{ClientMemoryPool, MemoryReservation};
 use broker::partitions::aborted::AbortedTransactionFilter;
 use broker::service::schemas::RecordDecoder;
 use broker_api::records::{BatchDecodeError, PartiallyReadBatch};
@@ -17,13 +18,15 @@ use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::positions::Cursor;
+use crate::body;
 use crate::error::{RestError, RestErrorCode, RestResult};
 use crate::media::EmbeddedFormat;
 
 /// The size of the records that are converted together. Their JSON can be hundreds of times as large.
 const CHUNK_BYTES: usize = 16 << 10;
-/// A response takes no further record once its JSON has this size.
+/// The most memory that is reserved for a response, and its size as a multiple of `max_bytes`.
 const JSON_BYTES: usize = 16 << 20;
+const JSON_FACTOR: usize = 4;
 
 pub(super) struct FetchedPartition {
     pub(super) tp: TopicPartition,
@@ -64,6 +67,9 @@ pub(super) struct RecordRenderer {
     room: usize,
     is_full: bool,
     json: Vec<u8>,
+    /// The size of `json` that `held` covers.
+    json_limit: usize,
+    held: MemoryReservation,
 }
 
 fn unreadable(error: impl Into<BatchDecodeError>) -> RestError {
@@ -98,20 +104,37 @@ fn decode(
 }
 
 impl RecordRenderer {
-    pub(super) fn new(format: EmbeddedFormat, max_bytes: usize) -> Self {
+    /// Reserves the response's memory before it is built. The response gets smaller if little is free.
+    fn new(format: EmbeddedFormat, max_bytes: usize, memory: &ClientMemoryPool) -> Self {
+        let mut json_limit = (JSON_FACTOR * max_bytes).clamp(body::SMALL_BYTES, JSON_BYTES);
+        // This ends, because a small body needs no reservation.
+        let held = loop {
+            match memory.try_to_read(json_limit) {
+                Some(held) => break held,
+                None => json_limit /= 2,
+            }
+        };
         Self {
             format,
             room: max_bytes,
             is_full: false,
             json: Vec::new(),
+            json_limit,
+            held,
         }
     }
 
-    pub(super) fn render(mut self, partitions: Vec<FetchedPartition>) -> RestResult<RenderedRecords> {
+    pub(super) fn render(
+        format: EmbeddedFormat,
+        max_bytes: usize,
+        memory: &ClientMemoryPool,
+        partitions: Vec<FetchedPartition>,
+    ) -> RestResult<RenderedRecords> {
+        let mut renderer = Self::new(format, max_bytes, memory);
         let mut cursors = Vec::new();
         for mut partition in partitions {
-            if let Err(error) = self.add_partition(&mut partition)
-                && self.json.is_empty()
+            if let Err(error) = renderer.add_partition(&mut partition)
+                && renderer.json.is_empty()
             {
                 return Err(error.at(format!(
                     "Topic {}, partition {}, offset {}",
@@ -119,16 +142,27 @@ impl RecordRenderer {
                 )));
             }
             cursors.push((partition.tp, partition.cursor));
-            if self.is_full {
+            if renderer.is_full {
                 break;
             }
         }
-        let has_records = !self.json.is_empty();
+        let json = renderer.finish(memory)?;
+        Ok(RenderedRecords { json, cursors })
+    }
+
+    /// Returns the array, which counts against `memory` until it is dropped.
+    fn finish(mut self, memory: &ClientMemoryPool) -> RestResult<Option<Bytes>> {
+        if self.json.is_empty() {
+            return Ok(None);
+        }
         self.json.push(b']');
-        Ok(RenderedRecords {
-            json: has_records.then(|| self.json.into()),
-            cursors,
-        })
+        let json = Bytes::from(self.json.into_boxed_slice());
+        if json.len() <= self.json_limit {
+            return Ok(Some(self.held.count(json)));
+        }
+        // Only the first record may exceed the limit.
+        drop(self.held);
+        body::counted(memory, json).map(Some)
     }
 
     /// Adds records, and leaves the partition's cursor at the first one that was not added.
@@ -160,7 +194,8 @@ impl RecordRenderer {
             for ((record, key), value) in chunk.records.iter().zip(keys).zip(values) {
                 let bytes: usize = record.key.iter().chain(&record.value).map(Bytes::len).sum();
                 // The first record is returned however large it is.
-                self.is_full = !self.json.is_empty() && (bytes > self.room || self.json.len() >= JSON_BYTES);
+                let previous_end = self.json.len();
+                self.is_full = previous_end > 0 && bytes > self.room;
                 if self.is_full {
                     return Ok(());
                 }
@@ -184,6 +219,11 @@ impl RecordRenderer {
                 };
                 self.json.push(if self.json.is_empty() { b'[' } else { b',' });
                 serde_json::to_writer(&mut self.json, &json).expect("writing to memory does not fail");
+                self.is_full = previous_end > 0 && self.json.len() >= self.json_limit;
+                if self.is_full {
+                    self.json.truncate(previous_end);
+                    return Ok(());
+                }
                 self.room = self.room.saturating_sub(bytes);
                 partition.cursor.offset = Offset(record.offset + 1);
             }

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::consumer::{Consumer, Subscription};
+use super::consumer::{Consumer, Response, Subscription};
 use super::delivery::DeliveryId;
 use super::offsets::PartitionCommit;
 use super::poll::poll;
@@ -106,14 +106,14 @@ pub(super) async fn serve(
     let instance = Instance::find(proxy, &instance_key(request, name))?;
     let mut consumer = instance.lock().await?;
     consumer.service = service.clone();
-    if method != "GET" || route == ["records"] {
-        consumer.settle_delivery(proxy).await;
+    if method != "GET" {
+        consumer.settle_delivery(proxy, None).await;
     }
     match (method, route) {
         ("GET", ["records"]) => {
-            let (format, (timeout, max_bytes)) = (
+            let (format, options) = (
                 consumer.settings.format,
-                consumer.settings.poll_limits(&request.query)?,
+                consumer.settings.poll_options(&request.query)?,
             );
             let media_type = format.media_type();
             if !format.is_accepted(&request.accept) {
@@ -122,9 +122,15 @@ pub(super) async fn serve(
                     format.name()
                 )));
             }
+            let (request_id, deadline) = (options.request_id, began + options.timeout);
+            consumer.settle_delivery(proxy, request_id).await;
             consumer.mark_processed();
+            if request_id.is_some() {
+                consumer.latest_numbered = Some(delivery);
+            }
             drop(consumer);
-            let records = poll(proxy, &service, &instance, delivery, began + timeout, max_bytes).await?;
+            let response = Response { delivery, request_id };
+            let records = poll(proxy, &service, &instance, response, deadline, options.max_bytes).await?;
             return Ok(RestForwardReply {
                 status: 200,
                 has_records: records.is_some(),

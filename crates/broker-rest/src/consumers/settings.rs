@@ -46,6 +46,12 @@ pub(super) struct ConsumerSettings {
     timeout_ms: u64,
 }
 
+pub(super) struct PollOptions {
+    pub(super) timeout: Duration,
+    pub(super) max_bytes: usize,
+    pub(super) request_id: Option<u64>,
+}
+
 impl ConsumerSettings {
     /// Returns the settings in a request's body, and the instance's name if it has one.
     pub(super) fn parse(body: &[u8]) -> RestResult<(Self, Option<String>)> {
@@ -87,9 +93,9 @@ impl ConsumerSettings {
         Ok((settings, json.name))
     }
 
-    /// The `timeout` and `max_bytes` in a query. A negative value selects the default.
-    pub(super) fn poll_limits(&self, query: &str) -> RestResult<(Duration, usize)> {
-        let number = |name: &str, default: u64| {
+    /// Reads the query of a request for records. A negative value selects the default.
+    pub(super) fn poll_options(&self, query: &str) -> RestResult<PollOptions> {
+        let number = |name: &str| {
             let text = query
                 .split('&')
                 .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
@@ -97,11 +103,12 @@ impl ConsumerSettings {
             let number = text.parse::<i64>().map_err(|_| {
                 RestErrorCode::BadRequest.error(format!("{name}={text} is not a whole number."))
             });
-            number.map(|number| u64::try_from(number).unwrap_or(default))
+            number.map(|number| u64::try_from(number).ok())
         };
-        Ok((
-            Duration::from_millis(number("timeout", self.timeout_ms)?.min(MAX_TIMEOUT_MS)),
-            number("max_bytes", DEFAULT_BYTES)?.clamp(1, MAX_BYTES) as usize,
-        ))
+        Ok(PollOptions {
+            timeout: Duration::from_millis(number("timeout")?.unwrap_or(self.timeout_ms).min(MAX_TIMEOUT_MS)),
+            max_bytes: number("max_bytes")?.unwrap_or(DEFAULT_BYTES).clamp(1, MAX_BYTES) as usize,
+            request_id: number("request_id")?,
+        })
     }
 }

@@ -101,7 +101,7 @@ impl ClientMemoryPool {
     }
 
     /// Reserves memory for a response if it is available immediately.
-    pub(crate) fn try_to_read(&self, bytes: usize) -> Option<MemoryReservation> {
+    pub fn try_to_read(&self, bytes: usize) -> Option<MemoryReservation> {
         let Some(pages) = self.pages_of(bytes) else {
             return Some(MemoryReservation(None));
         };
@@ -132,7 +132,7 @@ impl ClientMemoryPool {
 
 impl MemoryReservation {
     /// Shrinks the reservation to the size of `bytes`, and keeps it until the last reference to the result is dropped.
-    pub(crate) fn count(mut self, bytes: Bytes) -> Bytes {
+    pub fn count(mut self, bytes: Bytes) -> Bytes {
         let pages = bytes.len() / PAGE;
         if let Some(held) = &mut self.0 {
             let unneeded = held.num_permits().saturating_sub(pages);
