@@ -44,11 +44,7 @@ class Commands(unittest.TestCase):
     def test_verify_finds_valid_batches_of_another_topic(self):
         self.filled("left", [1, 2, 3])
         self.filled("rite", [2])
-        # The broker itself would reject a wrong first batch.
-        wrong = stored_batches(self.cluster.segments(2, "rite")[0])[1]
-        with self.cluster.segments(2, "left")[0].open("r+b") as file:
-            file.seek(wrong.position)
-            file.write(wrong.data)
+        self.cluster.segments(2, "left")[0].write_bytes(self.cluster.segments(2, "rite")[0].read_bytes())
         self.assert_verified("left", 1, "different", "[1, 3] and [2]")
 
     def test_a_replica_that_is_down_makes_results_incomplete_and_prevents_a_skip(self):

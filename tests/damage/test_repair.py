@@ -89,81 +89,25 @@ class RemovedDirectoryTest(unittest.TestCase):
             cluster.fetch("orders", 0)
             wait_for("the active segment", lambda: active.exists() and active.read_bytes() == stored)
 
-    def test_a_restore_keeps_known_damage_and_never_overwrites_an_intact_file(self):
+    def test_a_restore_keeps_known_damage_and_any_file_that_has_replaced_an_open_one(self):
         with Cluster(brokers=1, settings={"ottla.scrub.bytes.per.second": 0}) as cluster:
+            records = {}
             for topic in ("known", "replaced"):
                 cluster.create(topic, [1])
-                cluster.fill(topic, 3)
+                records[topic] = cluster.fill(topic, 3)
                 cluster.fetch(topic, 0)
-            known, replaced = (min(cluster.segments(1, topic)) for topic in ("known", "replaced"))
-            intact = replaced.read_bytes()
-            for segment in (known, replaced):
-                flip_bit(segment, 100)
+            known, replaced = (min(cluster.segments(1, topic)) for topic in records)
+            other = known.read_bytes()
+            flip_bit(known, 100)
             cluster.ottla("partitions", "verify", "known", check=False)
             self.assertTrue((known.parent / "damaged-ranges").exists())
             shutil.rmtree(known.parent)
             replaced.unlink()
-            replaced.write_bytes(intact)
+            replaced.write_bytes(other)
             cluster.ottla("doctor", check=False)
             self.assertTrue((known.parent / "damaged-ranges").exists())
-            self.assertEqual(replaced.read_bytes(), intact)
-
-    def test_a_replacement_is_used_only_if_it_loses_no_batch_and_is_otherwise_kept(self):
-        with Cluster(brokers=1, settings={"ottla.scrub.bytes.per.second": 0}) as cluster:
-            records = {}
-            for topic in ("active", "foreign", "short", "older", "ruined", "other"):
-                cluster.create(topic, [1])
-                records[topic] = cluster.fill(topic, 1)
-            # A restart writes every buffered record to its segment.
-            cluster.stop(1)
-            cluster.start(1)
-            cluster.wait_until_ready(1)
-            for topic, produced in records.items():
-                self.assertEqual(cluster.read(topic), produced)
-            segments = {topic: cluster.segments(1, topic)[0] for topic in records}
-            intact = {topic: segment.read_bytes() for topic, segment in segments.items()}
-            replacements = {"active": intact["active"], "foreign": intact["other"], "ruined": intact["other"]}
-            for topic in ("short", "older"):
-                replacements[topic] = intact[topic][: stored_batches(segments[topic])[2].position]
-            for topic in ("active", "foreign", "short"):
-                flip_bit(segments[topic], stored_batches(segments[topic])[1].position + 80)
-            for batch in stored_batches(segments["ruined"]):
-                flip_bit(segments["ruined"], batch.position + 80)
-            before = {topic: segment.read_bytes() for topic, segment in segments.items()}
-            for topic, replacement in replacements.items():
-                segments[topic].unlink()
-                segments[topic].write_bytes(replacement)
-
-            cluster.ottla("doctor", check=False)
-
-            for topic, replacement in replacements.items():
-                with self.subTest(topic):
-                    kept = [path.read_bytes() for path in segments[topic].parent.glob("*.damaged")]
-                    self.assertEqual(kept, [replacement] if topic in ("foreign", "short", "ruined") else [])
-                    self.assertEqual(segments[topic].read_bytes(), replacement if topic == "active" else before[topic])
-            for topic in ("active", "older"):
-                self.assertEqual(cluster.read(topic), records[topic])
-
-    def test_another_topics_backup_is_not_served(self):
-        with Cluster(brokers=1, settings={"ottla.scrub.bytes.per.second": 0}) as cluster:
-            records = {}
-            for topic in ("orders", "other"):
-                cluster.create(topic, [1])
-                records[topic] = cluster.fill(topic, 3)
-            cluster.stop(1)
-            segment, wrong = (min(cluster.segments(1, topic)) for topic in records)
-            backup = segment.read_bytes()
-            shutil.copyfile(wrong, segment)
-            cluster.start(1)
-            cluster.wait_for_state("orders", leader=1)
-            self.assertNotEqual(cluster.fetch("orders", 0).error_code, 0)
-            self.assertNotEqual(cluster.ottla("doctor", check=False).returncode, 0)
-            self.assertEqual([path.read_bytes() for path in segment.parent.glob("*.damaged")], [wrong.read_bytes()])
-            cluster.stop(1)
-            segment.write_bytes(backup)
-            cluster.start(1)
-            cluster.wait_for_state("orders", leader=1)
-            self.assertEqual(cluster.read("orders"), records["orders"])
+            self.assertEqual([path.read_bytes() for path in replaced.parent.glob("*.damaged")], [other])
+            self.assertEqual(cluster.read("replaced"), records["replaced"])
 
     def test_the_doctor_finds_an_active_segment_that_was_overwritten_by_an_older_copy(self):
         with Cluster(brokers=1, settings={"ottla.scrub.bytes.per.second": 0}) as cluster:

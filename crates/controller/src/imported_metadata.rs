@@ -15,6 +15,7 @@ use metadata::{ClusterImage, records};
 use prost::Message;
 use protocol::grpc::v1::{MetadataEntry, MetadataRecord};
 use protocol::{ClaimId, LineageId};
+use storage::format::framing::Framing;
 use tokio::sync::watch;
 
 /// The name of the file, in the metadata log's directory, that stores the imported metadata.
@@ -41,8 +42,7 @@ impl ImportedMetadata {
     pub fn store(&self, dir: &Path) -> io::Result<()> {
         let mut bytes = self.lineage.to_vec();
         bytes.extend(records::entry(ClaimId::ZERO, self.records.to_vec()).encode_to_vec());
-        bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
-        storage::write_for_owner(&dir.join(FILE_NAME), &bytes)
+        storage::write_for_owner(&dir.join(FILE_NAME), &Framing::Binary.encode(bytes))
     }
 
     /// Loads the metadata from a directory. Returns `None` if there is no file. Blocking.
@@ -62,11 +62,7 @@ impl ImportedMetadata {
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let (body, crc) = bytes.split_last_chunk()?;
-        let (lineage, entry) = body.split_at_checked(16)?;
-        if crc32c::crc32c(body).to_be_bytes() != *crc {
-            return None;
-        }
+        let (lineage, entry) = Framing::Binary.decode(bytes)?.split_at_checked(16)?;
         let entry = MetadataEntry::decode(entry).ok()?;
         let is_applicable = entry.format_version == records::METADATA_FORMAT_VERSION
             && ClusterImage::default().speculate(&entry.records).is_ok();

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use protocol::Offset;
 
 use crate::error::StorageError;
-use crate::format::DAMAGED_RANGES_FILE;
+use crate::format::{DAMAGED_RANGES_FILE, framing::Framing};
 use crate::fs::{disk, durable_file::read_if_present};
 use crate::verify::{SegmentDamage, overlap};
 
@@ -90,7 +90,7 @@ impl From<SegmentDamage> for DamageEntry {
     }
 }
 
-fn encode(entries: &[DamageEntry]) -> Option<String> {
+fn encode(entries: &[DamageEntry]) -> Option<Vec<u8>> {
     let mut lines = String::new();
     for entry in entries {
         let state = match entry.unapplied_from {
@@ -101,13 +101,12 @@ fn encode(entries: &[DamageEntry]) -> Option<String> {
         let Range { start, end } = entry.offsets;
         writeln!(lines, "{start} {end} {state} {}", entry.cause).expect("to memory");
     }
-    (!lines.is_empty()).then(|| format!("{}\n{lines}", crc32c::crc32c(lines.as_bytes())))
+    (!lines.is_empty()).then(|| Framing::ChecksumFirst.encode(lines))
 }
 
 fn decode(bytes: &[u8]) -> Option<Vec<DamageEntry>> {
-    let (checksum, lines) = str::from_utf8(bytes).ok()?.split_once('\n')?;
-    let is_intact = checksum.parse() == Ok(crc32c::crc32c(lines.as_bytes()));
-    is_intact.then(|| lines.lines().map(DamageEntry::parse).collect())?
+    let lines = Framing::ChecksumFirst.decode_text(bytes)?.lines();
+    lines.map(DamageEntry::parse).collect()
 }
 
 /// The damaged ranges of one log, ordered by offset. Readers take no lock.
@@ -198,7 +197,7 @@ impl DamageRegistry {
         if *is_unstored {
             let path = dir.join(DAMAGED_RANGES_FILE);
             match text {
-                Some(text) => disk::replace_durably(&path, text.as_bytes())?,
+                Some(text) => disk::replace_durably(&path, &text)?,
                 None => disk::remove(&path).and_then(|()| disk::sync_dir(dir))?,
             }
             *is_unstored = false;
@@ -217,7 +216,7 @@ impl DamageRegistry {
     pub(crate) fn restore_file(&self, dir: &Path) -> Result<(), StorageError> {
         let path = dir.join(DAMAGED_RANGES_FILE);
         let stored = read_if_present(&path).map_err(StorageError::io("read", &path))?;
-        *self.is_unstored.lock() |= stored != encode(&self.entries()).map(String::into_bytes);
+        *self.is_unstored.lock() |= stored != encode(&self.entries());
         self.update(dir, |_| {})
     }
 

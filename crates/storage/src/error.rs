@@ -67,9 +67,6 @@ pub enum CorruptionKind {
         /// The batch's last offset.
         offset: Offset,
     },
-    /// A segment's first batch is intact, but is not the one that the log has written there.
-    #[error("the file is a segment of another partition")]
-    OtherLog,
     /// A segment holds an offset that its relative 32-bit indexes cannot express.
     #[error("offset {offset} is too far from the segment's base offset {base}")]
     TooFar {

@@ -16,6 +16,7 @@ pub(crate) mod checked_copy;
 pub mod checkpoint;
 pub mod clean_shutdown;
 pub mod epochs;
+pub mod framing;
 pub mod kafka_directory;
 pub(crate) mod log_summary;
 pub mod meta_properties;
@@ -52,8 +53,8 @@ pub const SYNC_FAILURE_FILE: &str = "sync-failed";
 pub const LOSS_FILE: &str = "records-lost";
 /// A file in a partition directory that lists the log's damaged and skipped ranges. Specific to Ottla.
 pub const DAMAGED_RANGES_FILE: &str = "damaged-ranges";
-/// A file in a partition directory against which the first batch of each segment is checked. Specific to Ottla.
-pub const FIRST_BATCHES_FILE: &str = "first-batches";
+/// A file with the checksummed copies of the checkpoint files in its directory. Specific to Ottla.
+pub const CHECKED_COPIES_FILE: &str = "checked-copies";
 /// The extension of a file that keeps the invalid bytes of a skipped range. Specific to Ottla.
 pub const DAMAGED_EXTENSION: &str = "damaged";
 /// The extension of a file against which a compacted segment is checked. Specific to Ottla.

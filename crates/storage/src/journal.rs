@@ -83,8 +83,6 @@ pub(crate) struct Journal {
     dir: PathBuf,
     id: JournalId,
     next_token: AtomicU32,
-    /// The journals of earlier processes that could not be replayed completely.
-    kept: Mutex<Vec<JournalId>>,
     /// A new file that could not be added to the list of files yet.
     unlisted_file: Mutex<Option<JournalFileWithSize>>,
     /// The directory, if `syncfs` is reliable on it. `syncfs` reports the write-back errors since this was opened.
@@ -123,7 +121,6 @@ impl Journal {
             dir: dir.to_owned(),
             id,
             next_token: AtomicU32::new(0),
-            kept: Mutex::default(),
             unlisted_file: Mutex::default(),
             // The crash model runs on tmpfs, and simulates `syncfs`.
             file_system: Some(disk::open(dir)?).filter(|dir| cfg!(test) || syncfs::is_dependable(dir)),
@@ -171,25 +168,6 @@ impl Journal {
     pub(crate) fn release(&self, token: JournalToken) {
         if let Err(error) = unsynced_marker::record(&self.dir, token, TokenState::Released) {
             tracing::debug!(%token, %error, "cannot record that a journal token was released");
-        }
-    }
-
-    /// Looks for the journals that this or an earlier startup has kept. Call it after the replay.
-    pub(crate) fn find_kept(&self) -> Result<(), StorageError> {
-        *self.kept.lock() = file::list_marked(&self.dir, format::KEPT_SUFFIX)?;
-        Ok(())
-    }
-
-    /// Durably prevents a replay of any kept journal into the log in `log_dir`, even if its old token is put back.
-    pub(crate) fn void_kept_for(&self, log_dir: &Path) -> Result<(), StorageError> {
-        let kept = self.kept.lock().clone();
-        for journal in &kept {
-            disk::create(&log_dir.join(journal.void_file_name()))?;
-        }
-        if kept.is_empty() {
-            Ok(())
-        } else {
-            disk::sync_dir(log_dir)
         }
     }
 

@@ -51,7 +51,6 @@ mod compaction;
 mod damaged_ranges;
 pub mod dump;
 mod error;
-mod first_batches;
 mod flush;
 pub mod format;
 pub mod fs;

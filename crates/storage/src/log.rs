@@ -168,9 +168,6 @@ struct LogWriterState {
     reserved: u64,
     /// Whether the last preallocation succeeded, so that a write below `reserved` needs no more disk space.
     is_preallocated: bool,
-    /// Whether segments beyond the log end offset were lost. Their first batches are kept until the next append, so
-    /// that a backup of them can be checked.
-    has_lost_first_batches: bool,
 }
 
 impl Log {

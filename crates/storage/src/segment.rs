@@ -6,7 +6,6 @@
 
 mod aborted;
 mod max_timestamp;
-mod origin;
 mod replay;
 mod restore;
 mod scanning;
@@ -33,7 +32,6 @@ use protocol::{Offset, batch::BatchHeader};
 use self::aborted::AbortedTransactionIndex;
 use self::max_timestamp::CachedMaxTimestamp;
 pub(crate) use self::replay::close_compacted_transactions;
-pub(crate) use self::restore::Replacement;
 pub(crate) use self::scanning::LOOKUP_BYTES;
 use self::summary::SegmentSummary;
 pub(crate) use self::summary::summary_base;
@@ -44,7 +42,6 @@ use self::write_buffer::WriteBuffer;
 pub(crate) use self::write_buffer::{FileWrite, WriteBufferBudget};
 use crate::damaged_ranges::DamageRegistry;
 use crate::error::{CorruptionKind, StorageError};
-use crate::first_batches::FirstBatches;
 use crate::format::{FileKind, TransactionIndexEntry, meta_properties};
 use crate::fs::disk;
 use crate::fs::file_cache::{CachedFile, FileCache};
@@ -74,7 +71,6 @@ pub(crate) struct LogFiles {
     /// segments.
     segments: OnceLock<Weak<ArcSwap<Vec<Arc<Segment>>>>>,
     pub(crate) damage: DamageRegistry,
-    pub(crate) first_batches: FirstBatches,
     gaps_below: AtomicI64,
 }
 
@@ -93,7 +89,6 @@ impl LogFiles {
             next_id: AtomicU64::new(0),
             segments: OnceLock::new(),
             damage: DamageRegistry::default(),
-            first_batches: FirstBatches::default(),
             gaps_below: AtomicI64::new(UNBOUNDED.0),
         }
     }
@@ -352,7 +347,6 @@ impl Segment {
                 return Ok(Arc::clone(&pinned.file));
             }
             let file = Arc::new(opened?);
-            self.check_reopened(&file)?;
             let hold = self.hold.lock();
             if self.has_given_up_names() {
                 return Ok(file);

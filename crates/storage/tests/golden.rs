@@ -80,10 +80,9 @@ fn segment_files_match_the_kafka_format() {
             "00000000000000000100.summary",
             "00000000000000000100.timeindex",
             "00000000000000000103.snapshot",
-            "first-batches",
+            "checked-copies",
             "leader-epoch-checkpoint",
             "log-checkpoint",
-            "log-checkpoint.checked",
             "log-summary",
         ]
     );

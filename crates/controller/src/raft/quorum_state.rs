@@ -19,6 +19,7 @@ use protocol::{BrokerId, DirectoryId};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
+use storage::format::framing::Framing;
 
 use super::types::{LogId, Vote};
 
@@ -30,7 +31,6 @@ const FORMAT_VERSION: u32 = 2;
 /// The format version of a state without `raft_id`, which commit b4c8e7f can read. That release must not read a state
 /// with a `raft_id`, because it would vote as a different member.
 const WITHOUT_RAFT_ID: u32 = 1;
-const CRC_PREFIX: &str = "crc32c=";
 
 /// Why the quorum state could not be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -136,13 +136,10 @@ impl QuorumState {
             path: path.clone(),
             what,
         };
-        let (json, crc) = text
-            .trim_end()
-            .rsplit_once('\n')
-            .ok_or_else(|| damaged("the checksum line is missing".to_owned()))?;
-        if crc != crc_line(json) {
-            return Err(damaged("the checksum does not match".to_owned()));
-        }
+        let file = format!("{}\n", text.trim_end());
+        let json = Framing::OneLine
+            .decode_text(file.as_bytes())
+            .ok_or_else(|| damaged("the checksum is missing or does not match".to_owned()))?;
         let FormatVersionHeader { format_version } =
             serde_json::from_str(json).map_err(|error| damaged(error.to_string()))?;
         if format_version > FORMAT_VERSION {
@@ -156,7 +153,7 @@ impl QuorumState {
         Ok(Some(versioned.state))
     }
 
-    fn to_text(&self) -> io::Result<String> {
+    fn to_bytes(&self) -> io::Result<Vec<u8>> {
         let versioned = VersionedQuorumState {
             format_version: if self.raft_id.is_some() {
                 FORMAT_VERSION
@@ -165,8 +162,7 @@ impl QuorumState {
             },
             state: self.clone(),
         };
-        let json = serde_json::to_string(&versioned)?;
-        Ok(format!("{json}\n{}\n", crc_line(&json)))
+        Ok(Framing::OneLine.encode(serde_json::to_vec(&versioned)?))
     }
 }
 
@@ -230,8 +226,8 @@ impl StateWriter {
             source,
         };
         if QuorumState::read(path.clone()).ok().flatten().as_ref() != Some(state) {
-            let text = state.to_text().map_err(failed)?;
-            storage::write_atomically(&path, text.as_bytes()).map_err(failed)?;
+            let bytes = state.to_bytes().map_err(failed)?;
+            storage::write_atomically(&path, &bytes).map_err(failed)?;
         }
         let open = |path: &Path| {
             let mut options = OpenOptions::new();
@@ -254,7 +250,7 @@ impl StateWriter {
     }
 
     fn store(&mut self, state: &QuorumState) -> Result<(), QuorumStateError> {
-        let stored = state.to_text().and_then(|text| self.replace(text.as_bytes()));
+        let stored = state.to_bytes().and_then(|bytes| self.replace(&bytes));
         stored.map_err(|source| QuorumStateError::Io {
             path: self.path.clone(),
             source,
@@ -279,10 +275,6 @@ impl StateWriter {
         }
         storage::write_atomically(&self.path, bytes)
     }
-}
-
-fn crc_line(json: &str) -> String {
-    format!("{CRC_PREFIX}{:08x}", crc32c::crc32c(json.as_bytes()))
 }
 
 #[cfg(test)]
@@ -355,7 +347,7 @@ mod tests {
     fn a_state_without_directories_is_read() {
         let dir = tempfile::tempdir().expect("temp dir");
         let json = r#"{"format_version":1,"vote":null,"purged":null,"committed":null}"#;
-        let text = format!("{json}\n{}\n", crc_line(json));
+        let text = Framing::OneLine.encode(json);
         std::fs::write(dir.path().join(FILE_NAME), text).expect("write");
         assert_eq!(
             QuorumState::load(dir.path()).expect("loaded"),
@@ -365,12 +357,12 @@ mod tests {
 
     #[test]
     fn state_without_a_raft_id_is_readable_by_the_first_release() {
-        let text = QuorumState::default().to_text().expect("text");
+        let text = String::from_utf8(QuorumState::default().to_bytes().expect("bytes")).expect("text");
         assert!(
             text.contains("\"format_version\":1") && !text.contains("raft_id"),
             "{text}"
         );
-        let text = some_state().to_text().expect("text");
+        let text = String::from_utf8(some_state().to_bytes().expect("bytes")).expect("text");
         assert!(text.contains("\"format_version\":2"), "{text}");
     }
 
@@ -392,7 +384,7 @@ mod tests {
     fn a_newer_format_version_is_rejected() {
         let dir = tempfile::tempdir().expect("temp dir");
         let json = r#"{"format_version":9}"#;
-        let text = format!("{json}\n{}\n", crc_line(json));
+        let text = Framing::OneLine.encode(json);
         std::fs::write(dir.path().join(FILE_NAME), text).expect("write");
         assert!(matches!(
             QuorumState::load(dir.path()),

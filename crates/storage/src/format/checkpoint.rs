@@ -128,11 +128,6 @@ pub fn read_offsets(path: &Path) -> Result<Option<OffsetsByPartition>, Checkpoin
     read_by_partition(path, parse_offset)
 }
 
-/// Reads a file of topic ids by partition; `None` when there is no such file.
-pub fn read_topic_ids(path: &Path) -> Result<Option<TopicIdsByPartition>, CheckpointError> {
-    read_by_partition(path, parse_topic_id)
-}
-
 pub(crate) fn parse_offset(text: &str) -> Option<Offset> {
     text.parse().ok().filter(|&offset| offset >= 0).map(Offset)
 }
@@ -144,11 +139,13 @@ pub(crate) fn parse_topic_id(text: &str) -> Option<TopicId> {
 /// Reads a file with its checksummed copy, and treats it as empty if neither is usable. If they differ, `merge` gets
 /// each value of the copy and the original's value for the same partition.
 pub(crate) fn read_checked<T>(
-    path: &Path,
+    dir: &Path,
+    file: &str,
     value: fn(&str) -> Option<T>,
     merge: fn(T, Option<T>) -> Option<T>,
 ) -> BTreeMap<PartitionName, T> {
-    let entries = match FileAndCopy::read(path) {
+    let path = &dir.join(file);
+    let entries = match FileAndCopy::read(dir, file) {
         Ok(found) if !found.exists() => return BTreeMap::new(),
         Ok(found) => found.parse(
             |text| decode_by_partition(path, text, value).ok(),
@@ -172,8 +169,8 @@ pub(crate) fn read_checked<T>(
 /// Returns a checkpoint file of the stopped broker's log directory `dir` that differs from its checksummed copy.
 pub fn find_mismatch(dir: &Path) -> Option<PathBuf> {
     let differs =
-        |path: &PathBuf| FileAndCopy::read(path).is_ok_and(|found| found.copy.is_some() && found.differ());
-    ALL.iter().map(|file| dir.join(file)).find(differs)
+        |file: &&str| FileAndCopy::read(dir, file).is_ok_and(|found| found.copy.is_some() && found.differ());
+    ALL.into_iter().find(differs).map(|file| dir.join(file))
 }
 
 fn read_by_partition<T>(
@@ -301,10 +298,10 @@ mod tests {
             (name("a", 1), TopicId::random()),
         ]);
         write_by_partition(&path, &ids).expect("write");
-        assert_eq!(read_topic_ids(&path).expect("read"), Some(ids));
+        assert_eq!(read_by_partition(&path, parse_topic_id).expect("read"), Some(ids));
         for line in ["a 0 1", "a 0", "a 0 AAAAAAAAAAAAAAAAAAAAAA"] {
             fs::write(&path, format!("0\n1\n{line}\n")).expect("write");
-            assert!(read_topic_ids(&path).is_err(), "{line}");
+            assert!(read_by_partition(&path, parse_topic_id).is_err(), "{line}");
         }
     }
 

@@ -112,7 +112,7 @@ pub fn write_last_epoch(dir: &Path, epoch: BrokerEpoch) -> io::Result<()> {
             // Most file systems need no space to overwrite the file's only sector.
             let text = properties::render_checked(&pairs);
             let mut file = fs::OpenOptions::new().write(true).open(&path)?;
-            io::Write::write_all(&mut file, text.as_bytes())?;
+            io::Write::write_all(&mut file, &text)?;
             file.set_len(text.len() as u64)?;
             file.sync_all()
         }

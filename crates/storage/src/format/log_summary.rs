@@ -10,7 +10,7 @@ use std::{fs::OpenOptions, io, os::unix::fs::FileExt, path::Path};
 
 use protocol::Offset;
 
-use super::{EPOCH_CHECKPOINT_FILE, LOG_SUMMARY_FILE, epochs::EpochCache};
+use super::{EPOCH_CHECKPOINT_FILE, LOG_SUMMARY_FILE, epochs::EpochCache, framing::Framing};
 use crate::error::StorageError;
 use crate::fs::{disk, durable_file::read_if_present};
 
@@ -27,18 +27,17 @@ impl LogSummary {
     fn to_bytes(self) -> Vec<u8> {
         let mut bytes = self.epochs_crc.to_be_bytes().to_vec();
         bytes.extend(self.gaps_below.map_or(-1, Offset::get).to_be_bytes());
-        bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
-        bytes
+        Framing::Binary.encode(bytes)
     }
 
     fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let (epochs_crc, rest) = bytes.split_first_chunk()?;
+        // A write in place leaves any bytes that follow.
+        let (epochs_crc, rest) = Framing::Binary.decode(bytes.get(..16)?)?.split_first_chunk()?;
         let gaps_below = i64::from_be_bytes(*rest.first_chunk()?);
-        let summary = Self {
+        Some(Self {
             epochs_crc: u32::from_be_bytes(*epochs_crc),
             gaps_below: (gaps_below >= 0).then_some(Offset(gaps_below)),
-        };
-        bytes.starts_with(&summary.to_bytes()).then_some(summary)
+        })
     }
 
     /// Overwrites the file without a sync, so that a leader change costs no further one.

@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeMap, io, path::Path};
 
+use super::framing::Framing;
 use crate::fs::durable_file::write_atomically;
 
 /// The only format version of properties files that have a checksum.
@@ -37,26 +38,16 @@ pub(crate) fn render(pairs: &[(&str, String)]) -> String {
 
 /// Durably replaces the file at `path` with `pairs`, preceded by a version line and followed by a checksum line.
 pub(crate) fn store_checked(path: &Path, pairs: &[(&str, String)]) -> io::Result<()> {
-    write_atomically(path, render_checked(pairs).as_bytes())
+    write_atomically(path, &render_checked(pairs))
 }
 
 /// The text of a properties file that has a version and a checksum.
-pub(crate) fn render_checked(pairs: &[(&str, String)]) -> String {
-    let mut body = render(&[("version", VERSION.to_owned())]);
-    body += &render(pairs);
-    let crc = crc32c::crc32c(body.as_bytes());
-    body += &render(&[("crc32c", format!("{crc:08x}"))]);
-    body
+pub(crate) fn render_checked(pairs: &[(&str, String)]) -> Vec<u8> {
+    Framing::Lines.encode(render(&[("version", VERSION.to_owned())]) + &render(pairs))
 }
 
 /// Parses a properties file that has a version and a checksum. Returns `None` if it is damaged or has an unknown
 /// version.
 pub(crate) fn parse_checked(bytes: &[u8]) -> Option<BTreeMap<&str, &str>> {
-    let text = str::from_utf8(bytes).ok()?;
-    let (body, sum) = text.split_at(text.rfind("crc32c=")?);
-    let stored = sum.strip_prefix("crc32c=")?.strip_suffix('\n')?;
-    if stored != format!("{:08x}", crc32c::crc32c(body.as_bytes())) {
-        return None;
-    }
-    parse(body.as_bytes()).filter(|pairs| pairs.get("version") == Some(&VERSION))
+    parse(Framing::Lines.decode(bytes)?).filter(|pairs| pairs.get("version") == Some(&VERSION))
 }

@@ -29,7 +29,7 @@ const GROUP_HEADER_LEN: usize = 36;
 /// The position in a group from which the checksum is computed.
 const CHECKED_FROM: usize = 8;
 const FILE_SUFFIX: &str = ".journal";
-pub(super) const KEPT_SUFFIX: &str = ".journal-kept";
+const KEPT_SUFFIX: &str = ".journal-kept";
 pub(super) const UNSYNCED_SUFFIX: &str = ".unsynced-writes";
 const LIST_SUFFIX: &str = ".journal-files";
 const TOKEN_SUFFIX: &str = ".journal-token";
@@ -62,11 +62,6 @@ impl JournalId {
     /// The name of the empty file which records that a startup could not replay the whole journal.
     pub(crate) fn kept_file_name(self) -> String {
         format!("{:08x}{KEPT_SUFFIX}", self.0)
-    }
-
-    /// The name of the empty file in a log's directory which records that the log has given up this kept journal.
-    pub(crate) fn void_file_name(self) -> String {
-        format!("{:08x}.journal-void", self.0)
     }
 
     /// The name of the file with the sequence of the last synced group.

@@ -1,7 +1,7 @@
 //! The `journal-owner` file, which repeats a log's token and names the topic for which it was issued.
 //!
-//! It reveals a token that was lost, or was copied into another topic's directory. It also outlives the token of a
-//! kept journal, so that missing files can be put back. It is not synced, because a power loss needs only the token.
+//! It stands in for a token that was lost, and voids one that was copied into another topic's directory. It is not synced,
+//! because a power loss needs only the token.
 
 use std::path::Path;
 
@@ -27,7 +27,7 @@ pub(crate) fn store(log: &Path, token: JournalToken) -> Result<(), StorageError>
             .flatten()
             .map(|id| ("topic.id", id.to_string())),
     );
-    disk::replace(&log.join(FILE), properties::render_checked(&pairs).as_bytes())
+    disk::replace(&log.join(FILE), &properties::render_checked(&pairs))
 }
 
 /// Returns `None` if the file is missing or damaged.

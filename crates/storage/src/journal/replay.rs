@@ -12,7 +12,8 @@
 //! Tokens can be lost too. If a file is missing, or a token is gone without having been released, the logs that have
 //! no token are marked.
 //!
-//! A journal that could not be replayed completely is kept, and every startup tries it again.
+//! Only the journal of the last run is replayed. One that cannot be replayed completely is kept for the operator, and no later
+//! startup writes its entries, because their logs may have changed since.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -22,7 +23,7 @@ use std::{
 use protocol::Offset;
 
 use super::format::{self, EntryHeader, JournalFileId, JournalId, JournalToken};
-use super::segment_replay::{ReplayRules, replay_segment};
+use super::segment_replay::replay_segment;
 use super::sequence::SequenceFile;
 use super::unsynced_marker::{self, TokenStates};
 use super::{file, owner};
@@ -45,8 +46,6 @@ pub(crate) struct ReplayReport {
     pub(crate) synced_below: HashMap<PathBuf, Offset>,
     /// The files of the journals that could not be replayed completely.
     pub(crate) kept: Vec<PathBuf>,
-    /// The directories of the logs whose entries did not fit, and which the next startup tries again.
-    pub(crate) waiting: BTreeSet<PathBuf>,
 }
 
 /// An entry and the place of its batches in the journal.
@@ -77,7 +76,7 @@ struct Member {
     has_file: bool,
     /// Whether the log's `journal-owner` file names the token.
     is_owner: bool,
-    /// Whether the log had given up the token, which came back with a copy of older files.
+    /// Whether the token has no effect: the log had given it up, or its loss is reported already.
     is_stale: bool,
 }
 
@@ -96,6 +95,36 @@ pub(crate) struct ReplayInputs<'a> {
     pub(crate) lacks_logs: bool,
 }
 
+/// What a startup finds of one journal.
+struct JournalSurvey {
+    id: JournalId,
+    paths: Vec<PathBuf>,
+    members: Vec<Member>,
+    contents: JournalContents,
+    /// Whether it has no files, or its list names one that is missing or cut.
+    lacks_files: bool,
+    /// Whether a token may be gone although its log was neither synced nor deleted.
+    lacks_tokens: bool,
+    /// Whether an earlier startup has kept it.
+    was_kept: bool,
+    /// Whether it belongs to the process that used the logs last. Any other journal could undo a truncation.
+    is_last_run: bool,
+}
+
+/// A log and its entries, in the order in which they were written.
+type LogEntries<'a> = (&'a PathBuf, &'a [JournalEntryWithPosition]);
+
+/// What a startup does with one journal.
+struct ReplayPlan<'a> {
+    /// The logs that are reported as having lost records.
+    lost: BTreeSet<&'a PathBuf>,
+    writes: Vec<LogEntries<'a>>,
+    /// The most bytes that a segment may lack before an entry. Recovery treats such a hole as a damaged range.
+    max_hole: u64,
+    /// Whether the journal is kept even if all `writes` fit their segments.
+    keeps: bool,
+}
+
 /// Replays the journals in the log directory `dir`, and removes those that are no longer needed.
 pub(crate) fn replay(dir: &Path, inputs: ReplayInputs<'_>) -> Result<ReplayReport, StorageError> {
     let files = file::list(dir)?;
@@ -103,12 +132,11 @@ pub(crate) fn replay(dir: &Path, inputs: ReplayInputs<'_>) -> Result<ReplayRepor
     if files.is_empty() && inputs.is_clean {
         return Ok(report);
     }
-    // A clean shutdown removes every token, except those of logs that were missing when their journal was kept.
-    let is_kept = |journal| is_kept(dir, journal);
-    let mut journals: BTreeMap<JournalId, Vec<Member>> =
-        files.iter().map(|file| (file.journal(), Vec::new())).collect();
+    let marked = file::list_marked(dir, format::UNSYNCED_SUFFIX)?;
+    let ids = files.iter().map(|file| file.journal()).chain(marked);
+    let mut journals: BTreeMap<JournalId, Vec<Member>> = ids.map(|id| (id, Vec::new())).collect();
     for log in inputs.logs {
-        let members = match memberships(log, |journal| inputs.is_clean && !is_kept(journal)) {
+        let members = match memberships(log) {
             // Nothing can be replayed, and only this log will fail to open.
             Err(_) if files.is_empty() => continue,
             listed => listed?,
@@ -117,41 +145,177 @@ pub(crate) fn replay(dir: &Path, inputs: ReplayInputs<'_>) -> Result<ReplayRepor
             journals.entry(member.token.journal()).or_default().push(member);
         }
     }
-    for journal in file::list_marked(dir, format::UNSYNCED_SUFFIX)? {
-        journals.entry(journal).or_default();
-    }
-    // If copies have brought several journals together, it is unknown which is the newest.
-    let is_new = |journal: JournalId| dir.join(journal.list_file_name()).exists() && !is_kept(journal);
-    let new: Vec<_> = journals
-        .keys()
-        .copied()
-        .filter(|&journal| is_new(journal))
-        .collect();
-    for (&journal, members) in &journals {
-        let own: Vec<_> = files
-            .iter()
-            .copied()
-            .filter(|file| file.journal() == journal)
-            .collect();
-        let is_needed = |member: &Member| member.has_file || !member.is_stale && !is_kept(journal);
-        if !own.is_empty() || is_unsynced(dir, journal, inputs) || members.iter().any(is_needed) {
-            let is_last_run = !inputs.is_clean && new == [journal];
-            replay_one(dir, (journal, &own), members, (is_last_run, inputs), &mut report)?;
-        }
+    // All are surveyed first, because the markers of one journal decide about the others.
+    let surveys = journals
+        .into_iter()
+        .map(|(id, members)| JournalSurvey::read(dir, id, &files, members, inputs));
+    for survey in surveys.collect::<Result<Vec<_>, _>>()? {
+        apply(dir, &survey, &survey.plan(inputs), &mut report)?;
     }
     Ok(report)
 }
 
-/// Durably records that the journal's losses are reported, and that its files are needed if they are put back.
-fn keep(dir: &Path, journal: JournalId) -> Result<(), StorageError> {
-    disk::create(&dir.join(journal.kept_file_name()))?;
-    unsynced_marker::remove(dir, journal)?;
-    disk::sync_dir(dir)
+impl JournalSurvey {
+    /// Changes no file. `all_files` are those of every journal in `dir`.
+    fn read(
+        dir: &Path,
+        id: JournalId,
+        all_files: &[JournalFileId],
+        mut members: Vec<Member>,
+        inputs: ReplayInputs<'_>,
+    ) -> Result<Self, StorageError> {
+        // Segments may lack such a journal's records, and no startup has checked that yet.
+        let is_unsynced = |id| !inputs.is_clean && !is_kept(dir, id) && unsynced_marker::exists(dir, id);
+        let (files, others): (Vec<JournalFileId>, _) =
+            all_files.iter().partition(|file| file.journal() == id);
+        let paths: Vec<_> = files.iter().map(|file| dir.join(file.file_name())).collect();
+        let was_kept = is_kept(dir, id);
+        // The startup that kept the journal has reported its losses, and removes the marker after the tokens.
+        let was_interrupted = was_kept && unsynced_marker::exists(dir, id);
+        for member in &mut members {
+            member.is_stale |= if was_kept {
+                was_interrupted || !member.has_file
+            } else {
+                inputs.is_clean
+            };
+        }
+        let last_synced = SequenceFile::new(dir, id).read();
+        let mut contents = scan(&files, &paths, last_synced)?;
+        let lacks_files = files.is_empty() || file::lacks_listed_file(dir, id)?;
+        // Whatever removed a file of the journal may have removed tokens too.
+        let mut lacks_tokens = is_unsynced(id) && lacks_files;
+        if is_unsynced(id) && inputs.has_page_cache {
+            // Only the sequence file proves that the journal has not lost its end.
+            contents.missing_groups = contents.missing_groups.max(last_synced.is_none().into());
+            lacks_tokens |= has_lost_token(
+                &TokenStates::read(dir, id),
+                &contents,
+                &members,
+                inputs.deleted_logs,
+            );
+        }
+        Ok(Self {
+            id,
+            paths,
+            members,
+            contents,
+            lacks_files,
+            lacks_tokens,
+            was_kept,
+            // If copies have brought several journals together, it is unknown which is the newest.
+            is_last_run: !inputs.is_clean
+                && !was_kept
+                && !others.iter().any(|file| is_unsynced(file.journal())),
+        })
+    }
+
+    fn is_damaged(&self) -> bool {
+        self.lacks_files || self.contents.missing_groups > 0
+    }
+
+    /// Does no I/O.
+    fn plan<'a>(&'a self, inputs: ReplayInputs<'a>) -> ReplayPlan<'a> {
+        let current = || self.members.iter().filter(|member| !member.is_stale);
+        let with_token: BTreeSet<_> = current().map(|member| &member.log).collect();
+        let mut writes: Vec<LogEntries<'_>> = current()
+            .filter_map(|member| Some((&member.log, &self.contents.entries.get(&member.token)?[..])))
+            .collect();
+        let mut lost = BTreeSet::new();
+        if self.is_damaged() {
+            lost.extend(&with_token);
+        }
+        if self.lacks_tokens {
+            lost.extend(inputs.logs.iter().filter(|log| !with_token.contains(log)));
+        }
+        if !self.is_last_run {
+            lost.extend(writes.drain(..).map(|(log, _)| log));
+        }
+        // In the last run, an entry without a token belongs to a log that was synced or deleted.
+        let has_unclaimed =
+            writes.len() < self.contents.entries.len() && (!self.is_last_run || inputs.lacks_logs);
+        // Its marker protects files that are put back from removal.
+        let awaits_files = self.was_kept && self.paths.is_empty();
+        let missing_groups = if self.lacks_files {
+            0
+        } else {
+            self.contents.missing_groups
+        };
+        ReplayPlan {
+            keeps: self.is_damaged() && !self.members.is_empty()
+                || self.lacks_tokens
+                || has_unclaimed
+                || awaits_files,
+            max_hole: missing_groups.saturating_mul(format::MAX_GROUP_BYTES as u64),
+            lost,
+            writes,
+        }
+    }
 }
 
-/// Whether segments may lack the journal's records, and no startup has checked that yet.
-fn is_unsynced(dir: &Path, journal: JournalId, inputs: ReplayInputs<'_>) -> bool {
-    !inputs.is_clean && !is_kept(dir, journal) && unsynced_marker::exists(dir, journal)
+/// Reports the losses, writes the entries, and removes the tokens and then the journal. Each step can be repeated after a crash.
+fn apply(
+    dir: &Path,
+    survey: &JournalSurvey,
+    plan: &ReplayPlan<'_>,
+    report: &mut ReplayReport,
+) -> Result<(), StorageError> {
+    if !plan.lost.is_empty() {
+        tracing::error!(
+            dir = %dir.display(), lacks_files = survey.lacks_files, missing_groups = survey.contents.missing_groups,
+            lacks_tokens = survey.lacks_tokens, is_last_run = survey.is_last_run, logs = plan.lost.len(),
+            "the journal is damaged or missing, or is not from the last run; every log that may have used it is reported as \
+             having lost records"
+        );
+    }
+    plan.lost.iter().try_for_each(|log| loss::note(log))?;
+    let fitted = write_and_sync(dir, &survey.paths, plan).or_else(|error| {
+        // The error may come from an earlier write-back that has not been reported yet.
+        tracing::warn!(dir = %dir.display(), %error, "cannot replay the journal; retrying");
+        write_and_sync(dir, &survey.paths, plan)
+    })?;
+    for (&(log, entries), &fits) in plan.writes.iter().zip(&fitted) {
+        if !fits {
+            loss::note(log)?;
+            continue;
+        }
+        report.bytes += entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
+        if let Some(last) = entries.last().filter(|_| !survey.lacks_files) {
+            report.synced_below.insert(log.clone(), last.header.end);
+            if survey.is_damaged() {
+                // Recovery truncates at a hole above the recovery point, and no later startup replays these entries.
+                raise_recovery_point(log, last.header.end)?;
+            }
+        }
+    }
+    // After a crash during the next step, the tokens that it has removed must not count as lost.
+    let keeps = plan.keeps || fitted.contains(&false);
+    if keeps {
+        disk::create(&dir.join(survey.id.kept_file_name()))?;
+        disk::sync_dir(dir)?;
+    } else {
+        unsynced_marker::remove(dir, survey.id)?;
+    }
+    for_all_then_sync(dir, &survey.members, |member, sync| {
+        if member.is_owner {
+            owner::remove(&member.log)?;
+        }
+        disk::remove(&member.log.join(member.token.file_name()))?;
+        if sync { disk::sync_dir(&member.log) } else { Ok(()) }
+    })?;
+    if !keeps {
+        tracing::info!(dir = %dir.display(), bytes = report.bytes, "replayed the journal");
+        return file::remove_all(dir, survey.id);
+    }
+    if !survey.paths.is_empty() {
+        tracing::warn!(
+            files = ?survey.paths,
+            "keeping a journal that could not be replayed completely; read it with `ottla dump-log`, and remove the \
+             files if no records are missing"
+        );
+        report.kept.extend_from_slice(&survey.paths);
+    }
+    unsynced_marker::remove(dir, survey.id)?;
+    disk::sync_dir(dir)
 }
 
 /// Whether a token that may have had entries is gone, although its log was neither synced nor deleted.
@@ -203,7 +367,7 @@ pub(crate) fn remove_leftovers(dir: &Path, logs: impl Iterator<Item = PathBuf>) 
     .map(drop)
 }
 
-fn memberships(log: &Path, is_closed: impl Fn(JournalId) -> bool) -> Result<Vec<Member>, StorageError> {
+fn memberships(log: &Path) -> Result<Vec<Member>, StorageError> {
     let (files, owner) = (tokens_in(log)?, owner::load(log));
     let tokens: BTreeSet<_> = files
         .iter()
@@ -220,144 +384,10 @@ fn memberships(log: &Path, is_closed: impl Fn(JournalId) -> bool) -> Result<Vec<
             token,
             has_file,
             is_owner: owner.is_some(),
-            is_stale: is_replaced
-                || owner.is_some_and(|owner| owner.is_other_topic)
-                || log.join(token.journal().void_file_name()).exists()
-                || has_file && is_closed(token.journal()),
+            is_stale: is_replaced || owner.is_some_and(|owner| owner.is_other_topic),
         }
     });
     Ok(members.collect())
-}
-
-/// Replays the files of one journal into the logs that have its tokens, and removes the tokens.
-fn replay_one(
-    dir: &Path,
-    (journal, files): (JournalId, &[JournalFileId]),
-    members: &[Member],
-    (is_last_run, inputs): (bool, ReplayInputs<'_>),
-    report: &mut ReplayReport,
-) -> Result<(), StorageError> {
-    let paths: Vec<_> = files.iter().map(|id| dir.join(id.file_name())).collect();
-    let is_unsynced = is_unsynced(dir, journal, inputs);
-    let last_synced = SequenceFile::new(dir, journal).read();
-    let mut contents = scan(files, &paths, last_synced)?;
-    if is_unsynced && inputs.has_page_cache && last_synced.is_none() {
-        // Only the sequence file proves that the journal has not lost its end.
-        contents.missing_groups = contents.missing_groups.max(1);
-    }
-    let lacks_files = files.is_empty() || file::lacks_listed_file(dir, journal)?;
-    let is_damaged = lacks_files || contents.missing_groups > 0;
-    let current = || members.iter().filter(|member| !member.is_stale);
-    // An earlier startup has reported the loss of a log that only waits for its journal to be put back.
-    let has_vanished = files.is_empty() && !is_kept(dir, journal);
-    let is_unreported = |member: &Member| member.has_file || is_last_run || has_vanished || is_unsynced;
-    // Whatever removed a file of the journal may have removed tokens too.
-    let states = (is_unsynced && inputs.has_page_cache).then(|| TokenStates::read(dir, journal));
-    let lacks_tokens = is_unsynced && lacks_files
-        || states.is_some_and(|states| has_lost_token(&states, &contents, members, inputs.deleted_logs));
-    if lacks_tokens {
-        note_loss_without_token(dir, inputs.logs, current().map(|member| &member.log).collect())?;
-    }
-    if is_damaged && current().any(is_unreported) {
-        tracing::error!(
-            dir = %dir.display(), lacks_files, missing_groups = contents.missing_groups, logs = members.len(),
-            "the journal is damaged or missing; every log that used it is reported as having lost records"
-        );
-        current()
-            .filter(|member| is_unreported(member))
-            .try_for_each(|member| loss::note(&member.log))?;
-    }
-    let work: Vec<_> = current()
-        .filter_map(|member| Some((member, &contents.entries.get(&member.token)?[..])))
-        .collect();
-    // The entries after a damaged group are still replayed. Recovery finds the hole that the group leaves in a segment, and
-    // treats it as a damaged range.
-    let has_all_files = is_last_run && !lacks_files;
-    let max_hole = if has_all_files {
-        contents
-            .missing_groups
-            .saturating_mul(format::MAX_GROUP_BYTES as u64)
-    } else {
-        0
-    };
-    let rules = ReplayRules {
-        is_last_run,
-        max_hole,
-    };
-    let fitted = write_and_sync(dir, &paths, &work, rules).or_else(|error| {
-        // The error may come from an earlier write-back that has not been reported yet.
-        tracing::warn!(dir = %dir.display(), %error, "cannot replay the journal; retrying");
-        write_and_sync(dir, &paths, &work, rules)
-    })?;
-    // The logs whose entries may still fit, once a missing segment is put back.
-    let mut waiting = BTreeSet::new();
-    for (&(member, entries), &fits) in work.iter().zip(&fitted) {
-        if !fits && (is_last_run || !member.has_file) {
-            waiting.insert((&member.log, member.token));
-            report.waiting.insert(member.log.clone());
-        }
-        if fits {
-            report.bytes += entries.iter().map(|entry| u64::from(entry.len)).sum::<u64>();
-            if let Some(last) = entries.last().filter(|_| has_all_files) {
-                report.synced_below.insert(member.log.clone(), last.header.end);
-                if is_damaged {
-                    // Recovery truncates at a hole above the recovery point, and no later startup replays these entries.
-                    raise_recovery_point(&member.log, last.header.end)?;
-                }
-            }
-        } else if is_unreported(member) {
-            loss::note(&member.log)?;
-        }
-    }
-    // In the last run, an entry without a token belongs to a log that was synced or deleted.
-    let has_unclaimed = work.len() < contents.entries.len() && (!is_last_run || inputs.lacks_logs);
-    let is_kept =
-        is_damaged && !members.is_empty() || lacks_tokens || has_unclaimed || fitted.contains(&false);
-    if is_kept {
-        keep(dir, journal)?;
-    } else {
-        // After a crash during the next step, the tokens that it has removed must not count as lost.
-        unsynced_marker::remove(dir, journal)?;
-    }
-    for_all_then_sync(dir, members, |member, sync| {
-        let needs_owner = lacks_files && !member.is_stale || waiting.contains(&(&member.log, member.token));
-        if member.is_owner && !needs_owner {
-            owner::remove(&member.log)?;
-        } else if needs_owner && !member.is_owner {
-            owner::store(&member.log, member.token)?;
-        }
-        disk::remove(&member.log.join(member.token.file_name()))?;
-        if sync { disk::sync_dir(&member.log) } else { Ok(()) }
-    })?;
-    if !is_kept {
-        file::remove_all(dir, journal)?;
-        tracing::info!(dir = %dir.display(), bytes = report.bytes, "replayed the journal");
-    } else if !paths.is_empty() {
-        tracing::warn!(
-            files = ?paths,
-            "keeping a journal that could not be replayed completely; read it with `ottla dump-log`, and remove the \
-             files if no records are missing"
-        );
-        report.kept.extend(paths);
-    }
-    Ok(())
-}
-
-/// Marks the `logs` that are not among those `with_token` as having lost records.
-fn note_loss_without_token(
-    dir: &Path,
-    logs: &[PathBuf],
-    with_token: BTreeSet<&PathBuf>,
-) -> Result<(), StorageError> {
-    let suspects: Vec<_> = logs.iter().filter(|log| !with_token.contains(log)).collect();
-    if !suspects.is_empty() {
-        tracing::error!(
-            dir = %dir.display(), logs = suspects.len(),
-            "files of the journal are missing, and may include tokens; every log without a token is reported as having \
-             lost records"
-        );
-    }
-    suspects.into_iter().try_for_each(|log| loss::note(log))
 }
 
 /// Applies `change` to every item. Its second argument says whether it must sync its change, or one `syncfs` follows.
@@ -431,18 +461,13 @@ fn scan(
 }
 
 /// Returns for each log whether all of its entries fit it.
-fn write_and_sync(
-    dir: &Path,
-    paths: &[PathBuf],
-    work: &[(&Member, &[JournalEntryWithPosition])],
-    rules: ReplayRules,
-) -> Result<Vec<bool>, StorageError> {
+fn write_and_sync(dir: &Path, paths: &[PathBuf], plan: &ReplayPlan<'_>) -> Result<Vec<bool>, StorageError> {
     let open = |path: &PathBuf| Ok((disk::open(path)?, path.clone()));
     let journal: Vec<_> = paths.iter().map(open).collect::<Result<_, StorageError>>()?;
-    for_all_then_sync(dir, work, |&(member, entries), sync| {
+    for_all_then_sync(dir, &plan.writes, |&(log, entries), sync| {
         let mut fits = true;
         for entries in entries.chunk_by(|a, b| a.header.segment == b.header.segment) {
-            fits &= replay_segment(&journal, &member.log, entries, rules, sync)?;
+            fits &= replay_segment(&journal, log, entries, plan.max_hole, sync)?;
         }
         Ok(fits)
     })

@@ -9,54 +9,35 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use protocol::{Offset, batch::BatchHeader};
+use protocol::batch::BatchHeader;
 
 use super::replay::JournalEntryWithPosition;
 use crate::error::StorageError;
 use crate::format::FileKind;
 use crate::fs::disk;
 use crate::scan::BatchScanner;
+use crate::verify::offline::segment_bases;
 
 /// The size from which adjacent entries are no longer merged into one write.
 const WRITE_BYTES: usize = 1 << 20;
 
-/// What is known about the journal whose entries are replayed.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct ReplayRules {
-    /// Whether the journal is that of the process that used the log last.
-    pub(super) is_last_run: bool,
-    /// The most bytes that a segment may lack before an entry, because the journal has damaged groups.
-    pub(super) max_hole: u64,
-}
-
-/// Writes `entries`, which all belong to one segment of `log`. Returns `false` if some of them do not fit it.
+/// Writes `entries`, which all belong to one segment of `log`. Returns `false` if some of them do not fit it. The segment
+/// may lack `max_hole` bytes before an entry.
 pub(super) fn replay_segment(
     journal: &[(File, PathBuf)],
     log: &Path,
     entries: &[JournalEntryWithPosition],
-    ReplayRules {
-        is_last_run,
-        max_hole,
-    }: ReplayRules,
+    max_hole: u64,
     sync: bool,
 ) -> Result<bool, StorageError> {
     let base = entries[0].header.segment;
-    let next_base = next_segment(log, base)?;
     let path = FileKind::Log.path(log, base);
     let file = match disk::open_for_write(&path) {
         // Retention always leaves a later segment.
-        Err(error) if error.is_not_found() => return Ok(next_base.is_some()),
+        Err(error) if error.is_not_found() => return Ok(segment_bases(log)?.last() > Some(&base)),
         opened => opened?,
     };
-    if !is_last_run && next_base.is_some_and(|next| entries.iter().any(|entry| entry.header.end > next)) {
-        return Ok(false);
-    }
-    let segment = ReplayedSegment {
-        file,
-        path,
-        is_last_run,
-        max_hole,
-    };
+    let segment = ReplayedSegment { file, path, max_hole };
     let fits = segment.write(journal, entries)?;
     if sync {
         disk::sync_data(&segment.file, &segment.path)?;
@@ -64,20 +45,9 @@ pub(super) fn replay_segment(
     Ok(fits)
 }
 
-fn next_segment(log: &Path, base: Offset) -> Result<Option<Offset>, StorageError> {
-    let files = disk::list(log)?
-        .into_iter()
-        .filter_map(|entry| FileKind::parse(entry.file_name().to_str()?));
-    Ok(files
-        .filter(|&(other, kind)| kind == FileKind::Log && other > base)
-        .map(|(other, _)| other)
-        .min())
-}
-
 struct ReplayedSegment {
     file: File,
     path: PathBuf,
-    is_last_run: bool,
     max_hole: u64,
 }
 
@@ -141,7 +111,7 @@ impl ReplayedSegment {
             if differs
                 && self
                     .valid_batch(position + at as u64, len)
-                    .is_some_and(|old| self.is_other_batch(&old, &batch))
+                    .is_some_and(|old| Self::is_other_batch(&old, &batch))
             {
                 return Ok(false);
             }
@@ -156,7 +126,7 @@ impl ReplayedSegment {
         let mut last = None;
         while scanner.position() < position {
             let Ok(Some((_, at))) = scanner.next_header() else {
-                return self.is_last_run;
+                return true;
             };
             last = Some(at);
         }
@@ -175,10 +145,7 @@ impl ReplayedSegment {
     }
 
     /// Whether the valid batch `old` was written after the journal's `batch`, which has the same position.
-    fn is_other_batch(&self, old: &BatchHeader, batch: &BatchHeader) -> bool {
-        if !self.is_last_run {
-            return true;
-        }
+    fn is_other_batch(old: &BatchHeader, batch: &BatchHeader) -> bool {
         // With the same CRC, only the header is torn or damaged. With the same offset and epoch, a power loss has brought
         // back an append that failed, unless compaction has removed some of the records.
         let is_compacted =

@@ -29,7 +29,7 @@ use protocol::Offset;
 use super::open::OpenOptions;
 use crate::error::StorageError;
 use crate::format::OWN_CHECKPOINT_FILE;
-use crate::format::checked_copy::{self, FileAndCopy};
+use crate::format::checked_copy::{CheckpointWriter, FileAndCopy};
 use crate::fs::disk;
 
 /// The only format version of the `log-checkpoint` file.
@@ -134,6 +134,8 @@ pub(super) struct LogOffsetsCheckpoint {
     /// truncation since.
     checkpointed: Mutex<Option<Offset>>,
     is_alone: bool,
+    /// The log's other checkpoint file must be written with a clone of it.
+    pub(super) writer: CheckpointWriter,
 }
 
 impl LogOffsetsCheckpoint {
@@ -141,7 +143,8 @@ impl LogOffsetsCheckpoint {
     /// they override the log directory's.
     pub(super) fn open(dir: &Path, mut options: OpenOptions) -> Result<(Self, OpenOptions), StorageError> {
         let path = dir.join(OWN_CHECKPOINT_FILE);
-        let found = FileAndCopy::read(&path)?;
+        let found = FileAndCopy::read(dir, OWN_CHECKPOINT_FILE)?;
+        let writer = CheckpointWriter::default();
         let mut checkpointed = options.recovery_point;
         let content = found.exists().then(|| {
             found.parse(
@@ -150,7 +153,7 @@ impl LogOffsetsCheckpoint {
             )
         });
         if let Some(content) = content.flatten().filter(|_| found.differ() && !options.is_alone) {
-            checked_copy::repair(&path, &content.to_text())?;
+            writer.repair(dir, OWN_CHECKPOINT_FILE, content.to_text())?;
         }
         match content {
             None => {}
@@ -172,6 +175,7 @@ impl LogOffsetsCheckpoint {
             content: Mutex::new(content.flatten()),
             checkpointed: Mutex::new(checkpointed),
             is_alone: options.is_alone,
+            writer,
         };
         Ok((opened, options))
     }
@@ -262,7 +266,9 @@ impl LogOffsetsCheckpoint {
     pub(super) fn restore_file(&self, dir: &Path) -> Result<(), StorageError> {
         let (path, content) = (dir.join(OWN_CHECKPOINT_FILE), self.content.lock());
         match *content {
-            Some(content) if !path.exists() => checked_copy::write(&path, &content.to_text()),
+            Some(content) if !path.exists() => self
+                .writer
+                .write(dir, &[(OWN_CHECKPOINT_FILE, content.to_text())]),
             _ => Ok(()),
         }
     }
@@ -294,7 +300,7 @@ impl LogOffsetsCheckpoint {
             if self.is_alone {
                 disk::replace_durably(&path, next.to_text().as_bytes())?;
             } else {
-                checked_copy::write(&path, &next.to_text())?;
+                self.writer.write(dir, &[(OWN_CHECKPOINT_FILE, next.to_text())])?;
             }
             *content = Some(next);
         }

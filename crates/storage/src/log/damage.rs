@@ -2,7 +2,6 @@
 
 mod at_open;
 mod files;
-mod origin;
 #[cfg(test)]
 pub(super) mod tests;
 
@@ -99,8 +98,7 @@ impl Log {
     /// Scans the segment that holds `offset` as it is on the disk, and replaces its stored ranges with what is found.
     pub(super) fn inspect(&self, structure: &StructureGuard<'_>, offset: Offset) -> Result<(), StorageError> {
         let base = self.segment_at(offset).0.base();
-        let was_replaced =
-            self.reload_if_replaced(structure, base)? | self.reject_if_from_other_log(structure, base)?;
+        let was_replaced = self.reload_if_replaced(structure, base)?;
         let (segment, end) = self.segment_at(base);
         let file = direct::open(&segment.path(FileKind::Log))?;
         let mut scanner = segment.scanner(&file, Some(end), self.expected_epochs())?;

@@ -44,8 +44,6 @@ pub(super) struct LogJournalState {
     membership: Mutex<Option<JournaledLogProgress>>,
     /// Whether `membership` is set. Appends read this without the lock, because they are correct with either answer.
     has_token: AtomicBool,
-    /// Whether a kept journal has entries that did not fit the log, and the log has not changed since.
-    awaits_kept_journal: AtomicBool,
     /// Whether the next direct flush joins the journal.
     wants_to_join: AtomicBool,
     /// The bytes that were appended since a flush or a group commit last began.
@@ -117,28 +115,6 @@ impl Log {
     pub(crate) fn use_journal(&self, journal: Arc<Journal>) {
         let first = self.journal.journal.set(journal).is_ok();
         debug_assert!(first, "a log's parent directory never changes");
-    }
-
-    /// Records that a kept journal has entries of this log that did not fit it. Call it before the log changes.
-    pub(crate) fn await_kept_journal(&self) {
-        self.journal.awaits_kept_journal.store(true, Ordering::Relaxed);
-    }
-
-    /// Whether the log must call [`Log::leave_kept_journal`] before an append, and not only before a truncation. Not blocking.
-    pub(super) fn awaits_kept_journal(&self) -> bool {
-        self.journal.awaits_kept_journal.load(Ordering::Relaxed)
-    }
-
-    /// Durably gives up the entries of a kept journal. They could fit the changed log by chance, and a later startup would
-    /// then bring back records that an election has discarded.
-    pub(super) fn leave_kept_journal(&self, _writer: &LogWriterState) -> Result<(), StorageError> {
-        if let Some(journal) = self.journal.journal.get() {
-            journal
-                .void_kept_for(&self.files.dir())
-                .inspect_err(|error| self.note_error(error))?;
-        }
-        self.journal.awaits_kept_journal.store(false, Ordering::Relaxed);
-        Ok(())
     }
 
     /// The journal, if it is enabled and the log syncs before it acknowledges. Not blocking.
@@ -415,7 +391,6 @@ impl Log {
             self.leave_journal(&flushing)?;
             writer = self.writer.lock();
         }
-        self.leave_kept_journal(&writer)?;
         Ok(writer)
     }
 

@@ -84,7 +84,6 @@ impl Log {
             first_timestamp: opened.tail.first_timestamp,
             created_ms: options.now_ms,
             now_ms: options.now_ms,
-            has_lost_first_batches: files.first_batches.reaches(end),
             reserved: opened.segments.last().map_or(0, |active| active.size()),
             ..LogWriterState::default()
         };
@@ -94,10 +93,10 @@ impl Log {
             files,
             config: ArcSwap::from_pointee(config),
             offsets: offsets::LogOffsets::new(recovered.start, end),
-            own_checkpoint,
             is_alone: options.is_alone,
             first_dirty: compact::FirstDirtyOffset::open(dir)?,
-            removals: compact::TombstoneRemovalCheckpoint::open(dir, end)?,
+            removals: compact::TombstoneRemovalCheckpoint::open(dir, end, own_checkpoint.writer.clone())?,
+            own_checkpoint,
             epochs: RwLock::new(opened.epochs),
             summary: Mutex::new(recovered.summary),
             producers: Mutex::new(opened.producers),
@@ -135,7 +134,6 @@ impl Log {
                 recovered.may_be_imported && dir.with_file_name(IMPORTED_EPOCHS_FILE).exists();
             log.load_placement();
             log.check_segments(&plan.orphans, recovered.has_lost_ranges, is_from_kafka)?;
-            log.store_first_batches();
         }
         Ok((log, opened.report))
     }
@@ -154,7 +152,6 @@ impl Log {
             active.write_indexes()?;
             self.write_snapshot(&mut writer, self.log_end_offset())?;
             release_reserved(&mut writer, &active);
-            self.store_first_batches();
             writer.active_dirty = true;
             writer.directory_dirty = true;
             writer.epochs_dirty = true;

@@ -336,7 +336,6 @@ impl Log {
             segment.remove_compacted_layout();
         }
         self.prepare_for(new)?;
-        self.forget_replaced_first_batches(&new.headers);
         self.splice(structure, &segment, old.clone(), &new.bytes)?;
 
         // If a later step fails, the range holds the new bytes, and the next repair replaces them.

@@ -62,7 +62,6 @@ impl Log {
             self.check_open()?;
             self.forget_removed_damage();
             self.files.damage.restore_file(&self.files.dir())?;
-            self.store_first_batches();
             self.restore_epoch_files()?;
         }
         Ok(progress)
@@ -72,11 +71,6 @@ impl Log {
         let from = from.max(self.log_start_offset());
         if Self::is_replaced(&self.segment_at(from).0)? {
             self.inspect_if_open(from)?;
-        }
-        if from <= self.segment_at(from).0.base().max(self.log_start_offset()) {
-            let structure = self.structure.lock();
-            self.check_open()?;
-            self.locating_damage(&structure, || self.check_origin(&structure, from, direct::open))?;
         }
         let rewrites = self.rewrite_count();
         let (segment, end) = self.segment_at(from);

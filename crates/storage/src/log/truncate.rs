@@ -78,7 +78,6 @@ impl Log {
         target.set_aborted(aborted);
         self.segments.store(Arc::new(segments[..=at].to_vec()));
         self.load_placement();
-        self.files.first_batches.forget(&self.files.dir(), end..);
         *self.producers.lock() = producers;
         writer.unsynced.retain(|segment| segment.base() < target.base());
         writer.unsynced_snapshots.retain(|&snapshot| snapshot <= end);
@@ -158,7 +157,6 @@ impl Log {
             Ok(first) => {
                 self.segments.store(Arc::new(vec![Arc::new(first)]));
                 self.files.damage.update_or_warn(&self.files.dir(), Vec::clear);
-                self.files.first_batches.forget(&self.files.dir(), ..);
                 self.begin_active(&mut writer);
                 if self.is_alone {
                     return Ok(());

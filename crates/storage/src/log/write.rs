@@ -80,17 +80,6 @@ impl Log {
         batches: &[PendingBatch],
         mode: AppendMode,
     ) -> Result<AppendInfo, AppendError> {
-        if self.awaits_kept_journal() {
-            mode.check_may_block()?;
-            self.leave_kept_journal(writer)?;
-        }
-        if writer.has_lost_first_batches {
-            mode.check_may_block()?;
-            self.files
-                .first_batches
-                .forget(&self.files.dir(), self.log_end_offset()..);
-            writer.has_lost_first_batches = false;
-        }
         let (first, last) = (&batches[0], &batches[batches.len() - 1]);
         let len = (last.range.end - first.range.start) as u64;
         let (mut active, config) = (self.active(), self.config.load());
@@ -112,8 +101,7 @@ impl Log {
             |write| budget.is_some_and(|budget| active.buffer(budget, (len as usize, slices()), write));
         // A full disk must reject a record before it is acknowledged.
         let is_reserved = writer.is_preallocated && position + len <= writer.reserved;
-        // A segment's first batch also changes the `first-batches` file.
-        if !(position > 0 && is_reserved && buffer(FileWrite::Deferred)) {
+        if !(is_reserved && buffer(FileWrite::Deferred)) {
             mode.check_may_block()?;
             self.write_through(writer, active, slices().map(IoSlice::new).collect(), len)?;
             buffer(FileWrite::Done);
@@ -151,10 +139,6 @@ impl Log {
         self.note_verified(active, self.generation(), position..position + len);
         active.set_size(position + len);
         self.offsets.advance_end(next_offset);
-        if position == 0 && !self.is_alone {
-            self.files.first_batches.record(&first.header);
-            self.store_first_batches();
-        }
         self.check_offsets()?;
         self.note_appended(active, len);
         let flush_messages = config.flush_messages;

@@ -19,6 +19,7 @@ use super::{
     names::{self, DirectorySuffix, LogDirEntry},
 };
 use crate::error::StorageError;
+use crate::format::checked_copy::{CheckpointWriter, discard_if_outdated};
 use crate::format::checkpoint::{
     self, CLEANER_OFFSETS, LOG_START_OFFSETS, OffsetsByPartition, PartitionName, RECOVERY_POINTS, TOPIC_IDS,
     TopicIdsByPartition, encode_by_partition, parse_offset, parse_topic_id, read_checked,
@@ -28,11 +29,7 @@ use crate::format::clean_shutdown::{
     same_boot, take_marker, write_last_boot, write_last_epoch,
 };
 use crate::format::meta_properties::MetaProperties;
-use crate::format::{
-    FIRST_BATCHES_FILE, OWN_CHECKPOINT_FILE, REMOVAL_CHECKPOINT_FILE, checked_copy, meta_properties,
-    partition_metadata,
-};
-use crate::fs::durable_file::remove_durably;
+use crate::format::{OWN_CHECKPOINT_FILE, REMOVAL_CHECKPOINT_FILE, meta_properties, partition_metadata};
 use crate::fs::{disk, syncfs};
 use crate::health::{DirectoryHealth, LogDirHealthChangeNotifier};
 use crate::journal::{Journal, JournalThreads};
@@ -61,8 +58,6 @@ pub(super) struct DataDirectory {
     journal: JournalThreads,
     /// The journal files that the startup could not replay completely.
     pub(super) kept_journal_files: Mutex<Vec<PathBuf>>,
-    /// The directories of the logs whose entries in those files did not fit.
-    pub(super) awaiting_kept_journal: Mutex<BTreeSet<PathBuf>>,
     /// The lock file, held while the directory is in use. The kernel releases the lock when the process ends.
     _lock: File,
     /// An open handle of the directory, used to detect by inode that it was replaced.
@@ -91,6 +86,7 @@ struct LogDirCheckpointState {
     /// The partitions that are listed in the checkpoint files but whose directories have disappeared without this
     /// broker deleting them.
     vanished: BTreeSet<PartitionName>,
+    writer: CheckpointWriter,
 }
 
 /// The checkpointed offsets of one directory's partitions.
@@ -250,7 +246,6 @@ impl DataDirectory {
         Ok(Self {
             path: path.to_owned(),
             kept_journal_files: Mutex::default(),
-            awaiting_kept_journal: Mutex::default(),
             journal: JournalThreads::new(Journal::new(path, Arc::clone(&health))?),
             identity: Mutex::new(identity),
             new,
@@ -473,40 +468,30 @@ impl DataDirectory {
     pub(super) fn read_checkpoints(&self) -> CheckpointedOffsets {
         // Too high a value in these files would delete records, so the lower one counts.
         let lower = |file| {
-            read_checked(&self.path.join(file), parse_offset, |copy, original| {
+            read_checked(&self.path, file, parse_offset, |copy, original| {
                 original.min(Some(copy))
             })
         };
         CheckpointedOffsets {
-            recovery_points: read_checked(&self.path.join(RECOVERY_POINTS), parse_offset, |copy, _| {
-                Some(copy)
-            }),
+            recovery_points: read_checked(&self.path, RECOVERY_POINTS, parse_offset, |copy, _| Some(copy)),
             log_starts: lower(LOG_START_OFFSETS),
             first_dirty: lower(CLEANER_OFFSETS),
-            topic_ids: read_checked(&self.path.join(TOPIC_IDS), parse_topic_id, |copy, _| Some(copy)),
+            topic_ids: read_checked(&self.path, TOPIC_IDS, parse_topic_id, |copy, _| Some(copy)),
         }
     }
 
-    /// Removes the checksummed copies of the files that an earlier version has changed, and the `first-batches` files,
-    /// which it does not maintain.
+    /// Removes the checksummed copies of the files that an earlier version has changed.
     fn discard_outdated_copies(&self) -> Result<(), StorageError> {
         let listing = self.list()?;
         let logs = listing.partitions.iter().map(|name| self.partition_dir(name));
         let logs = logs.chain(listing.suffixed.into_iter().map(|(_, path)| path));
-        let logs: Vec<_> = logs.collect();
-        for path in logs
-            .iter()
-            .map(|log| log.join(FIRST_BATCHES_FILE))
-            .filter(|path| path.exists())
-        {
-            remove_durably(&path).map_err(StorageError::io("remove", &path))?;
+        for log in logs {
+            discard_if_outdated(&log, OWN_CHECKPOINT_FILE)?;
+            discard_if_outdated(&log, REMOVAL_CHECKPOINT_FILE)?;
         }
-        logs.iter()
-            .flat_map(|log| [log.join(OWN_CHECKPOINT_FILE), log.join(REMOVAL_CHECKPOINT_FILE)])
-            .chain(checkpoint::ALL.map(|file| self.path.join(file)))
-            .try_for_each(|path| {
-                checked_copy::discard_if_outdated(&path).map_err(StorageError::io("check", &path))
-            })
+        checkpoint::ALL
+            .iter()
+            .try_for_each(|file| discard_if_outdated(&self.path, file))
     }
 
     /// Retains the checkpointed offsets of a partition that failed to open.
@@ -596,35 +581,39 @@ impl DataDirectory {
             .filter(|_| checkpoints.given_up.is_empty());
         let written = written.as_deref();
         // Topic ids are written first, so that an offset is never attributed to another topic.
-        self.write_checkpoint(TOPIC_IDS, written, &next, |output| output.topic_id)?;
-        self.write_checkpoint(LOG_START_OFFSETS, written, &next, |output| output.log_start)?;
-        self.write_checkpoint(CLEANER_OFFSETS, written, &next, |output| output.first_dirty)?;
-        self.write_checkpoint(RECOVERY_POINTS, written, &next, |output| output.recovery_point)?;
+        let changed = [
+            Self::changed_file(TOPIC_IDS, written, &next, |output| output.topic_id),
+            Self::changed_file(LOG_START_OFFSETS, written, &next, |output| output.log_start),
+            Self::changed_file(CLEANER_OFFSETS, written, &next, |output| output.first_dirty),
+            Self::changed_file(RECOVERY_POINTS, written, &next, |output| output.recovery_point),
+        ];
+        let changed: Vec<_> = changed.into_iter().flatten().collect();
+        if !changed.is_empty() {
+            checkpoints.writer.write(&self.path, &changed)?;
+        }
         checkpoints.written = Some(next);
         checkpoints.given_up.clear();
         Ok(())
     }
 
-    /// Writes the checkpoint file with one `value` per entry, unless it already matches `next`.
-    fn write_checkpoint<'a, T: Display + PartialEq>(
-        &self,
-        file: &str,
+    /// The name and the text of the checkpoint file with one `value` per entry, unless it already matches `next`.
+    fn changed_file<'a, T: Display + PartialEq>(
+        file: &'static str,
         written: Option<&'a [CheckpointEntry]>,
         next: &'a [CheckpointEntry],
         value: fn(&PartitionOffsets) -> Option<T>,
-    ) -> Result<(), StorageError> {
+    ) -> Option<(&'static str, String)> {
         let lines = |entries: &'a [CheckpointEntry]| {
             entries
                 .iter()
                 .filter_map(move |(name, output)| Some((name, value(output)?)))
         };
         if written.is_some_and(|written| lines(written).eq(lines(next))) {
-            return Ok(());
+            return None;
         }
         let mut sorted = BTreeMap::new();
         sorted.extend(lines(next).map(|(name, value)| (name.clone(), value)));
-        let path = self.path.join(file);
-        checked_copy::write(&path, &encode_by_partition(&sorted))
+        Some((file, encode_by_partition(&sorted)))
     }
 
     /// Makes renames and creations of partition directories durable.

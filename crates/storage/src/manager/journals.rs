@@ -63,9 +63,6 @@ impl DataDirectory {
     pub(super) fn adopt(&self, log: &Log, topic_id: TopicId) {
         log.live_in(Arc::clone(self.health()), topic_id);
         log.use_journal(Arc::clone(self.journal()));
-        if self.awaiting_kept_journal.lock().contains(&log.dir()) {
-            log.await_kept_journal();
-        }
     }
 
     /// The directories of all logs that are not deleted.
@@ -125,9 +122,7 @@ impl DataDirectory {
                 }
             }
         }
-        self.journal().find_kept()?;
         *self.kept_journal_files.lock() = report.kept;
-        *self.awaiting_kept_journal.lock() = report.waiting;
         Ok(report.bytes)
     }
 }

@@ -44,7 +44,7 @@ pub(crate) fn recover(
             is_checkpointed,
         },
     );
-    let mut found = DirectorySurvey::read(files, entries, options.is_alone)?;
+    let mut found = DirectorySurvey::read(files, entries)?;
     let plan = FilePlan::of(std::mem::take(&mut found.names), found.epochs.summary.is_some());
     let summary = found.epochs.summary.unwrap_or(LogSummary {
         epochs_crc: found.epochs.crc,
@@ -56,7 +56,6 @@ pub(crate) fn recover(
     plan.obsolete
         .iter()
         .try_for_each(|name| disk::remove(&dir.join(name)))?;
-    let has_lost_end = reject_files_of_other_logs(files, &mut found)?;
     let mut state = if found.segments.is_empty() {
         let mut empty = RecoveredLogState::empty(files, options.log_start_offset, config)?;
         empty.report.lost = last_run.is_synced(empty.tail.end);
@@ -73,7 +72,7 @@ pub(crate) fn recover(
         if state.report.lost {
             loss::note(dir)?;
         }
-        state.report.lost |= has_lost_end || plan.has_loss_marker;
+        state.report.lost |= plan.has_loss_marker;
     }
     if must_restart {
         state = state.restart_at(files, start, config)?;
@@ -153,24 +152,6 @@ impl RecoveredLogState {
             ..Self::empty(files, start, config)?
         })
     }
-}
-
-/// Runs before the scan, so that such a file decides neither the log end offset nor the producers' state. Returns whether the
-/// last segment was one of them.
-fn reject_files_of_other_logs(
-    files: &Arc<LogFiles>,
-    found: &mut DirectorySurvey,
-) -> Result<bool, StorageError> {
-    let is_foreign = |segment: &Arc<Segment>| found.foreign.binary_search(&segment.base()).is_ok();
-    let has_lost_end = found.segments.last().is_some_and(is_foreign);
-    if has_lost_end {
-        loss::note(&files.dir())?;
-    }
-    for segment in found.segments.iter_mut().filter(|segment| is_foreign(segment)) {
-        segment.reject_file()?;
-        *segment = Arc::new(Segment::existing(files, segment.base(), 0));
-    }
-    Ok(has_lost_end)
 }
 
 fn open_segments(

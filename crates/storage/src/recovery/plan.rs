@@ -10,6 +10,9 @@ use crate::format::{
 use crate::journal::format::JournalToken;
 use crate::segment::summary_base;
 
+/// How the names end of the files that only earlier releases maintain. They would be out of date after a rollback.
+const RETIRED: [&str; 3] = [SEGMENTS_MISSING_FILE, "first-batches", ".journal-void"];
+
 /// What the names in a log's directory mean.
 #[derive(Debug, Default)]
 pub(crate) struct FilePlan {
@@ -49,8 +52,8 @@ impl FilePlan {
             plan.last_deleted = plan.last_deleted.max(deleted.and_then(segment_base));
             plan.journal_tokens.extend(JournalToken::from_file_name(&name));
             plan.has_loss_marker |= name == LOSS_FILE;
-            let is_outdated =
-                name == SEGMENTS_MISSING_FILE || (name == LOG_SUMMARY_FILE && !is_summary_valid);
+            let is_outdated = RETIRED.iter().any(|end| name.ends_with(end))
+                || (name == LOG_SUMMARY_FILE && !is_summary_valid);
             if orphan.is_some() || deleted.is_some() || name.ends_with(TEMP_SUFFIX) || is_outdated {
                 plan.obsolete.push(name);
             }
@@ -255,6 +258,12 @@ mod tests {
         ] {
             assert_eq!(runs.map(|run| run.judge_tail(tail)), verdicts, "{tail:?}");
         }
+    }
+
+    #[test]
+    fn the_files_that_only_earlier_releases_maintain_are_removed() {
+        let names = ["0000002a.journal-void", "first-batches", "log-checkpoint.checked"].map(String::from);
+        assert_eq!(FilePlan::of(names.to_vec(), true).obsolete, names[..2]);
     }
 
     #[test]

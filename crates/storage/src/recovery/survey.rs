@@ -27,19 +27,13 @@ pub(super) struct DirectorySurvey {
     pub(super) epochs: StoredEpochs,
     /// Whether the `damaged-ranges` file is damaged, so that any segment may have a damaged range.
     pub(super) has_lost_ranges: bool,
-    /// The base offsets of the segments whose files belong to another log.
-    pub(super) foreign: Vec<Offset>,
 }
 
 impl DirectorySurvey {
     /// Surveys the directory with these sorted entries, and loads the state that the segments share into `files`.
-    pub(super) fn read(
-        files: &Arc<LogFiles>,
-        entries: Vec<DirEntry>,
-        is_alone: bool,
-    ) -> Result<Self, StorageError> {
+    pub(super) fn read(files: &Arc<LogFiles>, entries: Vec<DirEntry>) -> Result<Self, StorageError> {
         let dir = files.dir();
-        let (mut names, mut segments, mut foreign) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut names, mut segments) = (Vec::new(), Vec::new());
         for entry in entries {
             let Ok(name) = entry.file_name().into_string() else {
                 continue;
@@ -54,19 +48,11 @@ impl DirectorySurvey {
         }
         let epochs = StoredEpochs::load(&dir)?;
         files.set_gaps_below(epochs.gaps_below().unwrap_or(UNBOUNDED));
-        if !is_alone {
-            files
-                .first_batches
-                .load(&dir, &epochs.epochs.clone().unwrap_or_default());
-            let others = segments.iter().filter(|segment| segment.has_file_of_other_log());
-            foreign.extend(others.map(|segment| segment.base()));
-        }
         Ok(Self {
             names,
             segments,
             epochs,
             has_lost_ranges: !files.damage.load(&dir)?,
-            foreign,
         })
     }
 }

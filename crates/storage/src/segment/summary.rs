@@ -14,7 +14,7 @@ use protocol::Offset;
 use super::Segment;
 use super::max_timestamp::MaxTimestamp;
 use crate::error::StorageError;
-use crate::format::{COMPACTED_EXTENSION, FileKind};
+use crate::format::{COMPACTED_EXTENSION, FileKind, framing::Framing};
 use crate::fs::{disk, durable_file::read_if_present};
 use crate::verify::{compacted::CompactedLayoutChecker, offline};
 
@@ -55,22 +55,19 @@ impl SegmentSummary {
         bytes.extend(self.largest_timestamp.to_be_bytes());
         bytes.extend(self.aborted_len.to_be_bytes());
         bytes.extend(self.aborted_crc.to_be_bytes());
-        bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
-        bytes
+        Framing::Binary.encode(bytes)
     }
 
     fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let (size, rest) = bytes.split_first_chunk()?;
+        let (size, rest) = Framing::Binary.decode(bytes)?.split_first_chunk()?;
         let (largest_timestamp, rest) = rest.split_first_chunk()?;
         let (aborted_len, rest) = rest.split_first_chunk()?;
-        let (aborted_crc, _) = rest.split_first_chunk()?;
-        let summary = Self {
+        Some(Self {
             size: u64::from_be_bytes(*size),
             largest_timestamp: i64::from_be_bytes(*largest_timestamp),
             aborted_len: u64::from_be_bytes(*aborted_len),
-            aborted_crc: u32::from_be_bytes(*aborted_crc),
-        };
-        (summary.to_bytes() == bytes).then_some(summary)
+            aborted_crc: u32::from_be_bytes(rest.try_into().ok()?),
+        })
     }
 }
 

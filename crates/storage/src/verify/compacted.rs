@@ -14,6 +14,7 @@ use protocol::{Offset, batch::BatchHeader};
 
 use super::SegmentDamage;
 use crate::error::CorruptionKind;
+use crate::format::framing::Framing;
 
 /// A block ends once it has this fraction of the bytes so far. A segment of 1 GiB then has a few thousand blocks.
 const BLOCK_FRACTION: u64 = 256;
@@ -103,8 +104,7 @@ impl CompactedLayoutWriter {
 
     pub(crate) fn into_bytes(mut self) -> Vec<u8> {
         self.finish_block();
-        self.bytes.extend(crc32c::crc32c(&self.bytes).to_be_bytes());
-        self.bytes
+        Framing::Binary.encode(self.bytes)
     }
 }
 
@@ -122,10 +122,8 @@ pub(crate) struct CompactedLayoutChecker {
 
 impl CompactedLayoutChecker {
     pub(crate) fn new(file: &[u8]) -> Self {
-        let intact = file
-            .split_last_chunk()
-            .filter(|(blocks, crc)| crc32c::crc32c(blocks).to_be_bytes() == **crc);
-        let blocks = intact.and_then(|(blocks, _)| blocks.chunks(BLOCK_LEN).map(Block::parse).collect());
+        let intact = Framing::Binary.decode(file);
+        let blocks = intact.and_then(|blocks| blocks.chunks(BLOCK_LEN).map(Block::parse).collect());
         Self {
             blocks: blocks.unwrap_or_default(),
             ..Self::default()

@@ -18,6 +18,7 @@ pub(super) fn lose_page_cache(log_dir: &Path, random: &mut Random) -> anyhow::Re
     let checkpoints = [
         "recovery-point-offset-checkpoint",
         "recovery-point-offset-checkpoint.checked",
+        "checked-copies",
     ]
     .map(|name| text_of(&log_dir.join(name)))
     .concat();

@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 
 use metadata::MetadataLogPosition;
 use protocol::{LeaderEpoch, LineageId, Offset};
+use storage::format::framing::Framing;
 use tracing::warn;
 
 const FILE: &str = "last-metadata";
@@ -80,7 +81,7 @@ impl LastAppliedMetadataOffsetFile {
         {
             return Ok(());
         }
-        let mut slot = render(position).into_bytes();
+        let mut slot = render(position);
         slot.resize(SLOT, b'\n');
         if let Some((file, next)) = &mut self.open {
             file.write_all_at(&slot, *next * SLOT as u64)?;
@@ -96,23 +97,19 @@ impl LastAppliedMetadataOffsetFile {
     }
 }
 
-fn render(position: MetadataLogPosition) -> String {
+fn render(position: MetadataLogPosition) -> Vec<u8> {
     let lineage = position.lineage.map(|id| id.to_string()).unwrap_or_default();
-    let body = format!(
+    Framing::Lines.encode(format!(
         "{VERSION}lineage.id={lineage}\ncontroller.epoch={}\noffset={}\n",
         position.epoch, position.offset
-    );
-    let crc = crc32c::crc32c(body.as_bytes());
-    format!("{body}crc32c={crc:08x}\n")
+    ))
 }
 
 /// Parses one slot of the file. Returns `None` if the slot was never written, is torn, or has another format version.
 fn parse(slot: &[u8]) -> Option<MetadataLogPosition> {
     let text = str::from_utf8(slot).ok()?.trim_end_matches(['\0', '\n']);
-    let (body, crc) = text.split_at(text.rfind("crc32c=")?);
-    if crc != format!("crc32c={:08x}", crc32c::crc32c(body.as_bytes())) {
-        return None;
-    }
+    let file = format!("{text}\n");
+    let body = Framing::Lines.decode_text(file.as_bytes())?;
     let mut lines = body.strip_prefix(VERSION)?.lines();
     let mut value = |key: &str| lines.next()?.strip_prefix(key)?.strip_prefix('=');
     let lineage = match value("lineage.id")? {

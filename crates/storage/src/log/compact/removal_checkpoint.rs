@@ -10,7 +10,7 @@ use protocol::Offset;
 use crate::compaction::removal::PendingTombstoneRemoval;
 use crate::error::StorageError;
 use crate::format::REMOVAL_CHECKPOINT_FILE;
-use crate::format::checked_copy::{self, FileAndCopy};
+use crate::format::checked_copy::{CheckpointWriter, FileAndCopy};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct TombstoneRemovalCheckpointData {
@@ -53,13 +53,17 @@ pub(in crate::log) struct TombstoneRemovalCheckpoint {
     stored: Mutex<TombstoneRemovalCheckpointData>,
     /// The time of the last call of [`Self::set_time`], ms since 1970.
     now_ms: Mutex<i64>,
+    writer: CheckpointWriter,
 }
 
 impl TombstoneRemovalCheckpoint {
     /// Reads the file of the log in `dir`, which ends at `log_end`.
-    pub(in crate::log) fn open(dir: &Path, log_end: Offset) -> Result<Self, StorageError> {
-        let path = dir.join(REMOVAL_CHECKPOINT_FILE);
-        let found = FileAndCopy::read(&path)?;
+    pub(in crate::log) fn open(
+        dir: &Path,
+        log_end: Offset,
+        writer: CheckpointWriter,
+    ) -> Result<Self, StorageError> {
+        let found = FileAndCopy::read(dir, REMOVAL_CHECKPOINT_FILE)?;
         // Too high an offset only resets a follower needlessly.
         let parsed = found.parse(TombstoneRemovalCheckpointData::parse, |copy, original| {
             TombstoneRemovalCheckpointData {
@@ -73,11 +77,12 @@ impl TombstoneRemovalCheckpoint {
             pending: None,
         });
         if found.differ() {
-            checked_copy::repair(&path, &stored.to_text())?;
+            writer.repair(dir, REMOVAL_CHECKPOINT_FILE, stored.to_text())?;
         }
         Ok(Self {
             stored: Mutex::new(stored),
             now_ms: Mutex::new(i64::MIN),
+            writer,
         })
     }
 
@@ -115,7 +120,8 @@ impl TombstoneRemovalCheckpoint {
     pub(in crate::log) fn restore_file(&self, dir: &Path) -> Result<(), StorageError> {
         let (path, stored) = (dir.join(REMOVAL_CHECKPOINT_FILE), *self.stored.lock());
         if (stored.removed_below > Offset::ZERO || stored.pending.is_some()) && !path.exists() {
-            checked_copy::write(&path, &stored.to_text())?;
+            self.writer
+                .write(dir, &[(REMOVAL_CHECKPOINT_FILE, stored.to_text())])?;
         }
         Ok(())
     }
@@ -129,7 +135,8 @@ impl TombstoneRemovalCheckpoint {
         let mut after = before;
         change(&mut after);
         if after != before {
-            checked_copy::write(&dir.join(REMOVAL_CHECKPOINT_FILE), &after.to_text())?;
+            self.writer
+                .write(dir, &[(REMOVAL_CHECKPOINT_FILE, after.to_text())])?;
             *self.stored.lock() = after;
         }
         Ok(())

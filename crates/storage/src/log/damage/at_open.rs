@@ -27,7 +27,6 @@ impl Log {
         self.forget_removed_damage();
         let mut offset = self.segment_at(start).0.base();
         while offset < self.log_end_offset() {
-            self.check_origin(&structure, offset, disk::open)?;
             let (segment, end) = self.segment_at(offset);
             let is_suspect = scans_all
                 || self.files.damage.first_in(offset..end).is_some()

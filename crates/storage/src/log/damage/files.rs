@@ -3,7 +3,7 @@
 //! An empty segment takes the place of a missing one. Every damaged range therefore lies in a segment, which shows the
 //! damage by ending too early, even if the `damaged-ranges` file is lost.
 
-use std::{fs::File, os::unix::fs::MetadataExt, sync::Arc};
+use std::{os::unix::fs::MetadataExt, sync::Arc};
 
 use protocol::Offset;
 
@@ -12,30 +12,23 @@ use crate::error::StorageError;
 use crate::format::{FileKind, partition_metadata};
 use crate::fs::disk;
 use crate::log::Log;
-use crate::segment::{Replacement, Segment};
+use crate::segment::Segment;
 
 impl Log {
     /// Finds the segment files that were removed, cut or replaced, without scanning the others. It restores those that
     /// are still open, and adds the rest to [`Log::damaged_ranges`]. Blocking.
     pub fn check_files(&self) -> Result<(), StorageError> {
         for listed in self.segments.load_full().iter() {
-            if Self::is_changed(listed)? {
+            if Self::is_replaced(listed)? {
                 let structure = self.structure.lock();
                 self.check_open()?;
                 // Retention, compaction or a truncation may have been changing the file.
-                if Self::is_changed(&self.segment_at(listed.base()).0)? {
+                if Self::is_replaced(&self.segment_at(listed.base()).0)? {
                     self.inspect(&structure, listed.base())?;
                 }
             }
         }
         Ok(())
-    }
-
-    /// Like [`Self::is_replaced`], but also reads the first batch header of an open file. A closed file is checked when
-    /// it is opened.
-    fn is_changed(segment: &Segment) -> Result<bool, StorageError> {
-        let is_overwritten = |file: Arc<File>| segment.is_from_other_log(&file);
-        Ok(Self::is_replaced(segment)? || segment.file_if_open().is_some_and(is_overwritten))
     }
 
     /// Stores the ranges that were cut from files while they were written, because a clean start does not scan them.
@@ -107,34 +100,21 @@ impl Log {
         Ok(true)
     }
 
-    /// Restores a segment from its open file, unless a better one has taken its name. Returns whether it did.
+    /// Restores a segment from its open file, and returns whether it did.
     fn restore_from_open_file(
         &self,
-        structure: &StructureGuard<'_>,
+        _structure: &StructureGuard<'_>,
         segment: &Segment,
     ) -> Result<bool, StorageError> {
         let Some(open) = segment.unnamed_open_file() else {
             return Ok(false);
         };
-        let compare = || {
-            let end = self.segment_at(segment.base()).1;
-            segment.compare_replacement(&open, end, &self.expected_epochs())
-        };
-        let mut replacement = compare();
-        if replacement == Replacement::Better && segment.listed_end().is_none() {
-            // The replacement lacks any records that were appended during the comparison.
-            self.seal(structure, segment)?;
-            replacement = compare();
-        }
-        if replacement == Replacement::Better {
-            return Ok(false);
-        }
         let mut writer = segment.listed_end().is_none().then(|| self.writer.lock());
         if let Some(writer) = &mut writer {
             // The reserved space belonged to the old file.
             writer.is_preallocated = false;
         }
-        segment.restore_from(&open, replacement)?;
+        segment.restore_from(&open)?;
         let path = segment.path(FileKind::Log);
         tracing::warn!(segment = %path.display(), "restored the segment from the file that was still open");
         Ok(true)
@@ -151,7 +131,6 @@ impl Log {
             partition_metadata::store(&dir, topic_id).map_err(StorageError::io("write to", &dir))?;
         }
         self.files.damage.restore_file(&dir)?;
-        self.store_first_batches();
         self.own_checkpoint.restore_file(&dir)?;
         self.removals.restore_file(&dir)
     }

@@ -1,7 +1,7 @@
 //! Damaged, removed and outdated checkpoint files.
 
 use super::*;
-use crate::format::{OWN_CHECKPOINT_FILE, REMOVAL_CHECKPOINT_FILE, properties};
+use crate::format::{CHECKED_COPIES_FILE, OWN_CHECKPOINT_FILE, REMOVAL_CHECKPOINT_FILE, properties};
 use crate::hints::SavedHighWatermark;
 
 /// Leaves a crashed log with offsets 2 to 7, which may lack tombstones below offset 5.
@@ -41,12 +41,13 @@ fn assert_intact(dir: &Path, id: TopicPartition, case: &str) {
 fn no_flipped_or_removed_checkpoint_file_changes_a_log() {
     let dir = tempfile::tempdir().expect("temp dir");
     let id = crashed(dir.path());
-    let own = [OWN_CHECKPOINT_FILE, REMOVAL_CHECKPOINT_FILE].map(|file| dir.path().join("t-0").join(file));
+    let own = [OWN_CHECKPOINT_FILE, REMOVAL_CHECKPOINT_FILE, CHECKED_COPIES_FILE]
+        .map(|file| dir.path().join("t-0").join(file));
     let files: Vec<_> = checkpoint::ALL
         .map(|file| dir.path().join(file))
         .into_iter()
         .chain(own)
-        .flat_map(|path| [path.with_extension("checked"), path])
+        .chain([dir.path().join(CHECKED_COPIES_FILE)])
         .chain([dir.path().join("t-0").join(partition_metadata::FILE_NAME)])
         .map(|path| (fs::read(&path).expect("read"), path))
         .collect();

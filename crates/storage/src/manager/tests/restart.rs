@@ -485,9 +485,9 @@ fn a_missing_partition_does_not_block_another_topic_with_its_name() {
             fs::create_dir(dir.path().join("orders-0")).expect("mkdir");
         }
         if !known {
-            // An earlier version does not write this file.
+            // An earlier version does not write these files.
             fs::remove_file(dir.path().join(checkpoint::TOPIC_IDS)).expect("remove");
-            fs::remove_file(dir.path().join("topic-id-checkpoint.checked")).expect("remove");
+            fs::remove_file(dir.path().join(crate::format::CHECKED_COPIES_FILE)).expect("remove");
         }
 
         // The topic was deleted and recreated meanwhile.

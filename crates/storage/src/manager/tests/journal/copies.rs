@@ -63,28 +63,20 @@ fn an_old_journal_changes_neither_a_recreated_nor_a_truncated_log() {
 }
 
 #[test]
-fn a_journal_that_is_put_back_is_replayed_or_kept() {
-    for was_written in [false, true] {
-        let fixture = after_power_loss();
-        let (id, journal) = (fixture.ids[0], save(fixture.dir.path(), JOURNAL));
-        remove(&journal);
-        let (dir, manager, report) = fixture.crash();
-        assert!(report.damaged.contains(&id));
-        manager.losses_are_known().expect("notes");
-        if was_written {
-            append(&manager.get(id).expect("opens"), "newer");
-        }
-        manager.close(None);
-        drop(manager);
-        put_back(&journal);
-        let (manager, report) = open(dir.path());
-        assert_eq!(report.damaged, []);
-        assert!(contains(
-            &manager.get(id).expect("opens"),
-            if was_written { "newer" } else { "second" }
-        ));
-        assert_eq!(ending_with(dir.path(), JOURNAL) > 0, was_written);
-    }
+fn a_journal_that_is_put_back_is_kept_and_changes_no_log() {
+    let fixture = after_power_loss();
+    let (id, journal) = (fixture.ids[0], save(fixture.dir.path(), JOURNAL));
+    remove(&journal);
+    let (dir, manager, report) = fixture.crash();
+    assert!(report.damaged.contains(&id));
+    manager.losses_are_known().expect("notes");
+    drop(manager);
+    drop(open(dir.path()));
+    put_back(&journal);
+    let (manager, report) = open(dir.path());
+    assert_eq!(report.damaged, []);
+    assert_eq!(manager.get(id).expect("opens").log_end_offset(), Offset(1));
+    assert_eq!(manager.kept_journal_files().len(), 2);
 }
 
 #[test]
@@ -146,17 +138,16 @@ fn a_log_that_lost_its_token_with_the_journal_is_reported_although_another_kept_
 }
 
 #[test]
-fn a_log_that_lost_its_token_is_reported_and_gets_its_records_when_that_is_put_back() {
+fn a_log_that_lost_its_token_is_reported_and_its_entries_are_kept() {
     let fixture = after_power_loss();
     fixture.manager.losses_are_known().expect("notes");
-    let (id, token) = (fixture.ids[0], save(&fixture.logs[0].dir(), "journal"));
-    remove(&token);
+    let (id, file) = (fixture.ids[0], fixture.find_in_journal("second").0);
+    remove(&save(&fixture.logs[0].dir(), "journal"));
     let (dir, manager, report) = fixture.crash();
     assert_eq!(report.damaged, [id]);
     manager.close(None);
     drop(manager);
-    put_back(&token);
-    assert!(contains(&open(dir.path()).0.get(id).expect("opens"), "second"));
+    assert!(open(dir.path()).0.kept_journal_files().contains(&file));
 }
 
 #[test]
@@ -241,43 +232,6 @@ fn a_journal_of_which_only_the_list_and_the_marker_are_left_is_reported() {
 }
 
 #[test]
-fn a_journal_that_vanished_with_all_tokens_can_be_put_back() {
-    let fixture = after_power_loss();
-    let id = fixture.ids[0];
-    let saved = [fixture.dir.path(), &fixture.logs[0].dir(), &fixture.logs[1].dir()]
-        .map(|dir| save(dir, "journal"))
-        .concat();
-    remove(&saved);
-    let (dir, manager, _) = fixture.crash();
-    manager.close(None);
-    drop(manager);
-    put_back(&saved);
-    assert!(contains(&open(dir.path()).0.get(id).expect("opens"), "second"));
-}
-
-#[test]
-fn a_log_that_copied_part_of_its_missing_journal_gets_the_rest_when_that_is_put_back() {
-    let fixture = Fixture::new(2);
-    let synced = fs::metadata(fixture.segment(0)).expect("stat").len();
-    assert_eq!(fixture.write("second"), 0);
-    assert!(fixture.logs[0].write_buffered());
-    let second = fs::read(fixture.segment(0))
-        .expect("read")
-        .split_off(synced as usize);
-    assert_eq!(fixture.write("third"), 0);
-    set_len(&fixture.segment(0), synced);
-    let (id, journal) = (fixture.ids[0], save(fixture.dir.path(), JOURNAL));
-    remove(&journal);
-    let (dir, manager, _) = fixture.crash();
-    let log = manager.get(id).expect("opens");
-    log.append_as_follower(second.into()).expect("appends");
-    manager.close(None);
-    drop((log, manager));
-    put_back(&journal);
-    assert!(contains(&open(dir.path()).0.get(id).expect("opens"), "third"));
-}
-
-#[test]
 fn a_kept_journal_does_not_extend_a_log_that_was_replicated_again() {
     let fixture = after_power_loss();
     let (id, first) = (fixture.ids[0], fs::read(fixture.segment(0)).expect("read"));
@@ -340,21 +294,7 @@ fn owner_files_are_obsolete_after_a_clean_shutdown() {
 }
 
 #[test]
-fn the_journal_waits_for_a_missing_segment() {
-    let fixture = after_power_loss();
-    let (id, segment) = (fixture.ids[0], save(&fixture.logs[0].dir(), ".log"));
-    remove(&segment);
-    let (dir, manager, report) = fixture.crash();
-    assert_eq!(report.damaged, [id]);
-    manager.close(None);
-    drop(manager);
-    open(dir.path()).0.close(None);
-    put_back(&segment);
-    assert!(contains(&open(dir.path()).0.get(id).expect("opens"), "second"));
-}
-
-#[test]
-fn the_journal_waits_for_a_missing_partition_directory() {
+fn a_partition_directory_that_missed_the_replay_is_reported_when_it_returns() {
     let fixture = after_power_loss();
     let (id, home, away) = (
         fixture.ids[0],
@@ -366,5 +306,34 @@ fn the_journal_waits_for_a_missing_partition_directory() {
     manager.close(None);
     drop(manager);
     fs::rename(&away, &home).expect("move");
-    assert!(contains(&open(dir.path()).0.get(id).expect("opens"), "second"));
+    let (manager, report) = open(dir.path());
+    assert_eq!(
+        (report.damaged, manager.kept_journal_files().len()),
+        (vec![id], 2)
+    );
+}
+
+#[test]
+fn a_crash_while_a_journal_is_being_kept_reports_no_replayed_log() {
+    let fixture = after_power_loss();
+    fs::remove_file(fixture.segment(1)).expect("remove");
+    let home = &fixture.manager.directories[0];
+    let (listing, mut checkpoints) = (home.list().expect("lists"), home.read_checkpoints());
+    let crash = |operation, path: &Path| match operation {
+        "remove" if path.to_string_lossy().ends_with(TOKEN) => Err(rustix::io::Errno::IO.into()),
+        _ => Ok(()),
+    };
+    let replay = || home.replay_journal(&listing, &mut checkpoints, LastRun::default());
+    faults::with(crash, replay).expect_err("is interrupted");
+    let ids = fixture.ids.clone();
+    let (dir, manager, report) = fixture.crash();
+    assert_eq!(report.damaged, ids[1..]);
+    assert!(contains(&manager.get(ids[0]).expect("opens"), "second"));
+    assert_eq!(
+        (
+            manager.kept_journal_files().len(),
+            ending_with(dir.path(), ".unsynced-writes")
+        ),
+        (2, 0)
+    );
 }
