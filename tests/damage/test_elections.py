@@ -224,7 +224,7 @@ class ElectionTest(unittest.TestCase):
             cluster.create("orders", [1])
             records = cluster.fill("orders", 1)
             cluster.kill(1)
-            for checkpoint in cluster.home(1).glob("*-checkpoint*"):
+            for checkpoint in cluster.home(1).glob("*check*"):
                 checkpoint.unlink()
             moved = (cluster.replica_dir(1, "orders") / "partition.metadata").rename(cluster.root / "partition.metadata")
             for _ in range(2):

@@ -79,7 +79,7 @@ class Undelete(unittest.TestCase):
         cluster = self.cluster
         cluster.create("crashed", [1])
         cluster.stop(1)
-        checkpoints = {path: path.read_bytes() for path in cluster.home(1).glob("*-checkpoint*")}
+        checkpoints = {path: path.read_bytes() for path in cluster.home(1).glob("*check*")}
         cluster.start(1)
         records = cluster.fill("crashed", 1)
         self.delete("crashed")
