@@ -6,7 +6,7 @@
 use std::sync::LazyLock;
 use std::{collections::VecDeque, net::SocketAddr, pin::pin, sync::Arc};
 
-use futures::{StreamExt, future::OptionFuture};
+use futures::{FutureExt, StreamExt, future::OptionFuture};
 use protocol::ApiKey;
 use security::Principal;
 use storage::TransferMode;
@@ -221,9 +221,9 @@ async fn run(
         tokio::select! {
             biased;
             Some(served) = OptionFuture::from(in_flight.front_mut().map(InFlightRequest::outcome)) => {
-                bytes_in_flight -= in_flight.pop_front().map_or(0, |request| request.bytes);
-                let RequestOutcome { response, throttle_time } = served?;
-                if !only_produce {
+                let (outcome, failure) = take_finished(served, &mut in_flight, &mut bytes_in_flight);
+                let RequestOutcome { response, throttle_time } = outcome;
+                if !only_produce && failure.is_none() {
                     // A long poll may have begun before the metadata became stale.
                     node.confirm_metadata().await;
                     stale.check(&principal)?;
@@ -242,6 +242,9 @@ async fn run(
                     if close {
                         return Err(DisconnectReason::Handler);
                     }
+                }
+                if let Some(failure) = failure {
+                    return Err(failure.into());
                 }
                 deadline = Instant::now() + idle;
             }
@@ -284,6 +287,33 @@ async fn run(
             }
         }
     }
+}
+
+/// Removes the oldest request, which ended with `first`, and the finished requests that follow it. One sync usually
+/// completes several Produce requests, whose responses then need only one write. An error ends the connection after that write.
+fn take_finished(
+    first: Result<RequestOutcome, FatalRequestError>,
+    in_flight: &mut VecDeque<InFlightRequest>,
+    bytes_in_flight: &mut usize,
+) -> (RequestOutcome, Option<FatalRequestError>) {
+    let (mut all, mut next) = (RequestOutcome::default(), Some(first));
+    while let Some(finished) = next {
+        *bytes_in_flight -= in_flight.pop_front().map_or(0, |request| request.bytes);
+        let outcome = match finished {
+            Ok(outcome) => outcome,
+            Err(error) => return (all, Some(error)),
+        };
+        all.throttle_time = all.throttle_time.max(outcome.throttle_time);
+        match (&mut all.response, outcome.response) {
+            (Some(earlier), Some(later)) => earlier.append(later),
+            (earlier @ None, later) => *earlier = later,
+            (Some(_), None) => {}
+        }
+        let closes = all.response.as_ref().is_some_and(|response| response.close);
+        let following = in_flight.front_mut().filter(|_| !closes);
+        next = following.and_then(|request| request.outcome().now_or_never());
+    }
+    (all, None)
 }
 
 /// Handles one request to completion, for use when no other request is in flight on the connection.

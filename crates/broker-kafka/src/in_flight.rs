@@ -21,6 +21,7 @@ use broker::service::CallerScopedBrokerService;
 use broker::serving_node::ServingNode;
 
 /// The result of handling a request: the response to send, if any, and the throttle time.
+#[derive(Default)]
 pub(super) struct RequestOutcome {
     pub(super) response: Option<EncodedResponse>,
     /// The throttle time for exceeding a quota.

@@ -59,6 +59,16 @@ impl EncodedResponse {
         let in_files = self.files.iter().map(|(_, range)| range.remaining());
         self.chunks.iter().map(Bytes::len).chain(in_files).sum()
     }
+
+    /// Adds the next response, so that both are written together.
+    pub(crate) fn append(&mut self, next: Self) {
+        let before = self.chunks.len();
+        let files = next.files.into_iter();
+        self.files
+            .extend(files.map(|(index, range)| (before + index, range)));
+        self.chunks.extend(next.chunks);
+        self.close = next.close;
+    }
 }
 
 /// A response could not be encoded in the request's version. This is a bug in the handler.

@@ -12,7 +12,7 @@ use std::thread::{JoinHandle, Thread};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
-use crate::hand_off::{merge_hand_offs, schedule_append};
+use crate::hand_off::schedule_append;
 use crate::metric_names;
 
 mod append_group;
@@ -32,19 +32,6 @@ const JOBS_PER_TURN: usize = 16;
 const JOBS_PER_STRAND_MAX: usize = 4096;
 
 type DiskJob = Box<dyn FnOnce() + Send>;
-type SerialJob = Box<dyn FnOnce() -> Option<DiskJobCompletionCallback> + Send>;
-
-/// Follow-up work that a serial executor's job returns. It does not need to run in order with other jobs.
-pub(crate) type DiskJobCompletionCallback = Box<dyn FnOnce(BlockingMode)>;
-
-/// Whether a [`DiskJobCompletionCallback`] may block on the disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BlockingMode {
-    /// The job may block, because its serial executor has been released and at least half of the pool is idle.
-    Allowed,
-    /// The job must not block, because other jobs need the thread.
-    Forbidden,
-}
 
 enum DiskTask {
     Job(DiskJob),
@@ -66,7 +53,6 @@ struct ReadyTaskQueue {
 
 struct DiskThreadPoolInner {
     ready: Mutex<ReadyTaskQueue>,
-    threads: usize,
     jobs_max: usize,
 }
 
@@ -77,7 +63,7 @@ struct SerialExecutorInner {
 
 #[derive(Default)]
 struct SerialExecutorState {
-    jobs: VecDeque<SerialJob>,
+    jobs: VecDeque<DiskJob>,
     /// Whether the serial executor is in the pool's queue, running on a pool thread, or parked because it is paused.
     scheduled: bool,
     /// Whether a [`SerialExecutorPauseGuard`] guard exists. No job starts while it does.
@@ -118,7 +104,6 @@ impl DiskThreadPool {
     pub(crate) fn new(name: &str, threads: usize, jobs_max: usize) -> std::io::Result<Self> {
         let shared = Arc::new(DiskThreadPoolInner {
             ready: Mutex::default(),
-            threads: threads.max(1),
             jobs_max,
         });
         let pool = Self {
@@ -238,18 +223,9 @@ impl DiskThreadPoolInner {
                     }
                 }
             };
-            if let Some(follow_up) = run(job) {
-                if self.is_half_idle() && strand.release_if_empty() {
-                    return run(|| merge_hand_offs(|| follow_up(BlockingMode::Allowed)));
-                }
-                run(|| merge_hand_offs(|| follow_up(BlockingMode::Forbidden)));
-            }
+            run(job);
         }
         self.push_strand(strand);
-    }
-
-    fn is_half_idle(&self) -> bool {
-        self.ready.lock().idle.len() * 2 >= self.threads
     }
 }
 
@@ -274,11 +250,10 @@ fn push_task(mut ready: MutexGuard<'_, ReadyTaskQueue>, task: DiskTask) {
 
 /// Runs a job and catches its panic, so that the pool thread and the serial executor survive. The caller then receives
 /// no result.
-fn run<T: Default>(job: impl FnOnce() -> T) -> T {
-    catch_unwind(AssertUnwindSafe(job)).unwrap_or_else(|_| {
+fn run(job: DiskJob) {
+    if catch_unwind(AssertUnwindSafe(job)).is_err() {
         tracing::error!("a job on the disk I/O thread pool panicked");
-        T::default()
-    })
+    }
 }
 
 /// The right to run a job of a serial executor on the current thread. Jobs that arrive meanwhile start when it is dropped.
@@ -300,10 +275,7 @@ impl SerialExecutor {
     }
 
     /// Queues a job. Fails if this executor's queue is full.
-    pub(crate) fn submit(
-        &self,
-        job: impl FnOnce() -> Option<DiskJobCompletionCallback> + Send + 'static,
-    ) -> Result<(), DiskQueueFull> {
+    pub(crate) fn submit(&self, job: impl FnOnce() + Send + 'static) -> Result<(), DiskQueueFull> {
         self.push(JOBS_PER_STRAND_MAX, Box::new(job))
     }
 
@@ -312,7 +284,7 @@ impl SerialExecutor {
     pub(crate) fn submit_append(
         &self,
         directory: usize,
-        job: impl FnOnce() -> Option<DiskJobCompletionCallback> + Send + 'static,
+        job: impl FnOnce() + Send + 'static,
     ) -> Result<(), DiskQueueFull> {
         if self.enqueue(JOBS_PER_STRAND_MAX, Box::new(job))? {
             schedule_append(ScheduledAppend {
@@ -336,7 +308,6 @@ impl SerialExecutor {
             Box::new(move || {
                 // As in `DiskThreadPool::run`.
                 let _ = done.send(job());
-                None
             }),
         )?;
         result.await.map_err(|_| DiskQueueFull)
@@ -353,7 +324,7 @@ impl SerialExecutor {
         .await
     }
 
-    fn push(&self, jobs_max: usize, job: SerialJob) -> Result<(), DiskQueueFull> {
+    fn push(&self, jobs_max: usize, job: DiskJob) -> Result<(), DiskQueueFull> {
         if self.enqueue(jobs_max, job)? {
             self.pool.push_strand(Arc::clone(&self.queue));
         }
@@ -361,7 +332,7 @@ impl SerialExecutor {
     }
 
     /// Adds a job to this executor's queue. Returns true if the executor was idle, and the caller must schedule it.
-    fn enqueue(&self, jobs_max: usize, job: SerialJob) -> Result<bool, DiskQueueFull> {
+    fn enqueue(&self, jobs_max: usize, job: DiskJob) -> Result<bool, DiskQueueFull> {
         if self.pool.ready.lock().closed {
             return Err(DiskQueueFull);
         }
@@ -410,37 +381,12 @@ mod tests {
                     assert_eq!(running.fetch_add(1, Ordering::SeqCst), 0);
                     seen.lock().push(i);
                     running.fetch_sub(1, Ordering::SeqCst);
-                    Some(Box::new(|_| std::thread::yield_now()))
+                    std::thread::yield_now();
                 })
                 .unwrap();
         }
         strand.run(|| ()).await.unwrap();
         assert_eq!(*seen.lock(), (0..200).collect::<Vec<_>>());
-        pool.shutdown();
-    }
-
-    #[tokio::test]
-    async fn blocking_follow_ups_leave_the_executor_and_half_of_the_pool_free() {
-        let pool = DiskThreadPool::new("test-disk", 4, 16).unwrap();
-        let (strand, mut blocked) = (pool.strand(), Vec::new());
-        for expected in [
-            BlockingMode::Allowed,
-            BlockingMode::Allowed,
-            BlockingMode::Forbidden,
-        ] {
-            while pool.shared.ready.lock().idle.len() < 4 - blocked.len() {
-                std::thread::yield_now();
-            }
-            let ((notify, told), (release, released)) = (oneshot::channel(), oneshot::channel::<()>());
-            let epilogue = move |blocking| {
-                notify.send(blocking).unwrap();
-                let _ = released.blocking_recv();
-            };
-            strand.submit(|| Some(Box::new(epilogue))).unwrap();
-            assert_eq!(told.await, Ok(expected));
-            blocked.push(release);
-        }
-        drop(blocked);
         pool.shutdown();
     }
 
@@ -455,12 +401,7 @@ mod tests {
             for i in 0..20 {
                 let (seen, entry) = (Arc::clone(&seen), round * 20 + i);
                 expected.push(entry);
-                strand
-                    .submit(move || {
-                        seen.lock().push(entry);
-                        None
-                    })
-                    .unwrap();
+                strand.submit(move || seen.lock().push(entry)).unwrap();
             }
             // Other serial executors keep running on the same threads.
             other.run(|| ()).await.unwrap();
@@ -479,15 +420,10 @@ mod tests {
         let held = gate.lock();
         let strand = pool.strand();
         let blocked = Arc::clone(&gate);
-        strand
-            .submit(move || {
-                drop(blocked.lock());
-                None
-            })
-            .unwrap();
+        strand.submit(move || drop(blocked.lock())).unwrap();
         let mut refused = 0;
         for _ in 0..JOBS_PER_STRAND_MAX + 10 {
-            refused += usize::from(strand.submit(|| None).is_err());
+            refused += usize::from(strand.submit(|| ()).is_err());
         }
         // The first job may or may not have left the queue already.
         assert!((10..=11).contains(&refused), "{refused}");

@@ -14,7 +14,7 @@ use storage::FlushRequest;
 use tokio::sync::Notify;
 
 use crate::Partition;
-use crate::disk::{AppendGroup, BlockingMode, ScheduledAppend};
+use crate::disk::{AppendGroup, ScheduledAppend};
 
 thread_local! {
     /// The hand-offs of the scope that this thread is in, if any.
@@ -25,7 +25,7 @@ thread_local! {
 struct DeferredAppendsAndWakeUps {
     wake_ups: SmallVec<[Arc<Notify>; 4]>,
     appends: Vec<AppendGroup>,
-    flushes: SmallVec<[(Arc<Partition>, BlockingMode); 16]>,
+    flushes: SmallVec<[Arc<Partition>; 16]>,
 }
 
 /// Ends the outermost scope when it is dropped. A panic must not leave a partition's appends unscheduled.
@@ -40,7 +40,6 @@ impl Drop for DeferredWorkScopeGuard {
             notify.notify_one();
         }
         pending.appends.into_iter().for_each(AppendGroup::start);
-        // Flushes come last, because this thread may run them itself.
         request_flushes(&pending.flushes);
     }
 }
@@ -99,32 +98,27 @@ pub(crate) fn schedule_append(append: ScheduledAppend) {
 }
 
 /// Requests a flush of the partition's log, together with the scope's other flushes.
-pub(crate) fn schedule_flush(partition: Arc<Partition>, blocking: BlockingMode) {
+pub(crate) fn schedule_flush(partition: Arc<Partition>) {
     let alone = PENDING.with_borrow_mut(|pending| match pending {
         Some(pending) => {
-            pending.flushes.push((partition, blocking));
+            pending.flushes.push(partition);
             None
         }
         None => Some(partition),
     });
     if let Some(partition) = alone {
-        request_flushes(&[(partition, blocking)]);
+        request_flushes(&[partition]);
     }
 }
 
-fn request_flushes(flushes: &[(Arc<Partition>, BlockingMode)]) {
+fn request_flushes(flushes: &[Arc<Partition>]) {
     // A thread may serve several brokers if they share a process.
-    for of_broker in flushes.chunk_by(|(a, _), (b, _)| std::ptr::eq(a.flusher(), b.flusher())) {
-        let requests = of_broker.iter().map(|(partition, _)| FlushRequest {
+    for of_broker in flushes.chunk_by(|a, b| std::ptr::eq(a.flusher(), b.flusher())) {
+        let requests = of_broker.iter().map(|partition| FlushRequest {
             log: partition.log(),
             listener: Arc::clone(partition) as _,
         });
-        let flusher = of_broker[0].0.flusher();
-        if of_broker.iter().all(|(_, mode)| *mode == BlockingMode::Allowed) {
-            flusher.run_or_request_many(requests);
-        } else {
-            flusher.request_many(requests);
-        }
+        of_broker[0].flusher().request_many(requests);
     }
 }
 

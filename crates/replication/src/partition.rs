@@ -68,7 +68,7 @@ use crate::{
     AlterIsr, EpochLookup, LogPosition, LogView, PartitionAppendError, PartitionEffects,
     PartitionEventInputs, PartitionState, ProgressListener, RoleError,
     change_log::log_change,
-    disk::{BlockingMode, SerialExecutor},
+    disk::SerialExecutor,
     listeners::{ListenerSubscription, ProgressChangeKind, ProgressListeners},
     metric_names,
     repair::RepairTracker,
@@ -377,7 +377,7 @@ impl Partition {
             due.send();
         }
         if after.flush {
-            self.flush(BlockingMode::Forbidden);
+            crate::hand_off::schedule_flush(self.this());
         }
         let change = if after.high_watermark_moved && after.may_delay_high_watermark && !after.moved {
             Some(ProgressChangeKind::Commit)
@@ -399,10 +399,6 @@ impl Partition {
         if let Some(change) = after.propose {
             self.propose(change);
         }
-    }
-
-    fn flush(&self, blocking: BlockingMode) {
-        crate::hand_off::schedule_flush(self.this(), blocking);
     }
 
     pub(crate) fn flusher(&self) -> &storage::Flusher {

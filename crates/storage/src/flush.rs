@@ -11,18 +11,24 @@ mod pacing;
 use std::{
     collections::{HashMap, VecDeque},
     fmt, io,
-    sync::Arc,
+    sync::{Arc, LazyLock},
     thread::{self, JoinHandle},
     time::Instant,
 };
 
 use parking_lot::{Condvar, Mutex};
 use protocol::Offset;
-use smallvec::smallvec;
 
 use self::group_commit::GroupCommitQueue;
 use crate::journal::{Journal, PerLog};
 use crate::{error::StorageError, log::Log, metric_names};
+
+static FLUSH_REQUESTS: LazyLock<metrics::Counter> =
+    LazyLock::new(|| metrics::counter!(metric_names::FLUSH_REQUESTS_TOTAL));
+pub(crate) static FLUSHES: LazyLock<metrics::Counter> =
+    LazyLock::new(|| metrics::counter!(metric_names::FLUSHES_TOTAL));
+pub(crate) static FLUSH_SECONDS: LazyLock<metrics::Histogram> =
+    LazyLock::new(|| metrics::histogram!(metric_names::FLUSH_SECONDS));
 
 /// A listener that is notified when a flush that began after its request has finished.
 pub trait FlushListener: Send + Sync {
@@ -88,8 +94,6 @@ struct FlusherState {
     /// Logs with a flush to begin, in the order of their requests.
     queue: VecDeque<FlushQueueLogId>,
     logs: HashMap<FlushQueueLogId, FlushRequests>,
-    /// The number of additional flushes that may start now, on flusher threads or on callers' threads.
-    free: usize,
     shut_down: bool,
 }
 
@@ -131,10 +135,7 @@ impl Flusher {
     ) -> io::Result<Self> {
         let flusher = Self {
             shared: Arc::new(FlusherInner {
-                state: Mutex::new(FlusherState {
-                    free: threads.max(1),
-                    ..FlusherState::default()
-                }),
+                state: Mutex::default(),
                 wake: Condvar::new(),
                 groups: journals.map(GroupCommitQueue::new).collect(),
                 group_scope: Mutex::new(|notify| notify()),
@@ -165,38 +166,14 @@ impl Flusher {
         self.request_many([FlushRequest { log, listener }]);
     }
 
-    /// Like [`Flusher::request`], but if the flush can start immediately, the calling thread runs it itself, so that no
-    /// other thread has to wake up. Use it on a thread that has nothing else to do.
-    pub fn run_or_request(&self, log: Arc<Log>, listener: Arc<dyn FlushListener>) {
-        self.run_or_request_many([FlushRequest { log, listener }]);
-    }
-
     /// [`Flusher::request`] for several logs at once. Pass all logs of one client request in one call, because the
     /// number of calls is the measure of load by which group commits are delayed. Not blocking.
     pub fn request_many(&self, requests: impl IntoIterator<Item = FlushRequest>) {
         let mut requests = requests.into_iter().collect();
         for group in &self.shared.groups {
-            group.submit(&mut requests, false);
+            group.submit(&mut requests);
         }
         self.shared.enqueue(requests);
-    }
-
-    /// Like [`Flusher::request_many`], but the calling thread runs one group commit or flush itself if it can start now.
-    pub fn run_or_request_many(&self, requests: impl IntoIterator<Item = FlushRequest>) {
-        let mut requests = requests.into_iter().collect();
-        let mut claimed = None;
-        for group in &self.shared.groups {
-            if group.submit(&mut requests, claimed.is_none()) {
-                claimed = Some(group);
-            }
-        }
-        if let Some(group) = claimed {
-            self.shared.enqueue(requests);
-            group.run_claimed(&self.shared);
-        } else if let Some(last) = requests.pop() {
-            self.shared.enqueue(requests);
-            self.shared.flush_or_enqueue(last);
-        }
     }
 
     /// Sets the function inside which all listeners of one group commit are notified. It must call its argument once.
@@ -232,7 +209,6 @@ impl Drop for Flusher {
 
 impl FlusherState {
     fn begin(&mut self, key: FlushQueueLogId) -> FlushJob {
-        self.free -= 1;
         let requests = self.logs.get_mut(&key).expect("a queued log has requests");
         requests.running = true;
         FlushJob {
@@ -249,7 +225,7 @@ impl FlusherInner {
         if requests.is_empty() {
             return;
         }
-        metrics::counter!(metric_names::FLUSH_REQUESTS_TOTAL).increment(requests.len() as u64);
+        FLUSH_REQUESTS.increment(requests.len() as u64);
         let mut state = self.state.lock();
         if state.shut_down {
             drop(state);
@@ -281,29 +257,6 @@ impl FlusherInner {
         }
     }
 
-    /// Runs a direct flush on the calling thread if it can start now, and otherwise queues it.
-    fn flush_or_enqueue(&self, request: FlushRequest) {
-        let key = FlushQueueLogId(request.log.serial);
-        let mut state = self.state.lock();
-        if state.shut_down || state.free <= state.queue.len() || state.logs.contains_key(&key) {
-            drop(state);
-            return self.enqueue(smallvec![request]);
-        }
-        let requests = FlushRequests {
-            log: request.log,
-            listeners: vec![request.listener],
-            running: false,
-        };
-        state.logs.insert(key, requests);
-        let job = state.begin(key);
-        drop(state);
-        metrics::counter!(metric_names::FLUSH_REQUESTS_TOTAL).increment(1);
-        self.flush(job);
-        if !self.state.lock().queue.is_empty() {
-            self.wake.notify_one();
-        }
-    }
-
     fn in_group_scope(&self, notify: &mut dyn FnMut()) {
         let scope = *self.group_scope.lock();
         scope(notify);
@@ -318,8 +271,8 @@ impl FlusherInner {
     fn flush(&self, FlushJob { key, log, listeners }: FlushJob) {
         let began = Instant::now();
         let result = log.flush().map_err(|error| FlushFailed::Storage(Arc::new(error)));
-        metrics::histogram!(metric_names::FLUSH_SECONDS).record(began.elapsed());
-        metrics::counter!(metric_names::FLUSHES_TOTAL).increment(1);
+        FLUSH_SECONDS.record(began.elapsed());
+        FLUSHES.increment(1);
         if result.is_err() {
             metrics::counter!(metric_names::FLUSH_FAILURES_TOTAL).increment(1);
         }
@@ -330,19 +283,16 @@ impl FlusherInner {
                 listener.flushed(result.clone());
             }
         });
-        self.state.lock().free += 1;
     }
 
     /// Waits for a log to flush; `None` when there is none left after the shutdown.
     fn next(&self) -> Option<FlushJob> {
         let mut state = self.state.lock();
         loop {
-            if state.free > 0
-                && let Some(key) = state.queue.pop_front()
-            {
+            if let Some(key) = state.queue.pop_front() {
                 return Some(state.begin(key));
             }
-            // A flush that runs elsewhere may still queue its log again.
+            // A flush on another thread may still queue its log again.
             if state.shut_down && state.logs.is_empty() {
                 return None;
             }

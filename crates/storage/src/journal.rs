@@ -45,6 +45,7 @@ use self::sequence::SequenceFile;
 use self::space::{JournalFileWithSize, JournalSpaceAllocator, NextGroupCommitPosition};
 use self::unsynced_marker::TokenState;
 use crate::error::StorageError;
+use crate::flush::{FLUSH_SECONDS, FLUSHES};
 use crate::fs::{disk, syncfs};
 use crate::health::DirectoryHealth;
 use crate::log::{AddToGroupCommitResult, Log};
@@ -57,9 +58,6 @@ pub(crate) const MAX_ENTRY_BYTES: usize = 128 << 10;
 /// The room that a group must have left to take any entry.
 const ROOM_FOR_ENTRY: usize = MAX_ENTRY_BYTES + ENTRY_HEADER_LEN;
 
-static FLUSH_SECONDS: LazyLock<metrics::Histogram> =
-    LazyLock::new(|| metrics::histogram!(metric_names::FLUSH_SECONDS));
-static FLUSHES: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counter!(metric_names::FLUSHES_TOTAL));
 static COMMITS: LazyLock<metrics::Counter> =
     LazyLock::new(|| metrics::counter!(metric_names::JOURNAL_COMMITS_TOTAL));
 static WRITTEN_BYTES: LazyLock<metrics::Counter> =

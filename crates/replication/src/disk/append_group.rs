@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{
-    BlockingMode, DiskJobCompletionCallback, DiskTask, DiskThreadPoolInner, ReadyTaskQueue,
-    SerialExecutorInner, push_task, run,
-};
+use super::{DiskTask, DiskThreadPoolInner, ReadyTaskQueue, SerialExecutorInner, push_task, run};
 use crate::hand_off::merge_hand_offs;
 
 /// The maximum number of appends in a group. Larger requests are spread over several threads.
@@ -91,33 +88,20 @@ impl ReadyTaskQueue {
 }
 
 impl DiskThreadPoolInner {
-    /// Runs the first job of each executor, and then all of their follow-up jobs. Later jobs may be slow, so an executor
-    /// that has more goes back to the pool's queue.
+    /// Runs the first job of each executor. Later jobs may be slow, so an executor that has more goes back to the pool's
+    /// queue.
     pub(super) fn run_appends(&self, mut executors: Vec<Arc<SerialExecutorInner>>) {
         if executors.len() == 1 {
             return self.take_turn(executors.swap_remove(0));
         }
-        let mut follow_ups: Vec<DiskJobCompletionCallback> = Vec::with_capacity(executors.len());
         merge_hand_offs(|| {
             for executor in executors {
                 let job = executor.state.lock().jobs.pop_front();
-                follow_ups.extend(job.and_then(run));
+                job.into_iter().for_each(run);
                 if !executor.release_if_empty() {
                     self.push_strand(executor);
                 }
             }
-        });
-        let blocking = if self.is_half_idle() {
-            BlockingMode::Allowed
-        } else {
-            BlockingMode::Forbidden
-        };
-        run(|| {
-            merge_hand_offs(|| {
-                for follow_up in follow_ups {
-                    run(|| follow_up(blocking));
-                }
-            });
         });
     }
 }
@@ -133,23 +117,18 @@ mod tests {
     use crate::disk::DiskThreadPool;
 
     #[test]
-    fn appends_of_one_scope_share_a_thread_and_run_before_their_follow_ups() {
+    fn appends_of_one_scope_share_a_thread() {
         let pool = DiskThreadPool::new("test-disk", 4, 16).unwrap();
         let (sender, events) = mpsc::channel();
         merge_hand_offs(|| {
             for _ in 0..50 {
                 let sender = sender.clone();
-                let append = move || -> Option<DiskJobCompletionCallback> {
-                    let send = move |event| sender.send((event, std::thread::current().id())).unwrap();
-                    send("append");
-                    Some(Box::new(move |_| send("follow-up")))
-                };
+                let append = move || sender.send(std::thread::current().id()).unwrap();
                 pool.strand().submit_append(0, append).unwrap();
             }
             assert!(events.try_recv().is_err());
         });
-        let (events, threads): (Vec<_>, HashSet<_>) = events.iter().take(100).unzip();
-        assert_eq!(events, [["append"; 50], ["follow-up"; 50]].concat());
+        let threads: HashSet<_> = events.iter().take(50).collect();
         assert_eq!(threads.len(), 1);
         pool.shutdown();
     }
@@ -159,7 +138,6 @@ mod tests {
         // Without threads, the groups stay in the queue.
         let pool = Arc::new(DiskThreadPoolInner {
             ready: Mutex::default(),
-            threads: 4,
             jobs_max: 16,
         });
         pool.ready.lock().idle = vec![std::thread::current(); 4];
@@ -186,11 +164,11 @@ mod tests {
         let (release, released) = mpsc::channel::<()>();
         let (sender, done) = mpsc::channel();
         merge_hand_offs(|| {
-            let hangs = move || released.recv().ok().and(None);
+            let hangs = move || _ = released.recv();
             pool.strand().submit_append(0, hangs).unwrap();
             for directory in [0, 1, 0, 1] {
                 let sender = sender.clone();
-                let append = move || sender.send(directory).ok().and(None);
+                let append = move || _ = sender.send(directory);
                 pool.strand().submit_append(directory, append).unwrap();
             }
         });
@@ -208,7 +186,7 @@ mod tests {
             merge_hand_offs(|| {
                 for ((executor, (sender, _)), batch) in executors.iter().flat_map(|e| [(e, 0), (e, 1)]) {
                     let sender = sender.clone();
-                    let append = move || sender.send(2 * request + batch).ok().and(None);
+                    let append = move || _ = sender.send(2 * request + batch);
                     executor.submit_append(0, append).unwrap();
                 }
             });
@@ -225,7 +203,7 @@ mod tests {
         let pool = DiskThreadPool::new("test-disk", 1, 16).unwrap();
         let (executor, (sender, done)) = (pool.strand(), mpsc::channel());
         merge_hand_offs(|| {
-            let append = move || sender.send(()).ok().and(None);
+            let append = move || _ = sender.send(());
             executor.submit_append(0, append).unwrap();
             pool.shutdown();
         });

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{ActionsAfterUnlock, Partition, tail::TailCacheEntry};
 use crate::{
     PartitionAppendError, PartitionState, RoleError,
-    disk::{DiskJobCompletionCallback, SerialExecutorClaim},
+    disk::SerialExecutorClaim,
     metric_names,
     waiters::{AppendResult, AppendResultSender, CompletedProduceResponse},
 };
@@ -177,15 +177,10 @@ impl Partition {
         let (partition, directory) = (self.this(), self.log.load().directory_key());
         let queued = self.strand.submit_append(directory, move || {
             let mut after = ActionsAfterUnlock::default();
-            let result = partition
-                .append_now(AppendMode::Blocking, job, &mut after)
-                .break_value()?;
-            CompletedProduceResponse::new(sender, result).send();
-            // Notify the followers of the records before waiting for the local flush.
-            let flush = std::mem::take(&mut after.flush);
+            if let ControlFlow::Break(result) = partition.append_now(AppendMode::Blocking, job, &mut after) {
+                CompletedProduceResponse::new(sender, result).send();
+            }
             partition.run_deferred(after);
-            flush
-                .then(|| -> DiskJobCompletionCallback { Box::new(move |blocking| partition.flush(blocking)) })
         });
         queued
             .map(|()| AppendProgress::Queued(appended))

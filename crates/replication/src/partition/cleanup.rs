@@ -71,10 +71,9 @@ impl Partition {
     pub(super) fn check_retention(&self, epoch: LeaderEpoch, offset: Offset) {
         let partition = self.this();
         // If the queue is full, the follower's next fetch asks again.
-        let _ = self.strand.submit(move || {
-            partition.check_retention_now(epoch, offset);
-            None
-        });
+        let _ = self
+            .strand
+            .submit(move || partition.check_retention_now(epoch, offset));
     }
 
     /// Applies retention below `offset`. Runs on the partition's serial executor.

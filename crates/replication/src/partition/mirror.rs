@@ -12,10 +12,7 @@ use storage::{AppendError, ReadRequest, StorageError};
 use tokio::sync::oneshot;
 
 use super::{ActionsAfterUnlock, Partition, append_following};
-use crate::{
-    AppendResult, MirrorAppendError, PartitionAppendError, PartitionState, RoleError,
-    disk::DiskJobCompletionCallback,
-};
+use crate::{AppendResult, MirrorAppendError, PartitionAppendError, PartitionState, RoleError};
 
 /// A consistent view of the leader of a partition that belongs to a mirror link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,13 +80,9 @@ impl Partition {
             .submit_append(self.log.load().directory_key(), move || {
                 let mut after = ActionsAfterUnlock::default();
                 let appended = partition.append_mirrored_now(position, batches, &mut after);
-                let flush = std::mem::take(&mut after.flush);
                 partition.run_deferred(after);
                 // The fetcher may have stopped.
                 let _ = done.send(appended);
-                flush.then(|| -> DiskJobCompletionCallback {
-                    Box::new(move |blocking| partition.flush(blocking))
-                })
             });
         async move { result.await.unwrap_or(Err(MirrorAppendError::Busy)) }
     }

@@ -1,7 +1,7 @@
 //! The follower's side of replication: appending the leader's batches and truncating the log.
 
+use std::sync::LazyLock;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use protocol::{LeaderEpoch, Offset, batch::BatchHeader};
@@ -10,9 +10,7 @@ use tokio::sync::oneshot;
 
 use super::{ActionsAfterUnlock, Partition};
 use crate::{
-    FollowerSnapshot, LogPosition, PartitionState, ReplicationError,
-    disk::{BlockingMode, DiskJobCompletionCallback},
-    metric_names,
+    FollowerSnapshot, LogPosition, PartitionState, ReplicationError, metric_names,
     state::{DivergedLog, TruncationPlan},
 };
 
@@ -117,7 +115,7 @@ impl Partition {
             }
         }
         let partition = self.this();
-        let job = move || -> Option<DiskJobCompletionCallback> {
+        let job = move || {
             let (mut after, is_small) = (ActionsAfterUnlock::default(), batches.len() < SMALL_APPEND_BYTES);
             let mut appended = partition.append_sent(
                 AppendMode::Blocking,
@@ -136,23 +134,14 @@ impl Partition {
             let awaits_flush = after.flush && log.durable_offset() < log.log_end_offset();
             // The stream has nothing to acknowledge before the flush, so only the flush wakes it.
             let is_quiet = awaits_flush && appended.is_ok() && !deletes_records && !after.durable_moved;
-            let partition = Arc::clone(&partition);
-            Some(Box::new(move |blocking| {
-                if std::mem::take(&mut after.flush) {
-                    partition.flush(if awaits_flush {
-                        blocking
-                    } else {
-                        BlockingMode::Forbidden
-                    });
-                }
-                after.nothing_to_acknowledge = is_quiet;
-                partition.run_deferred(after);
-                report(if is_quiet && is_small {
-                    ReplicatedAppendOutcome::NeedsNoWakeUp
-                } else {
-                    ReplicatedAppendOutcome::Finished(appended)
-                });
-            }))
+            after.nothing_to_acknowledge = is_quiet;
+            // A flush that ended first would wake the stream before this result is there.
+            report(if is_quiet && is_small {
+                ReplicatedAppendOutcome::NeedsNoWakeUp
+            } else {
+                ReplicatedAppendOutcome::Finished(appended)
+            });
+            partition.run_deferred(after);
         };
         // Advancing the log start offset may sync, so it must not delay a group of appends.
         let _ = if deletes_records {

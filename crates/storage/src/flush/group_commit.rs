@@ -1,20 +1,19 @@
 //! The queue of flush requests that wait for one directory's journal.
 
-use std::sync::LazyLock;
 use std::{sync::Arc, time::Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-use super::pacing::{GroupCommitPacer, SingleActiveLogDetector, SustainedLoadDetector};
-use super::{FlushRequest, FlusherInner, NoopFlushListener};
+use super::pacing::{CommittedGroup, GroupCommitPacer, SingleActiveLogDetector, SustainedLoadDetector};
+use super::{FLUSH_REQUESTS, FlushRequest, FlusherInner, NoopFlushListener};
 use crate::journal::{CommitOutcome, Journal, PerLog};
-use crate::metric_names;
 use crate::segment::FileWrite;
 
-static FLUSH_REQUESTS_TOTAL: LazyLock<metrics::Counter> =
-    LazyLock::new(|| metrics::counter!(metric_names::FLUSH_REQUESTS_TOTAL));
+/// The number of groups without a pause after which writes to segments are deferred. Until then a record is in its
+/// segment's file before it is acknowledged, so that the file can be inspected or copied at once.
+const DEFER_AFTER_GROUPS: u32 = 200;
 
-/// The requests for one journal. One group commit runs at a time, on the queue's thread or on a caller's.
+/// The requests for one journal, whose group commits run on one thread.
 pub(super) struct GroupCommitQueue {
     journal: Arc<Journal>,
     state: Mutex<QueueState>,
@@ -29,7 +28,6 @@ struct QueueState {
     pacer: GroupCommitPacer,
     lone: SingleActiveLogDetector,
     sustained: SustainedLoadDetector,
-    is_committing: bool,
     /// Whether the queue's thread waits without a timeout.
     is_parked: bool,
     shut_down: bool,
@@ -44,16 +42,16 @@ impl GroupCommitQueue {
         }
     }
 
-    /// Moves the requests that should go through this journal from `requests` to the queue. If `may_run` is set and a
-    /// group commit can start now, it returns `true`, and the caller must call [`Self::run_claimed`].
-    pub(super) fn submit(&self, requests: &mut PerLog<FlushRequest>, may_run: bool) -> bool {
+    /// Moves the requests that should go through this journal from `requests` to the queue.
+    pub(super) fn submit(&self, requests: &mut PerLog<FlushRequest>) {
         if !self.journal.is_enabled() {
-            return false;
+            return;
         }
+        let now = Instant::now();
         let mut guard = self.state.lock();
         let state = &mut *guard;
         if state.shut_down {
-            return false;
+            return;
         }
         let queued = state.requests.len();
         for request in std::mem::take(requests) {
@@ -62,7 +60,7 @@ impl GroupCommitQueue {
                 .enabled_journal()
                 .is_some_and(|journal| Arc::ptr_eq(journal, &self.journal))
                 && !log.bypasses_journal()
-                && !state.lone.on_request(log.serial);
+                && !state.lone.on_request(log.serial, now);
             if is_journaled {
                 state.requests.push(request);
             } else {
@@ -70,32 +68,12 @@ impl GroupCommitQueue {
             }
         }
         if state.requests.len() == queued {
-            return false;
+            return;
         }
         state.submissions += 1;
-        if state.is_committing {
-            return false;
-        }
-        if may_run && state.pacer.wait_until(Instant::now()).is_none() {
-            state.is_committing = true;
-            return true;
-        }
-        self.unpark(state);
-        false
-    }
-
-    fn unpark(&self, state: &mut QueueState) {
-        if std::mem::take(&mut state.is_parked) {
+        if std::mem::take(&mut state.is_parked) || state.pacer.is_complete(state.submissions) {
+            drop(guard);
             self.wake.notify_one();
-        }
-    }
-
-    /// Runs the group commit that [`Self::submit`] assigned to this thread.
-    pub(super) fn run_claimed(&self, flusher: &FlusherInner) {
-        let mut state = self.state.lock();
-        self.commit(&mut state, flusher);
-        if !state.requests.is_empty() || state.shut_down {
-            self.unpark(&mut state);
         }
     }
 
@@ -103,33 +81,26 @@ impl GroupCommitQueue {
     pub(super) fn run(&self, flusher: &FlusherInner) {
         let mut state = self.state.lock();
         loop {
-            if !state.is_committing {
-                // Under load this also waits with an empty queue, so that the next request need not wake the thread.
-                if let Some(until) = state.pacer.wait_until(Instant::now()) {
-                    self.wake.wait_until(&mut state, until);
-                    continue;
-                }
-                if !state.requests.is_empty() {
-                    state.is_committing = true;
-                    self.commit(&mut state, flusher);
-                    continue;
-                }
-                if state.shut_down {
-                    return;
-                }
+            // Under load this also waits with an empty queue, so that the next request need not wake the thread.
+            if let Some(until) = state.pacer.wait_until(state.submissions, Instant::now()) {
+                self.wake.wait_until(&mut state, until);
+            } else if !state.requests.is_empty() {
+                self.commit(&mut state, flusher);
+            } else if state.shut_down {
+                return;
+            } else {
+                state.is_parked = true;
+                self.wake.wait(&mut state);
             }
-            state.is_parked = true;
-            self.wake.wait(&mut state);
         }
     }
 
-    /// Commits the queued requests. The caller has set `is_committing`.
+    /// Commits the queued requests.
     fn commit(&self, state: &mut MutexGuard<'_, QueueState>, flusher: &FlusherInner) {
         let mut requests = std::mem::take(&mut state.requests);
         let submissions = std::mem::take(&mut state.submissions);
-        let now = Instant::now();
-        state.pacer.on_group(submissions, now);
-        let is_sustained = state.sustained.on_group(now);
+        let began = Instant::now();
+        let is_sustained = state.sustained.on_event(began) >= DEFER_AFTER_GROUPS;
         MutexGuard::unlocked(state, move || {
             let submitted = requests.len();
             requests.sort_unstable_by_key(|request| request.log.serial);
@@ -141,7 +112,18 @@ impl GroupCommitQueue {
                 FileWrite::Done
             };
             let outcomes = self.journal.commit(&logs, write);
+            let group = CommittedGroup {
+                submissions,
+                requests: submitted,
+                logs: logs.len(),
+                duration: began..Instant::now(),
+            };
             drop(logs);
+            {
+                // This precedes the acknowledgements, so that no client's next request counts as well as its last.
+                let state = &mut *self.state.lock();
+                state.pacer.on_group(&group, state.submissions);
+            }
             let (mut durable, mut direct) = (PerLog::with_capacity(requests.len()), PerLog::new());
             for (request, outcome) in requests.into_iter().zip(outcomes) {
                 match outcome {
@@ -149,7 +131,7 @@ impl GroupCommitQueue {
                     CommitOutcome::NeedsFlush => direct.push(request),
                 }
             }
-            FLUSH_REQUESTS_TOTAL.increment((submitted - direct.len()) as u64);
+            FLUSH_REQUESTS.increment((submitted - direct.len()) as u64);
             let large = durable.iter().filter(|request| request.log.claim_write_behind());
             direct.extend(large.map(|request| FlushRequest {
                 log: Arc::clone(&request.log),
@@ -168,13 +150,11 @@ impl GroupCommitQueue {
                 }
             }
         });
-        state.is_committing = false;
     }
 
     /// Rejects further requests, and lets the thread end when the queued ones are done.
     pub(super) fn shut_down(&self) {
-        let mut state = self.state.lock();
-        state.shut_down = true;
-        self.unpark(&mut state);
+        self.state.lock().shut_down = true;
+        self.wake.notify_one();
     }
 }

@@ -1,86 +1,120 @@
 //! Decides which flush requests go through the journal, and when a group commit may start.
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
-/// The minimum time between the starts of two group commits under load. It limits a directory to 400 writes and 400
-/// cache flushes per second.
-pub(super) const GROUP_INTERVAL: Duration = Duration::from_micros(2500);
+/// The longest time for which a group commit is delayed. It limits a load over many logs to 400 writes and 400 cache
+/// flushes per second and directory.
+const GROUP_INTERVAL: Duration = Duration::from_micros(2500);
 /// The number of merged submissions that shows that waiting pays off.
 const BUSY_SUBMISSIONS: usize = 3;
 /// The load score after a busy group.
 const FULL_LOAD: u8 = 8;
 /// The number of consecutive requests for one log after which it counts as the only one that is written.
 const LONE_AFTER: u32 = 32;
+/// The number of requests without a pause after which even a lone log uses the journal.
+const JOURNAL_AFTER: u32 = 1000;
+
+/// A group commit that has ended. A submission is one client request or replication message.
+#[derive(Debug)]
+pub(super) struct CommittedGroup {
+    pub(super) submissions: usize,
+    /// The sum of the submissions' logs.
+    pub(super) requests: usize,
+    /// The number of different logs.
+    pub(super) logs: usize,
+    pub(super) duration: Range<Instant>,
+}
 
 /// Delays group commits only while that merges requests. A client that waits for each acknowledgement gains nothing from
 /// a delay, so its records are synced immediately.
+///
+/// A producer has a few requests in flight, each with one batch per partition. While its requests name few of the busy
+/// logs, a delay makes them larger, so groups start at a fixed interval. Once they name most, a delay would limit its
+/// throughput. A group then waits only until all of those requests are back, and at most as long as two syncs take.
 #[derive(Debug, Default)]
 pub(super) struct GroupCommitPacer {
     load: u8,
     not_before: Option<Instant>,
+    /// The number of submissions that ends the delay early.
+    expected: Option<usize>,
 }
 
 impl GroupCommitPacer {
-    /// The time for which the next group has to wait, if that is after `now`.
-    pub(super) fn wait_until(&self, now: Instant) -> Option<Instant> {
-        self.not_before.filter(|&not_before| not_before > now)
+    /// The time for which a group of this many submissions has to wait, if that is after `now`.
+    pub(super) fn wait_until(&self, submissions: usize, now: Instant) -> Option<Instant> {
+        self.not_before
+            .filter(|&not_before| not_before > now && !self.is_complete(submissions))
     }
 
-    /// Records the start of a group that merges this many submissions.
-    pub(super) fn on_group(&mut self, submissions: usize, now: Instant) {
-        self.load = match submissions {
+    /// Whether no more submissions are expected before these are acknowledged.
+    pub(super) fn is_complete(&self, submissions: usize) -> bool {
+        self.expected.is_some_and(|expected| submissions >= expected)
+    }
+
+    /// Records a group, and the number of submissions that were `queued` while it ran.
+    pub(super) fn on_group(&mut self, group: &CommittedGroup, queued: usize) {
+        self.load = match group.submissions {
             BUSY_SUBMISSIONS.. => FULL_LOAD,
             2 => self.load.saturating_sub(1),
             _ => self.load.saturating_sub(FULL_LOAD / 2),
         };
-        self.not_before = (self.load > 0).then(|| now + GROUP_INTERVAL);
+        let Range { start, end } = group.duration;
+        let in_flight = group.submissions + queued;
+        if group.requests * 2 > group.submissions * group.logs {
+            self.expected = Some(in_flight);
+            self.not_before =
+                (in_flight >= BUSY_SUBMISSIONS).then(|| end + GROUP_INTERVAL.min((end - start) * 2));
+        } else {
+            self.expected = None;
+            self.not_before = (self.load > 0).then(|| start + GROUP_INTERVAL);
+        }
     }
 }
 
-/// Detects a sustained load, under which merging the writes to a segment saves CPU time. At other times, a record is in
-/// its segment's file before it is acknowledged, so that the file can be inspected or copied at once.
+/// Counts the events since the last pause.
 #[derive(Debug, Default)]
 pub(super) struct SustainedLoadDetector {
-    last_group: Option<Instant>,
-    groups_without_pause: u32,
+    last: Option<Instant>,
+    without_pause: u32,
 }
 
 impl SustainedLoadDetector {
-    const GROUPS: u32 = 200;
     const PAUSE: Duration = Duration::from_millis(200);
 
-    /// Records the start of a group commit, and returns whether the load is sustained.
-    pub(super) fn on_group(&mut self, now: Instant) -> bool {
+    /// Records an event, and returns how many have preceded it without a pause.
+    pub(super) fn on_event(&mut self, now: Instant) -> u32 {
         let continues = self
-            .last_group
+            .last
             .replace(now)
             .is_some_and(|last| now < last + Self::PAUSE);
-        self.groups_without_pause = if continues {
-            self.groups_without_pause.saturating_add(1)
+        self.without_pause = if continues {
+            self.without_pause.saturating_add(1)
         } else {
             0
         };
-        self.groups_without_pause >= Self::GROUPS
+        self.without_pause
     }
 }
 
-/// Detects that only one log of a directory is being written. Syncing its segment then takes no more syncs than the
-/// journal would, and writes the bytes once.
+/// Detects a light load on only one log of a directory, which needs no journal. A sustained load does, because a sync that
+/// extends a segment takes three times the CPU time of a group commit.
 #[derive(Debug, Default)]
 pub(super) struct SingleActiveLogDetector {
     last: Option<usize>,
     /// The number of further requests for `last` until it counts as lone.
     remaining: u32,
+    load: SustainedLoadDetector,
 }
 
 impl SingleActiveLogDetector {
-    /// Records a request for the log with this id, and returns whether that log is the only one being written.
-    pub(super) fn on_request(&mut self, log: usize) -> bool {
+    /// Records a request for the log with this id, and returns whether that log should sync its own segment.
+    pub(super) fn on_request(&mut self, log: usize, now: Instant) -> bool {
         self.remaining = match self.last.replace(log) {
             Some(last) if last != log => LONE_AFTER,
             _ => self.remaining.saturating_sub(1),
         };
-        self.remaining == 0
+        self.load.on_event(now) < JOURNAL_AFTER && self.remaining == 0
     }
 }
 
@@ -88,25 +122,70 @@ impl SingleActiveLogDetector {
 mod tests {
     use super::*;
 
+    const SYNC: Duration = Duration::from_micros(400);
+
+    fn group(submissions: usize, logs_each: usize, logs: usize, duration: Range<Instant>) -> CommittedGroup {
+        CommittedGroup {
+            submissions,
+            requests: submissions * logs_each,
+            logs,
+            duration,
+        }
+    }
+
     #[test]
-    fn groups_wait_only_while_they_merge_submissions() {
+    fn groups_of_many_logs_start_at_an_interval_only_while_they_merge_submissions() {
         let (mut pacer, now) = (GroupCommitPacer::default(), Instant::now());
         let mut waits_after = |submissions| {
-            pacer.on_group(submissions, now);
-            assert_eq!(pacer.wait_until(now + GROUP_INTERVAL), None);
-            pacer.wait_until(now).is_some()
+            pacer.on_group(&group(submissions, 4, submissions * 4, now..now + SYNC), 0);
+            assert_eq!(pacer.wait_until(0, now + GROUP_INTERVAL), None);
+            pacer.wait_until(100, now) == Some(now + GROUP_INTERVAL)
         };
         assert!(!waits_after(1) && !waits_after(2));
-        assert!(waits_after(3) && waits_after(2) && waits_after(1) && waits_after(9));
-        assert!(waits_after(1) && !waits_after(1));
+        assert!(waits_after(3) && waits_after(2) && waits_after(9));
+        assert!(!waits_after(1) && waits_after(2) && !waits_after(1) && !waits_after(2));
+    }
+
+    #[test]
+    fn a_group_waits_for_a_producers_requests_in_flight_but_not_longer_than_two_syncs() {
+        for logs in [1, 2, 12] {
+            let (mut pacer, start) = (GroupCommitPacer::default(), Instant::now());
+            let end = start + SYNC;
+            pacer.on_group(&group(1, logs, logs, start..end), 4);
+            assert_eq!(pacer.wait_until(4, end), Some(end + SYNC * 2));
+            assert_eq!(
+                (pacer.wait_until(5, end), pacer.wait_until(4, end + SYNC * 2)),
+                (None, None)
+            );
+
+            let stalled = start + Duration::from_secs(1);
+            pacer.on_group(&group(5, logs, logs, start..stalled), 0);
+            assert_eq!(pacer.wait_until(4, stalled), Some(stalled + GROUP_INTERVAL));
+        }
+    }
+
+    #[test]
+    fn a_producer_that_waits_for_each_acknowledgement_is_never_delayed() {
+        let (mut pacer, now) = (GroupCommitPacer::default(), Instant::now());
+        pacer.on_group(&group(9, 1, 9, now..now + SYNC), 9);
+        pacer.on_group(&group(1, 1, 1, now..now + SYNC), 0);
+        assert_eq!(pacer.wait_until(1, now), None);
     }
 
     #[test]
     fn a_log_is_lone_until_another_is_written_and_again_after_a_while() {
-        let mut detector = SingleActiveLogDetector::default();
-        assert!(detector.on_request(1) && detector.on_request(1));
-        assert!(!detector.on_request(2));
-        assert!((0..LONE_AFTER).all(|_| !detector.on_request(1)));
-        assert!(detector.on_request(1));
+        let (mut detector, now) = (SingleActiveLogDetector::default(), Instant::now());
+        assert!(detector.on_request(1, now) && detector.on_request(1, now));
+        assert!(!detector.on_request(2, now));
+        assert!((0..LONE_AFTER).all(|_| !detector.on_request(1, now)));
+        assert!(detector.on_request(1, now));
+    }
+
+    #[test]
+    fn a_lone_log_uses_the_journal_while_its_load_is_sustained() {
+        let (mut detector, now) = (SingleActiveLogDetector::default(), Instant::now());
+        assert!((0..JOURNAL_AFTER).all(|_| detector.on_request(1, now)));
+        assert!(!detector.on_request(1, now));
+        assert!(detector.on_request(1, now + SustainedLoadDetector::PAUSE));
     }
 }

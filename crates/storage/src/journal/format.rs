@@ -204,15 +204,18 @@ impl GroupBuffer {
     }
 
     /// Adds an entry. The caller has checked that it fits.
-    pub(crate) fn push(&mut self, header: EntryHeader, batches: &[u8]) {
-        let mut rest = &mut self.bytes[self.start + self.len..self.start + self.capacity];
-        rest.put_u64(header.token.0);
-        rest.put_i64(header.segment.0);
-        rest.put_u32(header.position);
-        rest.put_i64(header.end.0);
-        rest.put_u32(batches.len() as u32);
-        rest.put_slice(batches);
-        self.len += ENTRY_HEADER_LEN + batches.len();
+    pub(crate) fn push<'a>(&mut self, header: EntryHeader, batches: impl IntoIterator<Item = &'a [u8]>) {
+        let entry = &mut self.bytes[self.start + self.len..self.start + self.capacity];
+        let (mut fields, mut rest) = entry.split_at_mut(ENTRY_HEADER_LEN);
+        let room = rest.len();
+        batches.into_iter().for_each(|slice| rest.put_slice(slice));
+        let len = room - rest.len();
+        fields.put_u64(header.token.0);
+        fields.put_i64(header.segment.0);
+        fields.put_u32(header.position);
+        fields.put_i64(header.end.0);
+        fields.put_u32(len as u32);
+        self.len += ENTRY_HEADER_LEN + len;
     }
 
     /// Completes the group and returns its blocks.
@@ -331,7 +334,7 @@ mod tests {
 
     fn group(file: JournalFileId, sequence: u64, batches: &[u8]) -> Vec<u8> {
         let mut buffer = GroupBuffer::new(MAX_GROUP_BYTES);
-        buffer.push(ENTRY, batches);
+        buffer.push(ENTRY, batches.chunks(1000));
         let header = GroupHeader {
             sequence,
             replay_from: 1,

@@ -13,13 +13,11 @@ use parking_lot::Mutex;
 use super::Journal;
 use super::file::{self, JournalFile};
 use super::format::JournalFileId;
-use super::space::{CHECKPOINT_AGE, JournalFileWithSize, Resize};
+use super::space::{JournalFileWithSize, Resize};
 use super::unsynced_marker;
 use crate::error::StorageError;
 use crate::fs::disk;
 
-/// The time over which a checkpoint is spread.
-const CHECKPOINT_SPREAD: Duration = Duration::from_secs(CHECKPOINT_AGE.as_secs() * 2 / 3);
 /// The pause between the writes that fill a new file. Without it, they take the whole disk and delay the group commits.
 const FILL_PAUSE: Duration = Duration::from_millis(15);
 /// The wait before a step is retried that failed for lack of disk space or file descriptors.
@@ -99,8 +97,9 @@ impl Journal {
                 None => self.space_changed.wait(&mut space),
                 Some(due) if due > Instant::now() => _ = self.space_changed.wait_until(&mut space, due),
                 Some(_) => {
+                    let spread = space.checkpoint_spread(Instant::now());
                     drop(space);
-                    if let Err(error) = self.checkpoint(CHECKPOINT_SPREAD) {
+                    if let Err(error) = self.checkpoint(spread) {
                         self.note_maintenance_error(&error, "checkpoint the journal");
                         not_before = Instant::now() + RETRY_BACKOFF;
                     }

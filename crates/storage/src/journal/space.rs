@@ -21,6 +21,9 @@ pub(super) const MIN_CAPACITY: u64 = 2 * MIN_FILE_BYTES;
 /// The age of the oldest entry at which a checkpoint begins. It is below the 30 s after which Linux writes dirty pages
 /// back by default, which it does without pacing.
 pub(super) const CHECKPOINT_AGE: Duration = Duration::from_secs(15);
+/// The journaled bytes per log from which a checkpoint costs little more than writing them. It then begins early, because
+/// a journal that grows instead has to fill its new files with zeroes.
+const CHECKPOINT_BYTES_PER_LOG: u64 = 256 << 10;
 /// How long an empty journal keeps more than [`MIN_CAPACITY`].
 const SHRINK_AFTER: Duration = Duration::from_secs(300);
 
@@ -184,16 +187,18 @@ impl<L: Clone> JournalSpaceAllocator<L> {
     pub(super) fn checkpoint_due(&self) -> Option<Instant> {
         let oldest = self.live.front()?;
         let sealed = self.live.iter().rev().skip(usize::from(self.is_last_active));
-        let sealed_bytes: u64 = sealed.map(|live| live.file.size).sum();
-        let is_half_full = sealed_bytes >= self.capacity / 2 || (sealed_bytes > 0 && self.is_nearly_full());
-        Some(
-            oldest.activated
-                + if is_half_full {
-                    Duration::ZERO
-                } else {
-                    CHECKPOINT_AGE
-                },
-        )
+        let sealed_bytes: u64 = sealed.clone().map(|live| live.file.size).sum();
+        let logs = sealed.map(|live| live.logs.len() as u64).max().unwrap_or(0);
+        let enough = (logs * CHECKPOINT_BYTES_PER_LOG).max(MAX_FILE_BYTES);
+        let is_due =
+            sealed_bytes >= enough.min(self.capacity / 2) || (sealed_bytes > 0 && self.is_nearly_full());
+        Some(oldest.activated + if is_due { Duration::ZERO } else { CHECKPOINT_AGE })
+    }
+
+    /// The time over which a checkpoint that begins now may be spread, so that it ends before the next one is due.
+    pub(super) fn checkpoint_spread(&self, now: Instant) -> Duration {
+        let age = self.live.front().map(|oldest| now - oldest.activated);
+        age.unwrap_or_default().min(CHECKPOINT_AGE) * 2 / 3
     }
 
     /// Whether a running checkpoint must stop pausing, because groups may soon find no room.
@@ -323,6 +328,29 @@ mod tests {
         checkpoint(&mut space);
         assert!(write(&mut space, now));
         assert_eq!(space.total_bytes(), 64 * MIB, "files are reused");
+    }
+
+    #[test]
+    fn a_checkpoint_begins_before_the_journal_outgrows_the_number_of_its_logs() {
+        for (logs, expected) in [(1, 16..24), (200, 50..66), (10_000, 128..144)] {
+            let (mut space, now) = (space(256 * MIB), Instant::now());
+            while space.checkpoint_due() != Some(now) {
+                if let Some(slot) = space.slot(MIB / 4, now) {
+                    let new = if slot.position == BLOCK as u64 { logs } else { 0 };
+                    space.on_written(slot, MIB / 4, 0..new);
+                }
+                resize(&mut space, now);
+            }
+            let sealed = space.begin_checkpoint().expect("has entries").files.len();
+            let bytes: u64 = space.files()[..sealed].iter().map(|file| file.size).sum();
+            assert!(expected.contains(&(bytes / MIB)), "{logs} logs: {bytes}");
+            let spread = |seconds| {
+                space
+                    .checkpoint_spread(now + Duration::from_secs(seconds))
+                    .as_secs()
+            };
+            assert_eq!([3, 15, 60].map(spread), [2, 10, 10]);
+        }
     }
 
     #[test]

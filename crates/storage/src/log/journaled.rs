@@ -32,7 +32,10 @@ use crate::segment::{Segment, SegmentSyncPoint, WriteBufferBudget};
 
 /// The average number of journaled bytes after which a log is flushed without waiting for a checkpoint. A larger sync
 /// would delay the group commits that queue behind it on the disk.
-const WRITE_BEHIND_BYTES: u64 = 1 << 20;
+const WRITE_BEHIND_BYTES: u64 = 2 << 20;
+
+/// The unflushed bytes of one log from which appends wait for the disk instead of using memory.
+const MAX_UNFLUSHED_BYTES: u64 = 1 << 20;
 
 /// A log's link to the journal of its directory.
 #[derive(Debug, Default)]
@@ -162,10 +165,10 @@ impl Log {
     /// Whether a non-blocking append of `len` bytes is worth trying. Not blocking.
     pub fn may_buffer(&self, len: usize) -> bool {
         let unflushed = self.journal.unflushed_bytes.load(Ordering::Relaxed);
-        self.is_journaled() && unflushed + len as u64 <= MAX_ENTRY_BYTES as u64
+        self.is_journaled() && len <= MAX_ENTRY_BYTES && unflushed < MAX_UNFLUSHED_BYTES
     }
 
-    /// The memory budget for an append of `len` bytes, if the next group commit can take it. Not blocking.
+    /// The memory budget for an append of `len` bytes, if it may be buffered. Not blocking.
     pub(super) fn budget_to_buffer(&self, config: &LogConfig, len: u64) -> Option<&Arc<WriteBufferBudget>> {
         let journal = self.journal.journal.get()?;
         (self.may_buffer(len as usize) && journal.is_enabled() && config.syncs_before_ack())
@@ -202,7 +205,7 @@ impl Log {
         if persisted >= member.appended {
             return AddToGroupCommitResult::Nothing;
         }
-        let push = |position, batches: &[u8]| {
+        let push = |position, batches: &mut dyn Iterator<Item = &[u8]>| {
             let header = EntryHeader {
                 token: member.token,
                 segment: member.last_segment,

@@ -6,10 +6,13 @@
 //! [`Segment::size`] includes the buffered bytes. Code that reads the file must take its limit from
 //! [`Segment::stored_size`], which writes them first.
 
+use std::collections::VecDeque;
 use std::io::IoSlice;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use bytes::BufMut;
 use parking_lot::Mutex;
 
 use super::Segment;
@@ -19,10 +22,15 @@ use crate::fs::disk;
 
 /// The limit on the memory of one log directory's buffers.
 const BUDGET_BYTES: usize = 32 << 20;
-/// The number of bytes from which a buffer is written while memory is plentiful. It then rarely grows beyond 64 KiB.
+/// The number of bytes from which a buffer is written while few logs are busy. The page cache stores a large write in a
+/// few large folios, which halves the cost of writing and syncing it.
+const LARGE_WRITE_BYTES: usize = 256 << 10;
+/// The memory up to which buffers wait for [`LARGE_WRITE_BYTES`].
+const LARGE_WRITES_BUDGET: usize = 4 << 20;
+/// The number of bytes from which a buffer is written while memory is plentiful.
 const WRITE_BYTES: usize = 56 << 10;
-/// A buffer that outgrows this capacity is expected to reach [`WRITE_BYTES`].
-const BUSY_BYTES: usize = 4 << 10;
+/// The largest chunk that several appends share.
+const SHARED_CHUNK_BYTES: usize = 16 << 10;
 
 /// Tracks the memory of one log directory's write buffers.
 #[derive(Debug, Default)]
@@ -43,6 +51,9 @@ impl WriteBufferBudget {
     /// The number of unwritten bytes from which a buffer should be written. It falls to zero at three quarters of the
     /// budget, so that the rest remains for the appends that wait for a group commit.
     pub(crate) fn write_threshold(&self) -> usize {
+        if self.used_bytes() < LARGE_WRITES_BUDGET {
+            return LARGE_WRITE_BYTES;
+        }
         let left = (BUDGET_BYTES / 4 * 3).saturating_sub(self.used_bytes());
         WRITE_BYTES.min(left / (BUDGET_BYTES / 2 / WRITE_BYTES))
     }
@@ -57,50 +68,99 @@ pub(super) struct WriteBuffer {
     writing: Mutex<()>,
 }
 
-#[derive(Debug)]
+/// The bytes are in chunks that never move, so an append is copied once, and a write to the file needs no lock or copy.
+#[derive(Debug, Default)]
 struct BufferState {
-    /// The position of `bytes` in the segment, unless they are empty.
-    start: u64,
-    bytes: Vec<u8>,
-    /// How many of the last `bytes` the file lacks.
+    /// The chunks that take no more appends, each with its position in the segment.
+    closed: VecDeque<(u64, Arc<Vec<u8>>)>,
+    /// The last chunk. It is empty only if it has no capacity.
+    open: Vec<u8>,
+    /// The position after the last chunk.
+    end: u64,
+    /// How many of the last bytes the file lacks.
     unwritten: usize,
     /// The position below which the segment is synced or was given to the journal.
     persisted: u64,
-    /// The budget that accounts for the capacity of `bytes`.
+    /// The budget that accounts for the capacity of the chunks.
     budget: Option<Arc<WriteBufferBudget>>,
 }
 
+/// The part of the chunk at `position` that is in `range`.
+fn overlap<'a>(position: u64, chunk: &'a [u8], range: &Range<u64>) -> &'a [u8] {
+    let index = |at: u64| at.saturating_sub(position).min(chunk.len() as u64) as usize;
+    &chunk[index(range.start)..index(range.end)]
+}
+
 impl BufferState {
-    fn end(&self) -> u64 {
-        self.start + self.bytes.len() as u64
+    fn open_start(&self) -> u64 {
+        self.end - self.open.len() as u64
+    }
+
+    fn start(&self) -> u64 {
+        self.closed
+            .front()
+            .map_or_else(|| self.open_start(), |first| first.0)
     }
 
     fn written(&self) -> u64 {
-        self.end() - self.unwritten as u64
+        self.end - self.unwritten as u64
     }
 
-    /// Frees the bytes that neither the file nor the journal still needs.
+    /// The closed chunks from the one that holds `position` on.
+    fn closed_from(&self, position: u64) -> impl Iterator<Item = &(u64, Arc<Vec<u8>>)> {
+        let first = if position >= self.open_start() {
+            self.closed.len()
+        } else {
+            self.closed
+                .partition_point(|chunk| chunk.0 <= position)
+                .saturating_sub(1)
+        };
+        self.closed.range(first..)
+    }
+
+    /// The buffered bytes in `range`, in order.
+    fn slices(&self, range: Range<u64>) -> impl Iterator<Item = &[u8]> {
+        let closed = self.closed_from(range.start).map(|(at, chunk)| (*at, &chunk[..]));
+        closed
+            .chain([(self.open_start(), &self.open[..])])
+            .map(move |(at, chunk)| overlap(at, chunk, &range))
+    }
+
+    fn close_chunk(&mut self) {
+        if !self.open.is_empty() {
+            let start = self.open_start();
+            self.closed
+                .push_back((start, Arc::new(std::mem::take(&mut self.open))));
+        }
+    }
+
+    /// Frees the chunks that neither the file nor the journal still needs.
     fn trim(&mut self) {
-        let unneeded = self.written().min(self.persisted).saturating_sub(self.start);
-        if unneeded > 0 {
-            self.drop_first(unneeded as usize);
-        }
+        self.drop_below(self.written().min(self.persisted));
     }
 
-    fn drop_first(&mut self, count: usize) {
-        let rest = self.bytes[count..].to_vec();
-        if let Some(budget) = &self.budget {
-            budget
-                .0
-                .fetch_sub(self.bytes.capacity() - rest.capacity(), Ordering::Relaxed);
+    fn drop_below(&mut self, position: u64) {
+        let mut freed = 0;
+        while let Some((at, chunk)) = self.closed.front()
+            && at + chunk.len() as u64 <= position
+        {
+            freed += chunk.capacity();
+            self.closed.pop_front();
         }
-        self.start += count as u64;
-        self.unwritten = self.unwritten.min(rest.len());
-        self.bytes = rest;
+        if self.end <= position {
+            freed += std::mem::take(&mut self.open).capacity();
+            self.closed.shrink_to(8);
+        }
+        if freed > 0
+            && let Some(budget) = &self.budget
+        {
+            budget.0.fetch_sub(freed, Ordering::Relaxed);
+        }
     }
 
     fn clear(&mut self) {
-        self.drop_first(self.bytes.len());
+        self.drop_below(self.end);
+        self.unwritten = 0;
     }
 }
 
@@ -113,13 +173,8 @@ impl Drop for BufferState {
 impl WriteBuffer {
     /// Creates the empty buffer of a file with `size` bytes.
     pub(super) fn new(size: u64) -> Self {
-        let state = BufferState {
-            start: size,
-            bytes: Vec::new(),
-            unwritten: 0,
-            persisted: size,
-            budget: None,
-        };
+        let mut state = BufferState::default();
+        (state.end, state.persisted) = (size, size);
         Self {
             state: Mutex::new(state),
             writing: Mutex::new(()),
@@ -159,28 +214,23 @@ impl Segment {
         write: FileWrite,
     ) -> bool {
         let mut state = self.write_buffer.state.lock();
-        if state.end() != self.size() {
+        if state.end != self.size() {
             debug_assert_eq!(state.unwritten, 0, "an unbuffered append writes the buffer first");
             state.clear();
-            state.start = self.size();
+            state.end = self.size();
         }
-        let (used, capacity) = (state.bytes.len(), state.bytes.capacity());
-        if used + len > capacity {
-            // While memory is plentiful, a busy buffer skips the steps to its final size, each of which would copy it.
-            let is_busy = capacity >= BUSY_BYTES && budget.write_threshold() == WRITE_BYTES;
-            let grown = (used + len)
-                .max(if is_busy { WRITE_BYTES } else { 0 })
-                .next_power_of_two();
-            if !state
-                .budget
-                .get_or_insert_with(|| Arc::clone(budget))
-                .reserve(grown - capacity)
-            {
+        if len > state.open.capacity() - state.open.len() {
+            // At most doubling the memory keeps the buffers of thousands of slow logs small.
+            let capacity = len.max(SHARED_CHUNK_BYTES.min((state.end - state.start()) as usize));
+            let budget = state.budget.get_or_insert_with(|| Arc::clone(budget));
+            if !budget.reserve(capacity) {
                 return false;
             }
-            state.bytes.reserve_exact(grown - used);
+            state.close_chunk();
+            state.open = Vec::with_capacity(capacity);
         }
-        slices.for_each(|slice| state.bytes.extend_from_slice(slice));
+        slices.for_each(|slice| state.open.extend_from_slice(slice));
+        state.end += len as u64;
         if write == FileWrite::Deferred {
             state.unwritten += len;
         }
@@ -193,17 +243,15 @@ impl Segment {
         &self,
         end: u64,
         max_len: usize,
-        journal: impl FnOnce(u32, &[u8]),
+        journal: impl FnOnce(u32, &mut dyn Iterator<Item = &[u8]>),
     ) -> Option<usize> {
         let mut state = self.write_buffer.state.lock();
-        let range =
-            state.persisted.checked_sub(state.start)? as usize..end.checked_sub(state.start)? as usize;
-        let bytes = state
-            .bytes
-            .get(range)
-            .filter(|bytes| (1..=max_len).contains(&bytes.len()))?;
-        let len = bytes.len();
-        journal(u32::try_from(state.persisted).ok()?, bytes);
+        let len = end.checked_sub(state.persisted)? as usize;
+        if state.persisted < state.start() || state.end < end || !(1..=max_len).contains(&len) {
+            return None;
+        }
+        let position = u32::try_from(state.persisted).ok()?;
+        journal(position, &mut state.slices(state.persisted..end));
         state.persisted = end;
         state.trim();
         Some(len)
@@ -213,13 +261,13 @@ impl Segment {
     /// number of bytes at its start that must be read from the file. Not blocking.
     pub(crate) fn read_buffered(&self, position: u64, into: &mut [u8]) -> usize {
         let state = self.write_buffer.state.lock();
-        let (start, end) = (position.max(state.start), position + into.len() as u64);
-        if end <= start || state.end() < end {
+        let (start, end) = (position.max(state.start()), position + into.len() as u64);
+        if end <= start || state.end < end {
             return into.len();
         }
         let from_file = (start - position) as usize;
-        into[from_file..]
-            .copy_from_slice(&state.bytes[(start - state.start) as usize..(end - state.start) as usize]);
+        let mut rest = &mut into[from_file..];
+        state.slices(start..end).for_each(|slice| rest.put_slice(slice));
         from_file
     }
 
@@ -250,26 +298,22 @@ impl Segment {
             return Ok(());
         }
         let _writing = self.write_buffer.writing.lock();
-        let (position, bytes) = {
-            let state = self.write_buffer.state.lock();
-            (
-                state.written(),
-                state.bytes[state.bytes.len() - state.unwritten..].to_vec(),
-            )
+        let (range, chunks): (_, Vec<_>) = {
+            let mut state = self.write_buffer.state.lock();
+            state.close_chunk();
+            let range = state.written()..state.end;
+            (range.clone(), state.closed_from(range.start).cloned().collect())
         };
-        if bytes.is_empty() {
+        if range.is_empty() {
             return Ok(());
         }
         let file = self.hold_for_write()?;
-        self.check_length(&file, position);
-        disk::write_at(
-            &file,
-            &self.path(FileKind::Log),
-            &mut [IoSlice::new(&bytes)],
-            position,
-        )?;
+        self.check_length(&file, range.start);
+        let slices = chunks.iter().map(|(at, chunk)| overlap(*at, chunk, &range));
+        let mut slices: Vec<_> = slices.map(IoSlice::new).collect();
+        disk::write_at(&file, &self.path(FileKind::Log), &mut slices, range.start)?;
         let mut state = self.write_buffer.state.lock();
-        state.unwritten -= bytes.len();
+        state.unwritten -= (range.end - range.start) as usize;
         state.trim();
         Ok(())
     }

@@ -151,7 +151,7 @@ impl FlushListener for ChannelListener {
 }
 
 /// Flushes `logs` through the flusher, and waits for all of them.
-fn flush_all(manager: &LogManager, logs: &[Arc<Log>], may_run: bool) {
+fn flush_all(manager: &LogManager, logs: &[Arc<Log>]) {
     let (mut requests, mut waiting) = (Vec::new(), Vec::new());
     for log in logs {
         let (sender, receiver) = mpsc::channel();
@@ -161,11 +161,7 @@ fn flush_all(manager: &LogManager, logs: &[Arc<Log>], may_run: bool) {
             listener: Arc::new(ChannelListener(sender)),
         });
     }
-    if may_run {
-        manager.flusher().run_or_request_many(requests);
-    } else {
-        manager.flusher().request_many(requests);
-    }
+    manager.flusher().request_many(requests);
     for (end, receiver) in waiting {
         let flushed = receiver
             .recv_timeout(Duration::from_secs(60))
@@ -180,10 +176,12 @@ fn a_group_of_many_logs_costs_one_write_and_one_sync() {
     for log in &fixture.logs {
         append(log, "second");
     }
-    let done = operations(|| flush_all(&fixture.manager, &fixture.logs[1..], true));
-    // The first request of all counts as that of a lone log, and goes to a flush thread.
+    let done = operations(|| {
+        let logs: Vec<_> = fixture.logs.iter().collect();
+        fixture.journal().commit(&logs, FileWrite::Done);
+    });
     assert_eq!(done, ["write journal", "sync journal"]);
-    for log in &fixture.logs[2..] {
+    for log in &fixture.logs {
         assert_eq!(
             (log.recovery_point(), log.durable_offset()),
             (Offset(1), Offset(2))
@@ -191,11 +189,7 @@ fn a_group_of_many_logs_costs_one_write_and_one_sync() {
         assert!(!log.flush_due(i64::MAX));
     }
     fixture.journal().checkpoint(Duration::ZERO).expect("checkpoint");
-    assert!(
-        fixture.logs[1..]
-            .iter()
-            .all(|log| log.recovery_point() == Offset(2))
-    );
+    assert!(fixture.logs.iter().all(|log| log.recovery_point() == Offset(2)));
     assert_eq!(fixture.journal().size_and_used_bytes(), (2 << 20, 0));
 }
 
@@ -203,23 +197,23 @@ fn a_group_of_many_logs_costs_one_write_and_one_sync() {
 fn a_log_with_many_journaled_bytes_is_flushed_before_the_checkpoint() {
     let fixture = Fixture::new(2);
     fixture.journal().set_capacity(64 << 20);
-    for _ in 0..16 {
+    for _ in 0..32 {
         append(&fixture.logs[1], &"x".repeat(100_000));
-        flush_all(&fixture.manager, &fixture.logs, true);
+        flush_all(&fixture.manager, &fixture.logs);
         fixture.journal().resize_now();
     }
     wait_until("it is flushed", || fixture.logs[1].recovery_point() > Offset(1));
 }
 
 #[test]
-fn a_lone_log_never_touches_the_journal() {
+fn a_lone_log_under_light_load_never_touches_the_journal() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
     manager.set_journal_bytes(1 << 30).expect("threads");
     let logs = [create(&manager, partition(0), "t")];
-    for round in 0..10 {
+    for _ in 0..10 {
         append(&logs[0], "value");
-        flush_all(&manager, &logs, round % 2 == 0);
+        flush_all(&manager, &logs);
         assert_eq!(logs[0].recovery_point(), logs[0].log_end_offset());
     }
     assert_eq!(
@@ -585,7 +579,7 @@ fn the_journal_is_switched_on_and_off_under_concurrent_writers() {
                                 .truncate_to(append(&own[0], "truncated"))
                                 .expect("truncates");
                         }
-                        flush_all(manager, own, writer % 2 == 0);
+                        flush_all(manager, own);
                     }
                 });
             }

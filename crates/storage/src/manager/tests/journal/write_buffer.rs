@@ -71,6 +71,47 @@ fn a_consumer_reads_buffered_records_without_writing_them() {
 }
 
 #[test]
+fn appends_of_any_size_reach_consumers_the_journal_and_the_file_unchanged() {
+    let fixture = with_buffered_record();
+    fixture.journal().set_capacity(64 << 20);
+    let (log, id) = (Arc::clone(&fixture.logs[0]), fixture.ids[0]);
+    let from = |offset| ReadRequest {
+        from: offset,
+        upper: Offset(i64::MAX),
+        max_bytes: 16 << 20,
+        min_one_batch: true,
+    };
+    let mut expected = log.read(from(Offset::ZERO)).expect("read").bytes.to_vec();
+    for round in 0..60 {
+        let first = log.log_end_offset();
+        for bytes in [1, 700, 16_000, 40, 30_000, 5_000]
+            .iter()
+            .cycle()
+            .skip(round)
+            .take(round % 5 + 1)
+        {
+            append(&log, &(round % 10).to_string().repeat(*bytes));
+        }
+        if round % 7 == 0 {
+            assert!(log.write_buffered());
+        }
+        fixture.commit();
+        let cached = log
+            .cached_read(from(first))
+            .and_then(|read| read.records(TransferMode::Copy));
+        match cached {
+            Some((Records::Memory(bytes), _)) => expected.extend(bytes),
+            _ => expected.extend(log.read(from(first)).expect("read").bytes),
+        }
+    }
+    assert_eq!(expected.len() as u64, log.size_bytes());
+    drop(log);
+    let (_dir, manager, report) = fixture.crash();
+    let recovered = manager.get(id).expect("opens").read(from(Offset::ZERO));
+    assert!(report.damaged.is_empty() && recovered.expect("read").bytes == expected);
+}
+
+#[test]
 fn whatever_needs_the_file_writes_the_buffer_first_and_frees_it() {
     let steps: [fn(&Fixture, &Log); 11] = [
         |_, log| assert!(contains(log, BUFFERED)),
