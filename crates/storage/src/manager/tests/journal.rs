@@ -567,7 +567,7 @@ fn the_journal_is_switched_on_and_off_under_concurrent_writers() {
     let value = "x".repeat(10_000);
     let write = |rounds: usize| {
         std::thread::scope(|scope| {
-            for (writer, own) in logs.chunks(3).enumerate() {
+            for own in logs.chunks(3) {
                 let (manager, value) = (&manager, &value);
                 scope.spawn(move || {
                     for round in 0..rounds {
