@@ -152,7 +152,7 @@ class RoundRunner:
                 poll(lambda node=node, size=size: self.has_started(node, size), self.options.timeout)
 
     def has_started(self, node, log_size):
-        return not self.cluster.is_running(node) or re.search("Ottla is ready|controller listening", self.cluster.log(node)[log_size:])
+        return not self.cluster.is_running(node) or re.search("broker is ready|controller listening", self.cluster.log(node)[log_size:])
 
     def elect_preferred_leaders(self):
         """Whether every running broker is in every ISR, and leads where it is preferred."""
