@@ -3,9 +3,11 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-/// The longest time for which a group commit is delayed. It limits a load over many logs to 400 writes and 400 cache
-/// flushes per second and directory.
+/// The time between the starts of two group commits under a load that is spread over many logs. It limits a directory to
+/// 400 writes and 400 cache flushes per second.
 const GROUP_INTERVAL: Duration = Duration::from_micros(2500);
+/// The longest wait for a producer's next requests. Independent producers may never send the expected number, and then pay it.
+const REFILL_TIMEOUT: Duration = Duration::from_millis(1);
 /// The number of merged submissions that shows that waiting pays off.
 const BUSY_SUBMISSIONS: usize = 3;
 /// The load score after a busy group.
@@ -26,12 +28,20 @@ pub(super) struct CommittedGroup {
     pub(super) duration: Range<Instant>,
 }
 
+impl CommittedGroup {
+    /// Whether a delay would not have added partitions to the requests. Each named most of the logs, or they queued up for
+    /// the same ones.
+    fn has_full_requests(&self) -> bool {
+        self.requests * 2 > self.submissions * self.logs || self.requests >= BUSY_SUBMISSIONS * self.logs
+    }
+}
+
 /// Delays group commits only while that merges requests. A client that waits for each acknowledgement gains nothing from
 /// a delay, so its records are synced immediately.
 ///
-/// A producer has a few requests in flight, each with one batch per partition. While its requests name few of the busy
-/// logs, a delay makes them larger, so groups start at a fixed interval. Once they name most, a delay would limit its
-/// throughput. A group then waits only until all of those requests are back, and at most as long as two syncs take.
+/// A producer has a few requests in flight, each with one batch per partition. While a delay makes its requests larger,
+/// groups start at a fixed interval. Once they are full, that interval would limit its throughput. A group then waits only
+/// until all of those requests are back, and at most as long as two syncs take.
 #[derive(Debug, Default)]
 pub(super) struct GroupCommitPacer {
     load: u8,
@@ -61,10 +71,10 @@ impl GroupCommitPacer {
         };
         let Range { start, end } = group.duration;
         let in_flight = group.submissions + queued;
-        if group.requests * 2 > group.submissions * group.logs {
+        if group.has_full_requests() {
             self.expected = Some(in_flight);
             self.not_before =
-                (in_flight >= BUSY_SUBMISSIONS).then(|| end + GROUP_INTERVAL.min((end - start) * 2));
+                (in_flight >= BUSY_SUBMISSIONS).then(|| end + REFILL_TIMEOUT.min((end - start) * 2));
         } else {
             self.expected = None;
             self.not_before = (self.load > 0).then(|| start + GROUP_INTERVAL);
@@ -160,8 +170,15 @@ mod tests {
 
             let stalled = start + Duration::from_secs(1);
             pacer.on_group(&group(5, logs, logs, start..stalled), 0);
-            assert_eq!(pacer.wait_until(4, stalled), Some(stalled + GROUP_INTERVAL));
+            assert_eq!(pacer.wait_until(4, stalled), Some(stalled + REFILL_TIMEOUT));
         }
+    }
+
+    #[test]
+    fn producers_with_one_partition_each_do_not_wait_for_the_interval() {
+        let (mut pacer, now) = (GroupCommitPacer::default(), Instant::now());
+        pacer.on_group(&group(10, 1, 2, now..now + SYNC), 0);
+        assert_eq!(pacer.wait_until(10, now + SYNC), None);
     }
 
     #[test]
