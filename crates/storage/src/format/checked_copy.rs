@@ -37,7 +37,7 @@ pub(crate) struct FileAndCopy {
 
 impl FileAndCopy {
     pub(crate) fn read(dir: &Path, name: &str) -> Result<Self, StorageError> {
-        let copy = match read(&separate_copy(dir, name))? {
+        let copy = match read_copy(&separate_copy(dir, name))? {
             Some(file) => Framing::Lines.decode_text(&file).map(str::to_owned),
             None => read_copies(dir)?.remove(name),
         };
@@ -119,7 +119,7 @@ pub(crate) fn discard_if_outdated(dir: &Path, name: &str) -> Result<(), StorageE
 
 /// The copies by the names of their files. A damaged `checked-copies` file has none.
 fn read_copies(dir: &Path) -> Result<BTreeMap<String, String>, StorageError> {
-    let file = read(&dir.join(CHECKED_COPIES_FILE))?.unwrap_or_default();
+    let file = read_copy(&dir.join(CHECKED_COPIES_FILE))?.unwrap_or_default();
     let text = Framing::Lines.decode_text(&file);
     let sections = text
         .and_then(|text| text.strip_prefix(VERSION))
@@ -134,6 +134,14 @@ fn read_copies(dir: &Path) -> Result<BTreeMap<String, String>, StorageError> {
 
 fn read(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
     read_if_present(path).map_err(StorageError::io("read", path))
+}
+
+/// An unreadable copy counts as a damaged one, so that the next write replaces it. If the disk has failed, that write fails too.
+fn read_copy(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
+    match read(path) {
+        Err(error) if !error.is_exhaustion() => Ok(Some(Vec::new())),
+        read => read,
+    }
 }
 
 fn separate_copy(dir: &Path, name: &str) -> PathBuf {
@@ -167,6 +175,19 @@ mod tests {
             Some("version=1\n[a]\n4\n[b]\n2\n3\n")
         );
         assert_eq!(copy_of(dir.path(), "b").as_deref(), Some("2\n3\n"));
+    }
+
+    #[test]
+    fn an_unreadable_copy_is_replaced() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let dir = dir.path();
+        fs::write(dir.join("a"), "1\n").expect("write");
+        std::os::unix::fs::symlink(dir, dir.join(CHECKED_COPIES_FILE)).expect("links");
+        let found = FileAndCopy::read(dir, "a").expect("reads");
+        assert_eq!((found.original.as_deref(), found.copy), (Some("1\n"), None));
+        let repaired = CheckpointWriter::default().repair(dir, "a", "1\n".to_owned());
+        repaired.expect("writes");
+        assert_eq!(copy_of(dir, "a").as_deref(), Some("1\n"));
     }
 
     #[test]

@@ -103,6 +103,8 @@ struct JournalSurvey {
     contents: JournalContents,
     /// Whether it has no files, or its list names one that is missing or cut.
     lacks_files: bool,
+    /// Whether the list of its files exists. Files without one may have been put back.
+    has_list: bool,
     /// Whether a token may be gone although its log was neither synced nor deleted.
     lacks_tokens: bool,
     /// Whether an earlier startup has kept it.
@@ -200,6 +202,7 @@ impl JournalSurvey {
             members,
             contents,
             lacks_files,
+            has_list: dir.join(id.list_file_name()).exists(),
             lacks_tokens,
             was_kept,
             // If copies have brought several journals together, it is unknown which is the newest.
@@ -231,8 +234,8 @@ impl JournalSurvey {
             lost.extend(writes.drain(..).map(|(log, _)| log));
         }
         // In the last run, an entry without a token belongs to a log that was synced or deleted.
-        let has_unclaimed =
-            writes.len() < self.contents.entries.len() && (!self.is_last_run || inputs.lacks_logs);
+        let has_unclaimed = writes.len() < self.contents.entries.len()
+            && (!self.is_last_run || !self.has_list || inputs.lacks_logs);
         // Its marker protects files that are put back from removal.
         let awaits_files = self.was_kept && self.paths.is_empty();
         let missing_groups = if self.lacks_files {

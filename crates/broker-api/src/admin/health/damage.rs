@@ -104,6 +104,7 @@ fn kept_journal(broker: &BrokerIntegrity) -> HealthProblem {
             "Broker {} could not replay a journal completely, and keeps {files}.",
             broker.broker_id
         ),
-        "The files may hold acknowledged records. Read them with `ottla dump-log FILE`, and remove them if no records are missing.",
+        "The files may hold acknowledged records. Read them with `ottla dump-log FILE`, and remove them if no records are missing. \
+         No later start replays them, so produce any missing records again.",
     )
 }

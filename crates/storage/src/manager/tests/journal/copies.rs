@@ -80,6 +80,21 @@ fn a_journal_that_is_put_back_is_kept_and_changes_no_log() {
 }
 
 #[test]
+fn files_of_a_replayed_journal_that_are_put_back_are_kept() {
+    let fixture = after_power_loss();
+    let journal = save(fixture.dir.path(), JOURNAL);
+    let (dir, manager, _) = fixture.crash();
+    drop(manager);
+    let is_group_file = |path: &Path| path.to_string_lossy().ends_with(JOURNAL);
+    let files: SavedFiles = journal
+        .into_iter()
+        .filter(|(path, _)| is_group_file(path))
+        .collect();
+    put_back(&files);
+    assert_eq!(open(dir.path()).0.kept_journal_files().len(), files.len());
+}
+
+#[test]
 fn either_the_token_or_the_owner_file_is_enough() {
     for file in [TOKEN, "journal-owner"] {
         let fixture = after_power_loss();
