@@ -99,10 +99,7 @@ suite restart default "kcat python3" "a rolling restart under load"
 suite_restart() { tests/upgrade/run.sh; }
 
 suite system default "openssl strace $python_tools" "tests/system, without its slow tests"
-suite_system() {
-  tests/system/run.sh -m 'not slow and not release'
-  tests/rest/run.sh api
-}
+suite_system() { tests/system/run.sh -m 'not slow and not release'; }
 
 suite damage default "strace $python_tools" "damaged files, and a sample of the damage matrix"
 suite_damage() {
@@ -237,8 +234,8 @@ suite_damage_full() {
   tests/damage/run.sh matrix --snapshots --only 'killed first .*[*][.]checkpoint any (flipped|truncated|emptied|removed) leader'
 }
 
-suite rest-failover full "nginx $client_tools" "HTTP consumers behind a load balancer while brokers are killed"
-suite_rest_failover() { tests/rest/run.sh failover; }
+suite rest full "nginx java javac mvn $python_tools" "HTTP consumers behind a load balancer while brokers are killed"
+suite_rest() { slow_tests rest; }
 
 suite clients-full full "go $client_tools" "every client scenario, and the comparisons with Kafka"
 suite_clients_full() {

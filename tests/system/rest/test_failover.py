@@ -7,15 +7,18 @@ import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 
 import java_tools
 import pytest
 import requests
 from confluent_kafka.admin import AdminClient
-from own_cluster import OwnCluster, free_base_port
 
-from rest.client import RestClient, ottla, wait_for
+from rest.client import RestClient
+from support.cluster import Cluster
+from support.waiting import wait_for
+
+pytestmark = [pytest.mark.slow, pytest.mark.kafka]
 
 NAME = "orders"
 # Without a master process, nginx keeps its user, but as root it still looks up the configured one.
@@ -32,9 +35,8 @@ http {
 
 @pytest.fixture
 def cluster():
-    with closing(OwnCluster(settings=["offsets.topic.num.partitions=3"])) as cluster:
-        cluster.start()
-        ottla(cluster.bootstrap, "topics", "create", NAME, "-p", "6", "-r", "3")
+    with Cluster(settings={"offsets.topic.num.partitions": 3}) as cluster:
+        cluster.ottla("topics", "create", NAME, "-p", "6", "-r", "3")
         yield cluster
 
 
@@ -71,7 +73,7 @@ def retried(rest, *request):
             return None
         return [response] if response.status_code < 500 else None
 
-    return wait_for(attempt)[0]
+    return wait_for("a status below 500", attempt)[0]
 
 
 def test_a_manual_instance_keeps_its_latest_start_when_the_coordinator_dies(cluster):
@@ -79,7 +81,7 @@ def test_a_manual_instance_keeps_its_latest_start_when_the_coordinator_dies(clus
     rest.produce(NAME, ["old"])
     settings = {"name": "reader", "format": "json", "auto.offset.reset": "latest", "auto.commit.enable": False}
     instance = rest.subscribe(NAME, settings)
-    first = wait_for(lambda: rest.produce(NAME, [next(numbers)]) and rest.call("GET", f"{instance}/records"))[0]
+    first = wait_for("a new record", lambda: rest.produce(NAME, [next(numbers)]) and rest.call("GET", f"{instance}/records"))[0]
     cluster.kill(describe_group(cluster).coordinator.id)
     retried(rest, "POST", f"/consumers/{NAME}", settings).raise_for_status()
     retried(rest, "POST", f"{instance}/subscription", {"topics": [NAME]}).raise_for_status()
@@ -91,16 +93,16 @@ def test_a_frozen_leader_delays_no_poll_for_long(cluster):
     for partition in range(6):
         rest.produce(NAME, [partition], partition)
     instance, values = rest.subscribe(NAME, {"auto.commit.enable": False}), []
-    wait_for(lambda: values.extend(rest.values(instance)) or len(values) == 6)
+    wait_for("a record of each partition", lambda: values.extend(rest.values(instance)) or len(values) == 6)
     coordinator = describe_group(cluster).coordinator.id
     rest, frozen = RestClient(rest.addresses[coordinator - 1]), coordinator % 3 + 1
     assert frozen in {partition["leader"] for partition in rest.call("GET", f"/topics/{NAME}/partitions")}
     assert rest.call("GET", f"{instance}/records?timeout=0") == []
-    cluster.signal(frozen, signal.SIGSTOP)
+    cluster.processes[frozen].send_signal(signal.SIGSTOP)
     try:
         response = rest.send("GET", f"{instance}/records?timeout=100")
     finally:
-        cluster.signal(frozen, signal.SIGCONT)
+        cluster.processes[frozen].send_signal(signal.SIGCONT)
     assert response.json() == []
     # A round gives up on a leader after five seconds if the request has the time.
     assert response.elapsed.total_seconds() < 4
@@ -136,7 +138,7 @@ def read_java(process, values):
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
 def test_two_instances_behind_nginx_share_a_group_with_java(cluster, tmp_path, protocol):
-    address = f"127.0.0.1:{free_base_port()}"
+    address = f"127.0.0.1:{cluster.reserve_port()}"
     (tmp_path / "nginx.conf").write_text(NGINX % (" ".join(f"server {broker};" for broker in cluster.bootstrap.split(",")), address))
     rest, written, read = RestClient(address), [], {"automatic": [], "manual": [], "java": []}
     stop_producing, stop = threading.Event(), threading.Event()
@@ -153,11 +155,11 @@ def test_two_instances_behind_nginx_share_a_group_with_java(cluster, tmp_path, p
 
         def wait_until_all_consume():
             newest = len(written) + 300
-            wait_for(lambda: all(max(values, default=0) > newest for values in read.values()))
+            wait_for("new records for every member", lambda: all(max(values, default=0) > newest for values in read.values()))
 
         wait_until_all_consume()
         for role in ("another broker", "the coordinator"):
-            cluster.start()
+            cluster.resume()
             coordinator, began = describe_group(cluster).coordinator.id, time.monotonic()
             cluster.kill(coordinator if role == "the coordinator" else coordinator % 3 + 1)
             wait_until_all_consume()
@@ -165,7 +167,7 @@ def test_two_instances_behind_nginx_share_a_group_with_java(cluster, tmp_path, p
         assert len(describe_group(cluster).members) == 3
         stop_producing.set()
         producer.result()
-        wait_for(lambda: set(written) == set().union(*read.values()))
+        wait_for("every record", lambda: set(written) == set().union(*read.values()))
         stop.set()
         for consumer in consumers:
             consumer.result()

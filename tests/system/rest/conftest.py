@@ -1,35 +1,34 @@
 """Two brokers with logins and ACLs. Every second request of a consumer is forwarded."""
 
 import uuid
-from contextlib import closing
 
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
-from own_cluster import OwnCluster
 
-from rest.client import ADMIN_LOGIN, RestClient, ottla, wait_for
+from rest.client import ADMIN_LOGIN, RestClient
+from support.cluster import Cluster
+from support.waiting import wait_for
 
 USERS = " ".join(f'user_{name}="secret"' for name in ("admin", "alice", "throttled"))
-SETTINGS = [
-    "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT",
-    "sasl.enabled.mechanisms=PLAIN",
-    f"listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required {USERS};",
-    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    "super.users=User:admin;User:throttled;User:ANONYMOUS",
-    "auto.create.topics.enable=false",
-    "offsets.topic.num.partitions=2",
-    "offsets.topic.replication.factor=2",
-    "transaction.state.log.num.partitions=1",
-    "transaction.state.log.replication.factor=2",
+SETTINGS = {
+    "listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT",
+    "sasl.enabled.mechanisms": "PLAIN",
+    "listener.name.plaintext.plain.sasl.jaas.config": f"org.apache.kafka.common.security.plain.PlainLoginModule required {USERS};",
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:admin;User:throttled;User:ANONYMOUS",
+    "auto.create.topics.enable": "false",
+    "offsets.topic.num.partitions": 2,
+    "offsets.topic.replication.factor": 2,
+    "transaction.state.log.num.partitions": 1,
+    "transaction.state.log.replication.factor": 2,
     # A busy machine must not move a coordinator, which would lose its instances.
-    "broker.session.timeout.ms=60000",
-]
+    "broker.session.timeout.ms": 60000,
+}
 
 
 @pytest.fixture(scope="session")
 def cluster():
-    with closing(OwnCluster(brokers=2, settings=SETTINGS)) as cluster:
-        cluster.start()
+    with Cluster(brokers=2, settings=SETTINGS) as cluster:
         yield cluster
 
 
@@ -49,7 +48,7 @@ def command(cluster, tmp_path):
     login = tmp_path / "admin.properties"
     module = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="secret";'
     login.write_text(f"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={module}\n")
-    return lambda line: ottla(cluster.bootstrap, *line.split(), "--command-config", login)
+    return lambda line: cluster.ottla(*line.split(), "--command-config", login).stdout
 
 
 @pytest.fixture
@@ -61,5 +60,5 @@ def rest(cluster):
 def topic(admin, rest):
     name = uuid.uuid4().hex
     admin.create_topics([NewTopic(name, 2, 1)])[name].result()
-    wait_for(lambda: all(rest.send("GET", f"/topics/{name}/partitions/{partition}/offsets") for partition in (0, 0, 1, 1)))
+    wait_for("the topic on both brokers", lambda: all(rest.send("GET", f"/topics/{name}/partitions/{partition}/offsets") for partition in (0, 0, 1, 1)))
     return name

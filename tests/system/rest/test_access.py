@@ -2,14 +2,15 @@
 
 import json
 
-from rest.client import RestClient, wait_for
+from rest.client import RestClient
+from support.waiting import wait_for
 
 RECORDS = {"records": [{"value": 1}]}
 
 
 def wait_for_code(client, code, *request):
     """Waits until every broker responds with this error code, or without one."""
-    wait_for(lambda: all(client.error(*request) == code for _ in client.addresses))
+    wait_for("the error code", lambda: all(client.error(*request) == code for _ in client.addresses))
 
 
 def test_each_request_has_its_callers_permissions(cluster, rest, command, topic):
@@ -37,7 +38,7 @@ def test_a_consumer_over_its_quota_gets_no_records(cluster, rest, command, topic
     instance = client.subscribe(topic)
     rest.produce(topic, ["x" * 1000] * 100)
     assert client.values(instance, "max_bytes=1")
-    wait_for(lambda: client.call("GET", f"{instance}/records?timeout=50&max_bytes=1") == [])
+    wait_for("a throttled poll", lambda: client.call("GET", f"{instance}/records?timeout=50&max_bytes=1") == [])
     command("quotas remove --user throttled")
     assert client.values(instance)
 

@@ -19,7 +19,7 @@ from confluent_kafka.schema_registry.protobuf import (
 from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import descriptor_pb2, message_factory
 
-from rest.client import TIMEOUT, wait_for
+from support.waiting import TIMEOUT, wait_for
 
 PROTO_FILE = descriptor_pb2.FileDescriptorProto(name="place.proto", syntax="proto3")
 PROTO_FILE.message_type.add(name="Place").field.add(name="zip_code", number=1, label="LABEL_OPTIONAL", type="TYPE_INT64")
@@ -123,7 +123,7 @@ def test_a_request_with_an_invalid_record_writes_nothing(rest, topic):
 
 def test_a_partial_write_is_not_a_success(rest, command, topic):
     command(f"configs alter --topic {topic} --set confluent.value.schema.validation=true")
-    wait_for(lambda: all(rest.call("GET", f"/topics/{topic}")["configs"]["confluent.value.schema.validation"] == "true" for _ in rest.addresses))
+    wait_for("the configuration", lambda: all(rest.call("GET", f"/topics/{topic}")["configs"]["confluent.value.schema.validation"] == "true" for _ in rest.addresses))
     assert [report["error_code"] for report in produce_v3(rest, topic, '{"value": {"type": "JSON", "data": 1}} {}')] == [422, 503]
     response = rest.send("POST", f"/topics/{topic}", {"records": [{"value": 1, "partition": 1}, {"value": None, "partition": 0}]})
     assert response.status_code == 422

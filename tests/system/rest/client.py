@@ -1,29 +1,13 @@
 """An HTTP client that sends each request to the next broker, as a load balancer would."""
 
 import itertools
-import os
-import subprocess
-import time
 from urllib.parse import urlsplit
 
 import requests
 
-TIMEOUT = 120
+from support.waiting import TIMEOUT
+
 ADMIN_LOGIN = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "admin", "sasl.password": "secret"}
-
-
-def wait_for(probe):
-    """Repeats a request until its result is true, and returns that result."""
-    deadline = time.monotonic() + TIMEOUT
-    while not (result := probe()):
-        assert time.monotonic() < deadline, f"timed out with {result!r}"
-        time.sleep(0.05)
-    return result
-
-
-def ottla(bootstrap, *arguments):
-    command = [os.environ["OTTLA_BIN"], *arguments, "-b", bootstrap]
-    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
 class RestClient:

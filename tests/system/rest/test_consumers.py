@@ -2,19 +2,19 @@
 
 import base64
 from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
-from contextlib import closing
 
 from confluent_kafka import Producer
-from own_cluster import OwnCluster
 
-from rest.client import TIMEOUT, RestClient, wait_for
+from rest.client import RestClient
+from support.cluster import Cluster
+from support.waiting import TIMEOUT, wait_for
 
 
 def test_automatic_commits_cover_only_earlier_responses(rest, topic):
     rest.produce(topic, ["a", "b", "c"])
     instance = rest.subscribe(topic)
     assert [rest.values(instance, "max_bytes=1") for _ in range(2)] == [["a"], ["b"]]
-    wait_for(lambda: rest.committed(instance, topic) == [1])
+    wait_for("the commit", lambda: rest.committed(instance, topic) == [1])
     rest.call("DELETE", instance)
     assert rest.error("GET", f"{instance}/records") == 40403
     assert rest.values(rest.subscribe(topic)) == ["c"]
@@ -25,7 +25,7 @@ def test_a_repeated_request_id_returns_a_lost_response_again(rest, topic):
     instance = rest.subscribe(topic)
     responses = [rest.values(instance, f"max_bytes=1&request_id={number}") for number in (1, 2, 2, 2)]
     assert responses == [["a"], ["b"], ["b"], ["b"]]
-    wait_for(lambda: rest.committed(instance, topic) == [1])
+    wait_for("the commit", lambda: rest.committed(instance, topic) == [1])
     assert rest.values(instance, "request_id=3") == ["c"]
 
 
@@ -40,8 +40,7 @@ def test_of_two_waiting_requests_with_one_id_only_the_later_gets_records(rest, t
 
 def test_a_response_shrinks_to_the_free_client_memory():
     budget, value = 16 << 20, base64.b64encode(bytes(1_000_000)).decode()
-    with closing(OwnCluster(brokers=1, settings=[f"ottla.client.memory.bytes={budget}"])) as cluster:
-        cluster.start()
+    with Cluster(brokers=1, settings={"ottla.client.memory.bytes": budget}) as cluster:
         rest = RestClient(cluster.bootstrap)
         for _ in range(8):
             rest.call("POST", "/topics/large/partitions/0", {"records": [{"value": value}]}, "binary")
@@ -50,14 +49,14 @@ def test_a_response_shrinks_to_the_free_client_memory():
         # The fetched batches are in memory while their JSON is built.
         assert 8 * 1_000_000 + len(response.content) <= budget
         records = response.json()
-        wait_for(lambda: records.extend(rest.records(instance)) or len(records) >= 8)
+        wait_for("all records", lambda: records.extend(rest.records(instance)) or len(records) >= 8)
         assert [record["offset"] for record in records] == list(range(8))
 
 
 def test_the_latest_offset_is_committed_at_the_start(rest, topic):
     rest.produce(topic, ["old"])
     instance = rest.subscribe(topic, {"auto.offset.reset": None})
-    wait_for(lambda: rest.committed(instance, topic) == [1])
+    wait_for("the commit", lambda: rest.committed(instance, topic) == [1])
     rest.produce(topic, ["new"])
     assert rest.values(instance) == ["new"]
 
@@ -99,7 +98,7 @@ def test_an_idle_instance_blocks_no_rebalance(rest, topic):
     assert rest.error("POST", f"{second}/subscription", {"topic_pattern": "("}) == 422
     rest.call("POST", f"{second}/subscription", {"topic_pattern": f"{topic[:20]}.*"})
     assert rest.call("GET", f"{second}/subscription") == {"topics": [topic]}
-    wait_for(lambda: len(rest.call("GET", f"{second}/assignments")["partitions"]) == 1)
+    wait_for("the assignment", lambda: len(rest.call("GET", f"{second}/assignments")["partitions"]) == 1)
 
 
 def test_concurrent_requests_return_each_record_once(rest, topic):
