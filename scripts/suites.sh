@@ -37,6 +37,7 @@ use_release_build() {
 }
 
 slow_tests() { tests/system/run.sh -m 'slow and not release and not isolated' "$@"; }
+damage_matrix() { tests/system/run.sh --module storage.matrix "$@"; }
 
 # These run while the binaries are built. They must not build with cargo, or change Rust sources.
 stage=sources
@@ -101,16 +102,8 @@ suite_restart() { tests/upgrade/run.sh; }
 suite system default "openssl strace $python_tools" "tests/system, without its slow tests"
 suite_system() { tests/system/run.sh -m 'not slow and not release'; }
 
-suite damage default "strace $python_tools" "damaged files, and a sample of the damage matrix"
-suite_damage() {
-  tests/damage/run.sh matrix --rounds 2 --cases 40
-  local status=0
-  tests/damage/run.sh --pattern 'test_[!a-m]*.py' >"$work/second-half" 2>&1 &
-  tests/damage/run.sh --pattern 'test_[a-m]*.py' || status=$?
-  wait $! || status=$?
-  cat "$work/second-half"
-  return $status
-}
+suite matrix default "$python_tools" "a sample of the damage matrix"
+suite_matrix() { damage_matrix --rounds 2 --cases 40; }
 
 suite clients default "$client_tools" "stock clients, Kafka's tools, logins and a mirror link from Kafka"
 suite_clients() { tests/clients/run.sh; }
@@ -228,10 +221,13 @@ suite_tiering() {
   tests/system/run.sh --isolated
 }
 
-suite damage-full full "$python_tools" "16 rounds of the damage matrix for each of replicas, brokers and controllers"
-suite_damage_full() {
-  tests/damage/run.sh matrix --rounds 16 --seed "$CLIENTS_SEED"
-  tests/damage/run.sh matrix --snapshots --only 'killed first .*[*][.]checkpoint any (flipped|truncated|emptied|removed) leader'
+suite storage full "strace $python_tools" "elections, copies and removed directories after damage"
+suite_storage() { slow_tests storage; }
+
+suite matrix-full full "$python_tools" "16 rounds of the damage matrix for each of replicas, brokers and controllers"
+suite_matrix_full() {
+  damage_matrix --rounds 16 --seed "$CLIENTS_SEED"
+  damage_matrix --snapshots --only 'killed first .*[*][.]checkpoint any (flipped|truncated|emptied|removed) leader'
 }
 
 suite rest full "nginx java javac mvn $python_tools" "HTTP consumers behind a load balancer while brokers are killed"
@@ -305,7 +301,7 @@ suite_mutations() { scripts/mutations.py; }
 suite whole-matrix extra "$python_tools" "every round of the damage matrix; this takes hours"
 suite_whole_matrix() {
   use_release_build
-  tests/damage/run.sh matrix
+  damage_matrix
 }
 
 suite fuzz extra "rustup cargo-fuzz" "one minute of each fuzz target"

@@ -4,14 +4,20 @@ import re
 import shutil
 import unittest
 
+import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
-from fixture import TIMEOUT, Cluster, decode, stored_batches, wait_for
 from kafka.protocol.admin import AlterReplicaLogDirsRequest
 from kafka.protocol.consumer import OffsetFetchRequest
 from kafka.record.util import calc_crc32c
-from test_elections import wait_for_doctor
-from test_repair import damage
-from test_unchecked_fields import hours_ago
+
+from storage.test_elections import wait_for_doctor
+from storage.test_repair import damage
+from storage.test_unchecked_fields import hours_ago
+from support.cluster import Cluster
+from support.segments import decode, stored_batches
+from support.waiting import TIMEOUT, wait_for
+
+pytestmark = pytest.mark.slow
 
 COORDINATOR_LOAD_IN_PROGRESS = 14
 SETTINGS = {"ottla.scrub.bytes.per.second": 0, "log.cleaner.backoff.ms": 200, "min.insync.replicas": 1}

@@ -2,11 +2,11 @@
 
 import re
 import shutil
-from pathlib import Path
 
-from fixture import flip_bit, stored_batches
+from support.paths import ROOT
+from support.segments import flip_bit, stored_batches
 
-PAGE = Path(__file__).resolve().parents[2] / "docs/internals/files.md"
+PAGE = ROOT / "docs/internals/files.md"
 
 
 def declared(heading):

@@ -4,6 +4,7 @@ import json
 import shutil
 import unittest
 
+import pytest
 from confluent_kafka import (
     OFFSET_INVALID,
     Consumer,
@@ -12,7 +13,9 @@ from confluent_kafka import (
     TopicPartition,
 )
 from confluent_kafka.admin import AdminClient
-from fixture import TIMEOUT, Cluster, wait_for
+
+from support.cluster import Cluster
+from support.waiting import TIMEOUT, wait_for
 
 
 class Undelete(unittest.TestCase):
@@ -207,6 +210,7 @@ class Undelete(unittest.TestCase):
         self.assertIn("ledger", self.deleted())
 
 
+@pytest.mark.slow
 class TieredStorage(unittest.TestCase):
     def test_a_restore_from_the_store_does_not_purge_local_records(self):
         cluster = Cluster(brokers=1, settings={"ottla.disk.reserve.bytes": 0})
@@ -228,6 +232,7 @@ class TieredStorage(unittest.TestCase):
             self.assertEqual(cluster.read("orders"), records)
 
 
+@pytest.mark.slow
 class Authorization(unittest.TestCase):
     def test_restoring_needs_create_and_delete_on_the_name(self):
         settings = {

@@ -5,7 +5,10 @@ import time
 import unittest
 
 from confluent_kafka import KafkaError, Message, Producer
-from fixture import TIMEOUT, Cluster, Record, flip_bit, wait_for
+
+from support.cluster import Cluster
+from support.segments import Record, flip_bit
+from support.waiting import TIMEOUT, wait_for
 
 TOPICS = ("first", "second")
 DAMAGED_JOURNAL = "the journal is damaged or missing"

@@ -3,9 +3,13 @@
 import shutil
 import unittest
 
+import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
-from fixture import TIMEOUT, Cluster, decode, flip_bit, stored_batches, wait_for
 from kafka.protocol.admin import AlterReplicaLogDirsRequest
+
+from support.cluster import Cluster
+from support.segments import decode, flip_bit, stored_batches
+from support.waiting import TIMEOUT, wait_for
 
 CORRUPT_MESSAGE = 2
 KAFKA_STORAGE_ERROR = 56
@@ -22,6 +26,7 @@ def metric(cluster, broker, name):
     return sum(float(line.split()[-1]) for line in lines if line.startswith(name))
 
 
+@pytest.mark.slow
 class RemovedDirectoryTest(unittest.TestCase):
     def test_the_doctor_and_the_scrubber_restore_a_directory_that_is_removed_under_a_running_broker(self):
         for scrub_rate in (0, 4 << 20):

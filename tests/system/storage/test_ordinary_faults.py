@@ -4,7 +4,12 @@ import shutil
 import subprocess
 import unittest
 
-from fixture import Cluster, wait_for
+import pytest
+
+from support.cluster import Cluster
+from support.waiting import wait_for
+
+pytestmark = pytest.mark.slow
 
 
 def strays(cluster):

@@ -3,7 +3,13 @@
 import shutil
 import unittest
 
-from fixture import HOUR_MS, Cluster, decode, poll, wait_for
+import pytest
+
+from support.cluster import HOUR_MS, Cluster
+from support.segments import decode
+from support.waiting import poll, wait_for
+
+pytestmark = pytest.mark.slow
 
 
 def snapshot(cluster, broker):

@@ -17,7 +17,10 @@ from confluent_kafka.admin import (
     ConfigResource,
     NewTopic,
 )
-from fixture import HOUR_MS, TIMEOUT, Record, wait_for
+
+from support.cluster import HOUR_MS
+from support.segments import Record
+from support.waiting import TIMEOUT, wait_for
 
 LOG_START = 4
 CONFIGS = {"segment.ms": HOUR_MS, "message.timestamp.after.max.ms": 100 * HOUR_MS, "min.insync.replicas": 2}

@@ -4,8 +4,14 @@ import unittest
 from collections.abc import Callable
 from pathlib import Path
 
-from fixture import Cluster, flip_bit, wait_for
+import pytest
 from kafka.protocol.admin import AlterReplicaLogDirsRequest
+
+from support.cluster import Cluster
+from support.segments import flip_bit
+from support.waiting import wait_for
+
+pytestmark = pytest.mark.slow
 
 RATE = "replica.alter.log.dirs.io.max.bytes.per.second"
 

@@ -15,7 +15,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
-from file_kinds import (
+from storage.file_kinds import (
     BROKER_FILES,
     CONTROLLER_FILES,
     REPLICA_FILES,
@@ -23,8 +23,10 @@ from file_kinds import (
     damage_kinds,
     files_by_kind,
 )
-from fixture import Cluster, decode, poll, stored_batches, wait_for
-from workload import LOG_START, Workload, is_compacted, latest_values
+from storage.workload import LOG_START, Workload, is_compacted, latest_values
+from support.cluster import Cluster
+from support.segments import decode, stored_batches
+from support.waiting import poll, wait_for
 
 BROKER = 1
 ASSIGNMENTS = {"leader": [1, 2, 3], "follower": [2, 1, 3]}

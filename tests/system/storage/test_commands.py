@@ -3,7 +3,9 @@
 import json
 import unittest
 
-from fixture import Cluster, flip_bit, stored_batches, wait_for
+from support.cluster import Cluster
+from support.segments import flip_bit, stored_batches
+from support.waiting import wait_for
 
 
 class Commands(unittest.TestCase):

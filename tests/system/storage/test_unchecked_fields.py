@@ -4,7 +4,13 @@ import shutil
 import time
 import unittest
 
-from fixture import HOUR_MS, Cluster, decode, flip_bit, stored_batches, wait_for
+import pytest
+
+from support.cluster import HOUR_MS, Cluster
+from support.segments import decode, flip_bit, stored_batches
+from support.waiting import wait_for
+
+pytestmark = pytest.mark.slow
 
 SETTINGS = {
     "ottla.scrub.bytes.per.second": 0,
