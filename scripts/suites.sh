@@ -24,12 +24,6 @@ enforces_rust_lints() {
   return 1
 }
 
-lint_rust() {
-  local level=--cap-lints=warn
-  if enforces_rust_lints; then level=--deny=warnings; fi
-  nice -n 19 cargo clippy "$@" --locked --quiet -- $level
-}
-
 # The default suites test the development build, with its assertions. The long ones would take many times as long with it.
 use_release_build() {
   [ -n "$given_binary" ] || cargo build --quiet --locked --release --workspace --bin ottla --bin chaos
@@ -114,8 +108,12 @@ suite_browser() { tests/console/run.sh --short; }
 # A run of all suites starts these at a low priority: clippy after the Rust tests are compiled, and the simulator after clippy.
 stage=background
 
-suite clippy default clippy "Rust lints, except in the crates' tests"
-suite_clippy() { lint_rust "${as_tested[@]}"; }
+suite clippy default clippy "Rust lints"
+suite_clippy() {
+  local level=--cap-lints=warn
+  if enforces_rust_lints; then level=--deny=warnings; fi
+  nice -n 19 cargo clippy --workspace --all-targets --locked --quiet -- $level
+}
 
 suite simulator default "glibc nm git python3" "some seeds of the simulator, its C library imports, and that its mutations apply"
 suite_simulator() {
@@ -157,9 +155,6 @@ suite_chaos() {
   scripts/chaos.sh --debug --seconds 30 --seed 1
   scripts/chaos.sh --debug --control
 }
-
-suite clippy-tests full clippy "Rust lints in the crates' tests, which take longer than the product's"
-suite_clippy_tests() { lint_rust --workspace --all-targets; }
 
 suite rustdoc full "" "the links and examples in the crates' documentation"
 suite_rustdoc() {
