@@ -3,11 +3,22 @@
 import base64
 from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
 
+import pytest
 from confluent_kafka import Producer
 
 from rest.client import RestClient
 from support.cluster import Cluster
 from support.waiting import TIMEOUT, wait_for
+
+MANUAL_LATEST = {"auto.offset.reset": "latest", "auto.commit.enable": False}
+
+
+def assign(rest, topic, partitions=(0,)):
+    """Creates an instance with `MANUAL_LATEST`, and returns its path."""
+    name = rest.call("POST", f"/consumers/{topic}", {"format": "json", **MANUAL_LATEST})["instance_id"]
+    instance = f"/consumers/{topic}/instances/{name}"
+    rest.call("POST", f"{instance}/assignments", {"partitions": [{"topic": topic, "partition": partition} for partition in partitions]})
+    return instance
 
 
 def test_automatic_commits_cover_only_earlier_responses(rest, topic):
@@ -27,6 +38,24 @@ def test_a_repeated_request_id_returns_a_lost_response_again(rest, topic):
     assert responses == [["a"], ["b"], ["b"], ["b"]]
     wait_for("the commit", lambda: rest.committed(instance, topic) == [1])
     assert rest.values(instance, "request_id=3") == ["c"]
+
+
+def test_a_stale_request_id_is_refused_and_changes_nothing(rest, topic):
+    rest.produce(topic, range(5))
+    instance = rest.subscribe(topic)
+    assert [rest.values(instance, f"max_bytes=1&request_id={number}") for number in (1, 2, 3)] == [[0], [1], [2]]
+    assert rest.error("GET", f"{instance}/records?request_id=2") == 40903
+    assert [rest.values(instance, f"max_bytes=1&request_id={number}") for number in (3, 4)] == [[2], [3]]
+
+
+@pytest.mark.parametrize(("is_explicit", "repeated"), [(True, [1]), (False, [2])])
+def test_only_an_empty_commit_acknowledges_a_numbered_response(rest, topic, is_explicit, repeated):
+    rest.produce(topic, range(3))
+    instance = rest.subscribe(topic, {"auto.commit.enable": False})
+    assert [rest.values(instance, f"max_bytes=1&request_id={number}") for number in (1, 2)] == [[0], [1]]
+    rest.call("POST", f"{instance}/offsets", {"offsets": [{"topic": topic, "partition": 0, "offset": 0}]} if is_explicit else None)
+    assert rest.values(instance, "max_bytes=1&request_id=2") == repeated
+    assert rest.committed(instance, topic) == repeated
 
 
 def test_of_two_waiting_requests_with_one_id_only_the_later_gets_records(rest, topic):
@@ -59,6 +88,40 @@ def test_the_latest_offset_is_committed_at_the_start(rest, topic):
     wait_for("the commit", lambda: rest.committed(instance, topic) == [1])
     rest.produce(topic, ["new"])
     assert rest.values(instance) == ["new"]
+
+
+def test_a_manual_instance_that_returned_nothing_commits_nothing(rest, topic):
+    rest.produce(topic, ["old"])
+    instance = rest.subscribe(topic, MANUAL_LATEST)
+    wait_for("the assignment", lambda: rest.call("GET", f"{instance}/assignments")["partitions"])
+    assert rest.call("GET", f"{instance}/records?timeout=0") == []
+    rest.call("DELETE", instance)
+    instance = rest.subscribe(topic, {"auto.commit.enable": False})
+    assert rest.committed(instance, topic) == []
+    assert rest.values(instance) == ["old"]
+
+
+def test_a_manual_instance_commits_no_start_after_a_seek(rest, topic):
+    rest.produce(topic, range(10))
+    instance = assign(rest, topic)
+    rest.call("POST", f"{instance}/positions/beginning", {"partitions": []})
+    assert (rest.values(instance, "max_bytes=2"), rest.committed(instance, topic)) == ([0, 1], [])
+
+
+def test_a_manual_instance_commits_its_start_with_the_partitions_first_record(rest, topic):
+    rest.produce(topic, ["old"])
+    instance = assign(rest, topic, (0, 1))
+    for partition, committed in [(1, []), (0, [1]), (0, [1])]:
+        rest.produce(topic, ["new"], partition)
+        assert (rest.values(instance), rest.committed(instance, topic)) == (["new"], committed)
+
+
+def test_a_start_does_not_replace_the_commit_of_another_instance(rest, topic):
+    rest.produce(topic, range(5))
+    instance, other = assign(rest, topic), assign(rest, topic)
+    rest.call("POST", f"{other}/offsets", {"offsets": [{"topic": topic, "partition": 0, "offset": 1}]})
+    rest.produce(topic, ["new"])
+    assert (rest.values(instance), rest.committed(instance, topic)) == (["new"], [2])
 
 
 def test_manual_assignments_commits_and_positions(rest, topic):

@@ -6,7 +6,7 @@ import signal
 import subprocess
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack
 
 import java_tools
@@ -106,6 +106,54 @@ def test_a_frozen_leader_delays_no_poll_for_long(cluster):
     assert response.json() == []
     # A round gives up on a leader after five seconds if the request has the time.
     assert response.elapsed.total_seconds() < 4
+
+
+def remote_partition(cluster, rest, topic):
+    """A client of the group's coordinator, a partition that another broker leads, and that broker."""
+    coordinator = describe_group(cluster).coordinator.id
+    rest = RestClient(rest.addresses[coordinator - 1])
+    found = next(found for found in rest.call("GET", f"/topics/{topic}/partitions") if found["leader"] != coordinator)
+    return rest, found["partition"], found["leader"]
+
+
+def test_a_leader_that_is_always_slow_is_read_in_the_end(cluster):
+    rest = RestClient(cluster.bootstrap)
+    instance = rest.subscribe(NAME)
+    wait_for("the assignment", lambda: rest.call("GET", f"{instance}/assignments")["partitions"])
+    rest, partition, leader = remote_partition(cluster, rest, NAME)
+    assert rest.call("GET", f"{instance}/records?timeout=0") == []
+    rest.produce(NAME, ["slow"], partition)
+
+    def poll_while_the_leader_stalls():
+        with ThreadPoolExecutor(1) as threads:
+            cluster.processes[leader].send_signal(signal.SIGSTOP)
+            try:
+                request = threads.submit(rest.call, "GET", f"{instance}/records?timeout=0")
+                # The leader's delay, which is longer than the first grace.
+                wait([request], 1.5)
+            finally:
+                cluster.processes[leader].send_signal(signal.SIGCONT)
+            return [record["value"] for record in request.result()]
+
+    assert ["slow"] in (poll_while_the_leader_stalls() for _ in range(5))
+
+
+def test_a_start_that_is_found_late_does_not_replace_a_manual_commit(cluster):
+    rest, topic = RestClient(cluster.bootstrap), "single"
+    cluster.ottla("topics", "create", topic, "-p", "3", "-r", "1")
+    instance = rest.subscribe(NAME, {"auto.offset.reset": "latest", "auto.commit.enable": False})
+    rest, partition, leader = remote_partition(cluster, rest, topic)
+    rest.call("DELETE", f"{instance}/subscription")
+    rest.produce(topic, range(5), partition)
+    wanted = {"topic": topic, "partition": partition}
+    cluster.kill(leader)
+    wait_for("the loss of the leader", lambda: rest.call("GET", f"/topics/{topic}/partitions/{partition}")["leader"] != leader)
+    rest.call("POST", f"{instance}/assignments", {"partitions": [wanted]})
+    retried(rest, "POST", f"{instance}/offsets", {"offsets": [{**wanted, "offset": 1}]}).raise_for_status()
+    cluster.resume()
+    write = ("POST", f"/topics/{topic}/partitions/{partition}", {"records": [{"value": "new"}]})
+    wait_for("a new record", lambda: retried(rest, *write) and rest.call("GET", f"{instance}/records"))
+    assert [found["offset"] for found in rest.call("GET", f"{instance}/offsets", {"partitions": [wanted]})["offsets"]] == [2]
 
 
 def produce(rest, written, stop):

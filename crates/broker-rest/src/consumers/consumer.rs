@@ -17,10 +17,11 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::delivery::DeliveryId;
+use super::poll::LEADER_GRACE;
 use super::positions::Position;
 use super::settings::ConsumerSettings;
 use crate::RestProxy;
-use crate::error::{RestError, RestResult};
+use crate::error::{RestError, RestErrorCode, RestResult};
 
 /// The interval of heartbeats and automatic commits. It is shorter than a client's, because a heartbeat stays in this process.
 pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -61,6 +62,9 @@ pub(super) struct Consumer {
     pub(super) unconfirmed: Option<Response>,
     /// The latest request for records that had a `request_id`. Its client has given up on all earlier ones.
     pub(super) latest_numbered: Option<DeliveryId>,
+    highest_request_id: Option<u64>,
+    /// How long a leader that does not respond may delay the end of a request for records.
+    pub(super) leader_grace: Duration,
     /// The number of reads, which selects the partition that goes first.
     pub(super) reads: usize,
     pub(super) last_request: Instant,
@@ -97,12 +101,27 @@ impl Consumer {
             revoked: BTreeSet::new(),
             unconfirmed: None,
             latest_numbered: None,
+            highest_request_id: None,
+            leader_grace: LEADER_GRACE,
             reads: 0,
             last_request: Instant::now(),
             last_response: Instant::now(),
             has_failed: false,
             is_removed: false,
         }
+    }
+
+    /// Refuses a request that a later one has overtaken, such as in a stalled broker. Nobody would read its records.
+    pub(super) fn accept_request_id(&mut self, request_id: u64) -> RestResult<()> {
+        if let Some(highest) = self.highest_request_id
+            && request_id < highest
+        {
+            return Err(RestErrorCode::IllegalState.error(format!(
+                "request_id={request_id} is out of date, because the instance has seen {highest}. Repeat that number, or send a higher one."
+            )));
+        }
+        self.highest_request_id = Some(request_id);
+        Ok(())
     }
 
     /// Moves the positions back if the last response did not reach the client. `request_id` is that of the current request.

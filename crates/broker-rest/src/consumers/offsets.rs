@@ -1,5 +1,7 @@
 //! Commits an instance's offsets, and finds the offsets at which it starts.
 
+use std::collections::BTreeMap;
+
 use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -80,7 +82,7 @@ impl Consumer {
         for offset in offsets {
             self.positions
                 .entry(offset.tp)
-                .and_modify(|position| (position.to_commit, position.start_to_commit) = (None, None));
+                .and_modify(Position::mark_committed);
         }
         Ok(())
     }
@@ -103,24 +105,63 @@ impl Consumer {
         self.commit(offsets).await
     }
 
-    /// Commits the processed records, or with manual commits only the starts that `latest` chose. As in Kafka's consumer, a
-    /// commit that the group refuses does not stop the instance.
+    /// Commits the processed records, unless the client commits manually.
     pub(super) async fn auto_commit(&mut self) -> RestResult<()> {
-        let cursor_of: fn(&Position) -> _ = if self.settings.auto_commit {
-            |position| position.to_commit.or(position.start_to_commit)
-        } else {
-            |position| position.start_to_commit
-        };
-        if let Err(error) = self.commit_positions(cursor_of).await {
-            if error.is_retriable() {
-                return Err(error);
-            }
-            tracing::debug!(member = ?self.member_id, ?error, "a REST consumer's automatic commit was refused");
+        if !self.settings.auto_commit {
+            return Ok(());
         }
-        for position in self.positions.values_mut() {
-            position.start_to_commit = None;
+        let result = self.commit_positions(|position| position.to_commit).await;
+        self.unless_refused(result)
+    }
+
+    /// Commits the starts that `latest` chose in `partitions`, whose records are about to be returned. An instance that replaces
+    /// this one would otherwise find a later end, and skip them. Every error is retriable.
+    pub(super) async fn commit_starts(&mut self, partitions: &[TopicPartition]) -> RestResult<()> {
+        let starts: BTreeMap<_, _> = partitions
+            .iter()
+            .filter_map(|tp| Some((*tp, self.positions.get(tp)?.start_to_commit?)))
+            .collect();
+        let result = self.commit_where_missing(&starts).await;
+        self.unless_refused(result)?;
+        for tp in starts.into_keys() {
+            self.positions.entry(tp).and_modify(|position| {
+                (position.is_new_to_group, position.start_to_commit) = (false, None);
+            });
         }
         Ok(())
+    }
+
+    /// Leaves out the partitions for which another client has committed since the instance found its start.
+    async fn commit_where_missing(&mut self, starts: &BTreeMap<TopicPartition, Cursor>) -> RestResult<()> {
+        if starts.is_empty() {
+            return Ok(());
+        }
+        let partitions: Vec<_> = starts.keys().copied().collect();
+        let (committed, mut commits) = (self.fetch_committed(&partitions).await?, Vec::new());
+        for (&tp, &cursor) in starts {
+            let found = committed
+                .get(&tp)
+                .ok_or_else(|| RestErrorCode::Unavailable.error("The group's offset is not known yet."))?;
+            if found.is_none() {
+                commits.push(PartitionCommit {
+                    tp,
+                    cursor,
+                    metadata: String::new(),
+                });
+            }
+        }
+        self.commit(commits).await
+    }
+
+    /// As in Kafka's consumer, a commit that the client did not ask for does not stop the instance if the group refuses it.
+    fn unless_refused(&self, result: RestResult<()>) -> RestResult<()> {
+        match result {
+            Err(error) if !error.is_retriable() => {
+                tracing::debug!(member = ?self.member_id, ?error, "a REST consumer's automatic commit was refused");
+                Ok(())
+            }
+            result => result,
+        }
     }
 
     /// Starts each new partition at its committed offset, or else as `auto.offset.reset` says.
@@ -147,14 +188,17 @@ impl Consumer {
                 self.positions[first].topic, first.partition
             ))
         })?;
+        let are_new: Vec<_> = partitions
+            .iter()
+            .map(|tp| self.positions[tp].is_new_to_group)
+            .collect();
         self.seek_to(&partitions, at).await?;
-        for tp in partitions {
+        for (tp, is_new) in partitions.into_iter().zip(are_new) {
             self.positions.entry(tp).and_modify(|position| {
+                // This makes the next automatic commit store the start.
                 position.mark_processed();
-                // An instance that replaces this one would otherwise find a later end, and skip records.
-                if position.is_new_to_group && at == topics::LATEST {
-                    position.start_to_commit = position.returned;
-                }
+                position.is_new_to_group = is_new;
+                position.start_to_commit = position.returned.filter(|_| is_new && at == topics::LATEST);
             });
         }
         Ok(())
@@ -167,6 +211,22 @@ impl Consumer {
             .filter(|(_, position)| position.returned.is_none() && !position.needs_reset)
             .map(|(tp, _)| *tp)
             .collect();
+        for (tp, committed) in self.fetch_committed(&wanted).await? {
+            self.positions.entry(tp).and_modify(|position| match committed {
+                None => (position.needs_reset, position.is_new_to_group) = (true, true),
+                Some(cursor) => position.start_at(cursor),
+            });
+        }
+        Ok(())
+    }
+
+    /// The group's offsets in assigned partitions. A partition with an error, such as a commit in an open transaction, is left
+    /// out, and has to be tried again later.
+    async fn fetch_committed(
+        &self,
+        wanted: &[TopicPartition],
+    ) -> RestResult<BTreeMap<TopicPartition, Option<Cursor>>> {
+        let mut committed = BTreeMap::new();
         let by_topic: Vec<_> = wanted.chunk_by(|a, b| a.topic_id == b.topic_id).collect();
         for partitions in by_topic {
             let topic = OffsetFetchRequestTopics::default()
@@ -184,7 +244,6 @@ impl Consumer {
                     "the group's committed offsets cannot be read",
                 ));
             }
-            // A partition with an error, such as a commit in an open transaction, is tried again later.
             for found in response
                 .topics
                 .iter()
@@ -195,15 +254,11 @@ impl Consumer {
                     partitions[0].topic_id,
                     protocol::PartitionIndex(found.partition_index),
                 );
-                self.positions
-                    .entry(tp)
-                    .and_modify(|position| match found.committed_offset {
-                        ..0 => (position.needs_reset, position.is_new_to_group) = (true, true),
-                        offset => position.start_at(Cursor::at(offset)),
-                    });
+                let offset = found.committed_offset;
+                committed.insert(tp, (offset >= 0).then(|| Cursor::at(offset)));
             }
         }
-        Ok(())
+        Ok(committed)
     }
 
     /// Moves assigned partitions to their starts or their ends.

@@ -25,8 +25,8 @@ use crate::{RestProxy, topics};
 
 /// How long a leader waits for records, like a Kafka consumer's `fetch.max.wait.ms`.
 const FETCH_WAIT: Duration = Duration::from_millis(500);
-/// How long a leader that does not respond may delay the records of others, or the end of a request.
-const LEADER_GRACE: Duration = Duration::from_millis(500);
+/// How long a leader that does not respond may delay the records of others, or at first the end of a request.
+pub(super) const LEADER_GRACE: Duration = Duration::from_millis(500);
 /// How long a round waits for such a leader otherwise.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest round that makes no progress.
@@ -117,9 +117,7 @@ impl Consumer {
                 .partitions
                 .get(&tp.partition)
                 .and_then(|partition| partition.leader);
-            if let Some((leader, cursor)) = leader.zip(position.returned)
-                && position.start_to_commit.is_none()
-            {
+            if let Some((leader, cursor)) = leader.zip(position.returned) {
                 let request = PartitionReadRequest {
                     tp,
                     from: cursor.offset,
@@ -139,8 +137,9 @@ impl Consumer {
     }
 
     /// Reads from all leaders at once, until one has records. Every leader first gets to return its existing records, or the
-    /// fastest one would always win. While one of them does not respond, the others are asked again.
-    async fn fetch(&self, reads: &[PlannedRead], max_bytes: usize, deadline: Instant) -> ReadResults {
+    /// fastest one would always win. While one of them does not respond, the others are asked again. Also returns whether
+    /// all of them have responded.
+    async fn fetch(&self, reads: &[PlannedRead], max_bytes: usize, deadline: Instant) -> (ReadResults, bool) {
         let mut by_leader = BTreeMap::new();
         for read in reads {
             by_leader
@@ -170,7 +169,7 @@ impl Consumer {
             .map(|&leader| read(leader, self.settings.min_bytes > 1))
             .collect();
         let (mut results, now) = (ReadResults::new(), Instant::now());
-        let mut give_up_at = (deadline.max(now) + LEADER_GRACE).min(now + LEADER_TIMEOUT);
+        let mut give_up_at = (deadline.max(now) + self.leader_grace).min(now + LEADER_TIMEOUT);
         while let Ok(Some((leader, news, waited))) = timeout_at(give_up_at, pending.next()).await {
             results.extend(news);
             silent.remove(&leader);
@@ -185,7 +184,7 @@ impl Consumer {
                 pending.push(read(leader, true));
             }
         }
-        results
+        (results, silent.is_empty())
     }
 
     async fn read_round(
@@ -195,7 +194,13 @@ impl Consumer {
         max_bytes: usize,
     ) -> RestResult<RoundOutcome> {
         let reads = self.plan_reads()?;
-        let mut results = self.fetch(&reads, max_bytes, deadline).await;
+        let (mut results, all_responded) = self.fetch(&reads, max_bytes, deadline).await;
+        if all_responded {
+            self.leader_grace = LEADER_GRACE;
+        } else if results.is_empty() {
+            // A leader that is merely slow would otherwise be abandoned in every request.
+            self.leader_grace = (self.leader_grace * 2).min(LEADER_TIMEOUT);
+        }
         let (format, mut partitions) = (self.settings.format, Vec::new());
         for PlannedRead { grant, request, .. } in reads {
             let Some((result, position)) = results
@@ -210,7 +215,7 @@ impl Consumer {
                 Ok(FetchedRecords {
                     diverging_epoch: Some(end),
                     ..
-                }) => position.seek(Cursor::at(end.end_offset.min(request.from).get())),
+                }) => position.truncate(Cursor::at(end.end_offset.min(request.from).get())),
                 result => partitions.push(FetchedPartition {
                     tp: request.tp,
                     topic: position.topic.clone(),
@@ -242,6 +247,10 @@ impl Consumer {
             .rendering
             .beside(move || RecordRenderer::render(format, max_bytes, &memory, partitions))
             .await?;
+        // The positions have not moved yet, so a later round reads these records again.
+        if self.commit_starts(&rendered.with_records).await.is_err() {
+            return Ok(RoundOutcome::Nothing);
+        }
         for (tp, cursor) in rendered.cursors {
             self.positions
                 .entry(tp)

@@ -32,9 +32,9 @@ pub(super) struct Position {
     pub(super) to_commit: Option<Cursor>,
     /// Whether the start comes from `auto.offset.reset`, because there is no committed offset or it is out of range.
     pub(super) needs_reset: bool,
-    /// Whether the group had no committed offset when the instance looked for the start.
+    /// Whether the group had no committed offset when the instance looked for the start, and there was no commit or seek since.
     pub(super) is_new_to_group: bool,
-    /// A start at the log's end that has yet to be committed. The partition is not read until then.
+    /// A start at the log's end that has yet to be committed. No record of the partition is returned until then.
     pub(super) start_to_commit: Option<Cursor>,
 }
 
@@ -60,11 +60,20 @@ impl Position {
     pub(super) fn seek(&mut self, cursor: Cursor) {
         (self.returned, self.delivered) = (Some(cursor), Some(cursor));
         (self.processed, self.to_commit, self.needs_reset) = (None, None, false);
+        (self.is_new_to_group, self.start_to_commit) = (false, None);
+    }
+
+    /// Follows a truncated log. Unlike a client's seek, this leaves a start to be committed.
+    pub(super) fn truncate(&mut self, cursor: Cursor) {
+        let kept = (self.is_new_to_group, self.start_to_commit.and(Some(cursor)));
+        self.seek(cursor);
+        (self.is_new_to_group, self.start_to_commit) = kept;
     }
 
     pub(super) fn reset(&mut self) {
         *self = Self {
             needs_reset: true,
+            is_new_to_group: self.is_new_to_group,
             ..Self::new(self.topic.clone())
         };
     }
@@ -82,6 +91,10 @@ impl Position {
         if self.processed != self.delivered {
             (self.processed, self.to_commit) = (self.delivered, self.delivered);
         }
+    }
+
+    pub(super) fn mark_committed(&mut self) {
+        (self.to_commit, self.start_to_commit, self.is_new_to_group) = (None, None, false);
     }
 
     /// Whether the client may still be working on returned records.

@@ -41,6 +41,8 @@ pub(super) struct RenderedRecords {
     /// `None` if there are no records.
     pub(super) json: Option<Bytes>,
     pub(super) cursors: Vec<(TopicPartition, Cursor)>,
+    /// The partitions that have records in `json`. A cursor also moves past markers and aborted records.
+    pub(super) with_records: Vec<TopicPartition>,
 }
 
 #[derive(Serialize)]
@@ -131,8 +133,9 @@ impl RecordRenderer {
         partitions: Vec<FetchedPartition>,
     ) -> RestResult<RenderedRecords> {
         let mut renderer = Self::new(format, max_bytes, memory);
-        let mut cursors = Vec::new();
+        let (mut cursors, mut with_records) = (Vec::new(), Vec::new());
         for mut partition in partitions {
+            let length_before = renderer.json.len();
             if let Err(error) = renderer.add_partition(&mut partition)
                 && renderer.json.is_empty()
             {
@@ -142,12 +145,19 @@ impl RecordRenderer {
                 )));
             }
             cursors.push((partition.tp, partition.cursor));
+            if renderer.json.len() > length_before {
+                with_records.push(partition.tp);
+            }
             if renderer.is_full {
                 break;
             }
         }
         let json = renderer.finish(memory)?;
-        Ok(RenderedRecords { json, cursors })
+        Ok(RenderedRecords {
+            json,
+            cursors,
+            with_records,
+        })
     }
 
     /// Returns the array, which counts against `memory` until it is dropped.

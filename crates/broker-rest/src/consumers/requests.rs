@@ -106,7 +106,8 @@ pub(super) async fn serve(
     let instance = Instance::find(proxy, &instance_key(request, name))?;
     let mut consumer = instance.lock().await?;
     consumer.service = service.clone();
-    if method != "GET" {
+    // Whether a commit acknowledges the last response depends on its body.
+    if method != "GET" && route != ["offsets"] {
         consumer.settle_delivery(proxy, None).await;
     }
     match (method, route) {
@@ -123,6 +124,9 @@ pub(super) async fn serve(
                 )));
             }
             let (request_id, deadline) = (options.request_id, began + options.timeout);
+            if let Some(request_id) = request_id {
+                consumer.accept_request_id(request_id)?;
+            }
             consumer.settle_delivery(proxy, request_id).await;
             consumer.mark_processed();
             if request_id.is_some() {
@@ -164,7 +168,7 @@ pub(super) async fn serve(
             return Ok(reply(StatusCode::OK, &json!({ "offsets": offsets })));
         }
         ("POST", ["offsets"]) => {
-            commit(&mut consumer, parse(body)?).await?;
+            commit(proxy, &mut consumer, parse(body)?).await?;
             return Ok(reply(StatusCode::OK, &json!([])));
         }
         ("POST", ["subscription"]) => subscribe(&mut consumer, parse(body)?).await?,
@@ -375,7 +379,12 @@ fn seek(consumer: &mut Consumer, json: JsonOffsets) -> RestResult<()> {
     Ok(())
 }
 
-async fn commit(consumer: &mut Consumer, json: JsonOffsets) -> RestResult<()> {
+async fn commit(proxy: &RestProxy, consumer: &mut Consumer, json: JsonOffsets) -> RestResult<()> {
+    // Explicit offsets may be those of an earlier response, so the client can still repeat its `request_id`.
+    let is_numbered = consumer.unconfirmed.is_some_and(|last| last.request_id.is_some());
+    if json.offsets.is_none() || !is_numbered {
+        consumer.settle_delivery(proxy, None).await;
+    }
     let Some(offsets) = json.offsets else {
         consumer.mark_processed();
         return consumer.commit_positions(|position| position.returned).await;
