@@ -10,9 +10,9 @@
 //!                  │
 //!                  ▼ after the mutex: produce responses, listeners, ISR proposals, flush requests
 //! ```
-//! Every operation that changes the log end offset runs on the partition's serial executor, and updates the cached
-//! offsets under the mutex. Every event therefore sees consistent offsets, and the high watermark is never computed
-//! from a log that is being truncated.
+//! Locks are taken in this order: the serial executor, the state lock (`Partition::core`), and the log's locks that are
+//! not held during disk I/O. Whatever changes the log end offset or applies a role runs on the executor. The listeners and
+//! the repair tracker have their own locks, which are not taken under the state lock.
 
 mod append;
 mod cleanup;
@@ -25,6 +25,8 @@ mod last_batch;
 mod lead;
 mod mirror;
 mod missed_markers;
+mod offsets;
+mod pending;
 mod read;
 mod read_guard;
 mod remote_read;
@@ -65,59 +67,46 @@ pub use traffic::{TrafficCounters, TrafficCounts};
 pub use transactions::EndTransaction;
 
 use crate::{
-    AlterIsr, EpochLookup, LogPosition, LogView, PartitionAppendError, PartitionEffects,
-    PartitionEventInputs, PartitionState, ProgressListener, RoleError,
+    AlterIsr, EpochLookup, LogPosition, PartitionEffects, PartitionEventInputs, PartitionState,
+    ProgressListener, ReplicationError, RoleError,
     change_log::log_change,
     disk::SerialExecutor,
     listeners::{ListenerSubscription, ProgressChangeKind, ProgressListeners},
     metric_names,
     repair::RepairTracker,
     shared::SharedReplicaContext,
-    waiters::{DueResponses, ProduceWaiters},
+    waiters::DueResponses,
 };
-use delete::PendingDeleteRecords;
+use offsets::CachedOffsets;
 use tail::TailCache;
 
 /// A partition's replica on this broker.
 pub struct Partition {
     tp: TopicPartition,
     topic: TopicName,
-    /// The replica's log. A log directory move replaces it with a log that has the same contents.
+    /// A log directory move replaces it with a log that has the same contents, under the executor and the state lock.
     log: ArcSwap<Log>,
     strand: SerialExecutor,
     shared: Arc<SharedReplicaContext>,
     core: Mutex<PartitionMutableState>,
     listeners: Arc<ProgressListeners>,
     traffic: TrafficCounters,
-    withheld: Mutex<Option<delivery_delay::WithheldRecord>>,
     /// The last leader epoch in which this follower had no records below the leader's local log, or −1.
     aligned_epoch: AtomicI32,
     pub(crate) repair: RepairTracker,
     me: Weak<Self>,
 }
 
+/// Everything that the state lock guards.
 struct PartitionMutableState {
     state: PartitionState,
-    /// The log end offset as of the last completed append or truncation.
-    end: Offset,
-    durable: Offset,
-    /// The log start offset as of the last state machine event. Retention advances the log's actual start offset
-    /// without an event, so listeners are notified of that at the next maintenance tick.
-    start: Offset,
-    /// Epoch of the last batch; changes together with `end`.
-    last_epoch: Option<LeaderEpoch>,
-    /// The `acks=all` produce requests that wait for the high watermark.
-    committed: ProduceWaiters,
-    /// The `acks=1` produce requests that wait for their records to become durable on the leader.
-    durable_here: ProduceWaiters,
-    /// The DeleteRecords requests that wait for the followers to delete the records too.
-    deletions: Vec<PendingDeleteRecords>,
-    /// The cache of the newest batches, from which a leader serves its followers.
+    offsets: CachedOffsets,
+    pending: pending::PendingRequests,
     tail: TailCache,
-    /// Whether the disk accepts writes.
-    room: DiskStatus,
+    room: disk_space::DiskStatus,
     copying: ThrottleConfig,
     saved: saved_high_watermark::SavedState,
+    withheld: Option<delivery_delay::WithheldRecord>,
     /// The recovery point when pages were last evicted. Only a sync of the segment makes more of them clean.
     evicted_at: Offset,
     /// The leader epoch and the offset of the last unscheduled retention check. Such a check runs when a follower
@@ -129,21 +118,6 @@ struct PartitionMutableState {
     is_checking_last_batch: bool,
     /// The assignment that makes this replica the leader once its log agrees with tiered storage.
     awaiting_tier: Option<Box<RoleAssignment>>,
-}
-
-/// Whether a replica's disk has space, judging by the last write and the last flush.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct DiskStatus {
-    /// Whether the last append or truncation ran out of disk space or file descriptors.
-    rejects_writes: bool,
-    /// Whether the last flush ran out of disk space or file descriptors.
-    rejects_flushes: bool,
-}
-
-impl DiskStatus {
-    fn is_lacking(self) -> bool {
-        self.rejects_writes || self.rejects_flushes
-    }
 }
 
 /// Actions that are collected under the partition's state lock and run after it is released.
@@ -180,29 +154,6 @@ impl EpochLookup for LogEpochs<'_> {
 }
 
 impl PartitionMutableState {
-    fn view(&self, log: &Log) -> LogView {
-        LogView {
-            // Retention can advance it at any time, but never past the high watermark.
-            start: log.log_start_offset().min(self.end),
-            end: self.end,
-            durable: self.durable,
-        }
-    }
-
-    /// Updates the cached offsets and last epoch from the log. Call it only on the partition's serial executor, between
-    /// two changes of the log.
-    ///
-    /// If the durable offset has advanced, this also notifies the listeners. Otherwise the flush callback would later
-    /// find no change and notify nobody, and the leader would wait forever for this follower's acknowledgement.
-    fn refresh(&mut self, log: &Log, after: &mut ActionsAfterUnlock) {
-        let before = (self.end, self.durable);
-        self.end = log.log_end_offset();
-        self.durable = log.durable_offset().min(self.end);
-        self.last_epoch = last_epoch(log, self.end);
-        after.moved |= before != (self.end, self.durable);
-        after.durable_moved |= before.1 != self.durable;
-    }
-
     /// Applies one event to the state, and collects the resulting actions in `after`.
     fn event(
         &mut self,
@@ -211,20 +162,18 @@ impl PartitionMutableState {
         event: impl FnOnce(&mut PartitionState, &PartitionEventInputs<'_>) -> PartitionEffects,
     ) {
         let image = partition.shared.image.load();
-        let log = self.view(&partition.log.load());
+        let log = self.offsets.view(&partition.log.load());
         // The log start offset may have passed the high watermark. Deleted records were committed.
         after.high_watermark_moved |= self.state.on_log_start(log.start);
         // Consumers are told of a new log start offset too.
-        after.high_watermark_moved |= std::mem::replace(&mut self.start, log.start) != log.start;
+        after.high_watermark_moved |= self.offsets.note_start(log.start);
         let facts = PartitionEventInputs {
             log,
             brokers: &**image,
             now: partition.shared.now(),
         };
         let effects = event(&mut self.state, &facts);
-        if effects.high_watermark.is_some() {
-            after.high_watermark_moved = true;
-        }
+        after.high_watermark_moved |= effects.high_watermark.is_some();
         after.moved |= effects.removal_bounds_changed;
         if after.high_watermark_moved {
             // A successor below the minimum ISR could not advance its high watermark, and would hide committed records.
@@ -232,46 +181,35 @@ impl PartitionMutableState {
                 .state
                 .leader()
                 .is_ok_and(|leader| leader.isr().committed().len() > leader.effective_min_isr());
-            self.committed
-                .release(self.state.high_watermark(), &mut after.due);
-            self.tail.forget_below(self.state.high_watermark());
+            let high_watermark = self.state.high_watermark();
+            self.pending.on_committed(high_watermark, &mut after.due);
+            self.tail.forget_below(high_watermark);
             // Let the log drop its state for transactions whose markers are now committed.
-            partition
-                .log
-                .load()
-                .last_stable_offset(self.state.high_watermark());
+            partition.log.load().last_stable_offset(high_watermark);
         }
         if effects.fell_under_min_isr {
-            let why = PartitionAppendError::NotEnoughReplicasAfterAppend;
-            self.committed.fail_all(why, &mut after.due);
+            self.pending.on_under_min_isr(&mut after.due);
         }
         after.propose = effects.propose_isr.or_else(|| after.propose.take());
-        self.release_deletions(&facts);
+        self.pending.release_deletions(&self.state, &facts);
     }
 
     /// Reads the offset up to which the log is now durable, and completes the `acks=1` requests that it covers.
     fn durable_moved(&mut self, log: &Log, after: &mut ActionsAfterUnlock) {
-        let durable = log.durable_offset().min(self.end);
-        if durable > self.durable {
-            self.durable = durable;
-            after.durable_moved = true;
-        }
-        self.durable_here.release(self.durable, &mut after.due);
+        let durable = self.offsets.advance_durable(log, after);
+        self.pending.on_durable(durable, &mut after.due);
     }
 
-    /// Fails all waiting produce and DeleteRecords requests and clears the tail cache, because the replica is no longer
-    /// the leader.
+    /// Fails all waiting requests and clears the tail cache, because the replica is no longer the leader.
     fn fail_pending_requests(&mut self, why: RoleError, after: &mut ActionsAfterUnlock) {
-        self.committed.fail_all(why.into(), &mut after.due);
-        self.durable_here.fail_all(why.into(), &mut after.due);
-        self.fail_deletions(why);
+        self.pending.fail_all(why, &mut after.due);
         self.tail.clear();
     }
 
     fn position(&self, log: &Log) -> LogPosition {
-        let view = self.view(log);
+        let view = self.offsets.view(log);
         LogPosition {
-            last_epoch: self.state.reported_last_epoch(self.last_epoch),
+            last_epoch: self.state.reported_last_epoch(self.offsets.last_epoch()),
             log_end: view.end,
             durable: view.durable,
             log_start: view.start,
@@ -299,13 +237,8 @@ impl Partition {
         saved: Option<SavedHighWatermark>,
     ) -> Arc<Self> {
         let remembered = saved.and_then(|saved| saved.valid_for(&log));
-        let end = log.log_end_offset();
-        let view = LogView {
-            start: log.log_start_offset(),
-            end,
-            durable: log.durable_offset().min(end),
-        };
-        let mut state = PartitionState::new(shared.broker, lag_max, view, remembered);
+        let offsets = CachedOffsets::of(&log);
+        let mut state = PartitionState::new(shared.broker, lag_max, offsets.view(&log), remembered);
         state.restore_removed_below(log.removed_below());
         Arc::new_cyclic(|me| Self {
             tp,
@@ -314,17 +247,13 @@ impl Partition {
             shared: Arc::clone(shared),
             core: Mutex::new(PartitionMutableState {
                 state,
-                end: view.end,
-                durable: view.durable,
-                start: view.start,
-                last_epoch: last_epoch(&log, view.end),
-                committed: ProduceWaiters::default(),
-                durable_here: ProduceWaiters::default(),
-                deletions: Vec::new(),
+                offsets,
+                pending: pending::PendingRequests::default(),
                 tail: TailCache::new(&shared.tails),
-                room: DiskStatus::default(),
+                room: disk_space::DiskStatus::default(),
                 copying: ThrottleConfig::default(),
                 saved: saved_high_watermark::SavedState::new(saved, &log),
+                withheld: None,
                 evicted_at: Offset::ZERO,
                 retention_checked: None,
                 copied: None,
@@ -333,7 +262,6 @@ impl Partition {
             }),
             listeners: Arc::default(),
             traffic: TrafficCounters::default(),
-            withheld: Mutex::default(),
             aligned_epoch: AtomicI32::new(-1),
             repair: RepairTracker::default(),
             me: Weak::clone(me),
@@ -369,6 +297,28 @@ impl Partition {
         self.me
             .upgrade()
             .expect("a partition lives in an Arc, and `self` keeps it alive")
+    }
+
+    /// Runs `change` under the state lock, and then the actions that it has collected.
+    fn update<T>(&self, change: impl FnOnce(&mut PartitionMutableState, &mut ActionsAfterUnlock) -> T) -> T {
+        let mut after = ActionsAfterUnlock::default();
+        let result = change(&mut self.core.lock(), &mut after);
+        self.run_deferred(after);
+        result
+    }
+
+    fn on_event(
+        &self,
+        event: impl FnOnce(&mut PartitionState, &PartitionEventInputs<'_>) -> PartitionEffects,
+    ) {
+        self.update(|core, after| core.event(self, after, event));
+    }
+
+    /// Returns the log end offset if the replica follows in `epoch`.
+    fn follower_end(&self, epoch: LeaderEpoch) -> Result<Offset, ReplicationError> {
+        let core = self.core.lock();
+        core.state.check_follows(epoch)?;
+        Ok(core.offsets.end())
     }
 
     /// Runs the actions that an event produced. It must not be called under the partition's state lock.
@@ -428,14 +378,7 @@ impl Partition {
             if let Err(error) = &outcome {
                 log_change!(partition, InSyncSet, %error, "the ISR change was not confirmed by the controller");
             }
-            let mut after = ActionsAfterUnlock::default();
-            partition
-                .core
-                .lock()
-                .event(&partition, &mut after, |state, facts| {
-                    state.on_alter_isr_result(&change, outcome, facts)
-                });
-            partition.run_deferred(after);
+            partition.on_event(|state, facts| state.on_alter_isr_result(&change, outcome, facts));
         });
     }
 
@@ -443,18 +386,15 @@ impl Partition {
     pub(crate) fn tick(&self) {
         self.storage_failed_if_dead();
         self.repair_if_damaged();
-        let mut after = ActionsAfterUnlock::default();
-        let proposes = {
-            let mut core = self.core.lock();
-            core.event(self, &mut after, PartitionState::on_tick);
+        let proposes = self.update(|core, after| {
+            core.event(self, after, PartitionState::on_tick);
             // Retry a flush that ran out of disk space or file descriptors.
-            after.flush = core.durable < core.end;
+            after.flush = core.offsets.needs_flush();
             core.state.leader().is_ok_and(|leader| leader.isr().is_pending())
-        };
+        });
         if proposes {
             self.want_next_tick();
         }
-        self.run_deferred(after);
     }
 
     fn want_next_tick(&self) {
@@ -490,27 +430,25 @@ impl FlushListener for Partition {
             tracing::error!(topic = %self.topic, partition = %self.tp.partition, %error, "flush failed");
             self.storage_failed_if_dead();
             if matches!(&error, FlushFailed::Storage(error) if error.is_exhaustion()) {
-                self.core.lock().room.rejects_flushes = true;
+                self.core.lock().room.on_flush(true);
                 self.want_next_tick();
                 // Report this to the leader, so that it does not wait for this replica.
                 self.listeners.notify(self.tp, ProgressChangeKind::Log);
             }
             return;
         }
-        let mut after = ActionsAfterUnlock::default();
-        let may_evict = {
-            let (mut core, log) = (self.core.lock(), self.log.load());
-            after.moved |= std::mem::take(&mut core.room.rejects_flushes);
-            core.durable_moved(&log, &mut after);
+        let may_evict = self.update(|core, after| {
+            let log = self.log.load();
+            after.moved |= core.room.on_flush(false);
+            core.durable_moved(&log, after);
             // A follower's high watermark does not depend on its durable offset.
             let follows = core.state.following().is_some();
             if !follows {
                 after.may_delay_high_watermark = true;
-                core.event(self, &mut after, PartitionState::on_log_progress);
+                core.event(self, after, PartitionState::on_log_progress);
             }
             follows && std::mem::replace(&mut core.evicted_at, log.recovery_point()) != core.evicted_at
-        };
-        self.run_deferred(after);
+        });
         if may_evict {
             self.evict_page_cache();
         }

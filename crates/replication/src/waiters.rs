@@ -58,6 +58,10 @@ pub(crate) struct ProduceWaiters {
 const PRUNE_MIN: usize = 256;
 
 impl ProduceWaiters {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
     /// Registers a produce request that completes with `result` once the offset `until` is reached.
     pub(crate) fn wait(&mut self, until: Offset, result: AppendResult, reply: AppendResultSender) {
         // Requests that timed out are removed when their offset is reached. Until then, pruning keeps the total within

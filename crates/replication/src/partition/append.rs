@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use protocol::{LeaderEpoch, Offset, wall_ms};
+use protocol::{LeaderEpoch, wall_ms};
 use storage::{
     AppendError, AppendMode, AppendOrigin, AppendOutcome, LeaderAppend, TransactionError,
     TransactionVerificationStatus,
@@ -265,8 +265,8 @@ impl Partition {
             log_append_time,
             log_start_offset: log.log_start_offset(),
         };
-        let mut core = self.core.lock();
-        core.refresh(&log, after);
+        let core = &mut *self.core.lock();
+        core.offsets.refresh(&log, after);
         // The broker may have resigned its leaderships during the write.
         if let Err(why) = core.state.check_append(Some(epoch)) {
             after
@@ -277,11 +277,14 @@ impl Partition {
         if let Some(piece) = piece {
             core.tail.push(piece);
         }
-        match acks {
-            Acks::None => after.due.push(CompletedProduceResponse::new(done, Ok(result))),
-            Acks::Leader => core.durable_here.wait(until, result, done),
-            Acks::All => core.wait_committed(until, result, done, after),
-        }
+        debug_assert!(
+            until <= core.offsets.end(),
+            "only appended records are acknowledged"
+        );
+        let response = core
+            .pending
+            .wait_for_acks(&core.state, (acks, until), result, done);
+        after.due.extend(response);
         core.durable_moved(&log, after);
         // Only a higher durable offset can commit records.
         if after.durable_moved {
@@ -318,27 +321,5 @@ fn map_transaction_error(error: &TransactionError) -> PartitionAppendError {
         TransactionError::CoordinatorFenced { .. } => PartitionAppendError::CoordinatorFenced,
         TransactionError::NewLeadership { .. } => RoleError::NotLeader.into(),
         TransactionError::ControlRecords => PartitionAppendError::ControlRecords,
-    }
-}
-
-impl super::PartitionMutableState {
-    /// Makes an `acks=all` request wait for the high watermark. The request completes immediately if it is a duplicate
-    /// that is already committed. It fails immediately if the ISR is below `min.insync.replicas`, because the wait
-    /// could be unbounded.
-    fn wait_committed(
-        &mut self,
-        until: Offset,
-        result: AppendResult,
-        reply: AppendResultSender,
-        after: &mut ActionsAfterUnlock,
-    ) {
-        if until <= self.state.high_watermark() {
-            after.due.push(CompletedProduceResponse::new(reply, Ok(result)));
-        } else if self.state.is_under_min_isr() {
-            let why = PartitionAppendError::NotEnoughReplicasAfterAppend;
-            after.due.push(CompletedProduceResponse::new(reply, Err(why)));
-        } else {
-            self.committed.wait(until, result, reply);
-        }
     }
 }

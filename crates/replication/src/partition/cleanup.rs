@@ -3,7 +3,7 @@
 use protocol::{BrokerId, LeaderEpoch, Offset};
 use storage::{CleanupBounds, CompactionProgress, TombstoneRemovalBounds};
 
-use super::{ActionsAfterUnlock, Partition};
+use super::Partition;
 use crate::{LeaderState, PartitionEffects, Role};
 
 impl Partition {
@@ -13,22 +13,20 @@ impl Partition {
     /// The log cleaner calls this before and after each compaction, so it also publishes this replica's compaction
     /// progress to the other replicas.
     pub fn cleanup_bounds(&self) -> Option<CleanupBounds> {
-        let mut after = ActionsAfterUnlock::default();
-        let bounds = {
-            let mut core = self.core.lock();
+        self.update(|core, after| {
             if matches!(core.state.role(), Role::Failed) {
                 return None;
             }
             let log = self.log.load();
             let progress = log.compaction_progress();
             if progress != core.state.compaction_progress() {
-                core.event(self, &mut after, |state, facts| {
+                core.event(self, after, |state, facts| {
                     state.on_compaction_progress(progress, facts)
                 });
                 after.moved = true;
             }
-            let view = core.view(&log);
-            CleanupBounds {
+            let view = core.offsets.view(&log);
+            Some(CleanupBounds {
                 high_watermark: core.state.high_watermark().max(view.start),
                 // A tiered log's start is advanced by `evict_below`, so that only uploaded records are deleted.
                 delete_below: match self.tier_pointer() {
@@ -40,20 +38,14 @@ impl Partition {
                     .leader()
                     .is_ok_and(LeaderState::has_follower_without_room),
                 removal: core.state.removal_bounds(),
-            }
-        };
-        self.run_deferred(after);
-        Some(bounds)
+            })
+        })
     }
 
     /// Handles a follower's report of how far it has compacted its log. Call it before handling the fetch that carries
     /// the report.
     pub fn on_follower_compaction(&self, from: BrokerId, epoch: LeaderEpoch, progress: CompactionProgress) {
-        let mut after = ActionsAfterUnlock::default();
-        self.core.lock().event(self, &mut after, |state, facts| {
-            state.on_follower_compaction(from, epoch, progress, facts)
-        });
-        self.run_deferred(after);
+        self.on_event(|state, facts| state.on_follower_compaction(from, epoch, progress, facts));
     }
 
     /// Applies the offsets, sent by the leader of `epoch`, below which compaction may remove tombstones and transaction
@@ -95,15 +87,10 @@ impl Partition {
             tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %error, %offset, "retention cannot advance the log start offset");
             self.storage_failed_if_dead();
         }
-        let mut after = ActionsAfterUnlock {
-            moved: true,
-            ..ActionsAfterUnlock::default()
-        };
-        {
-            let mut core = self.core.lock();
+        self.update(|core, after| {
+            after.moved = true;
             core.retention_checked = core.retention_checked.max(Some((epoch, offset)));
-            core.event(self, &mut after, |_, _| PartitionEffects::default());
-        }
-        self.run_deferred(after);
+            core.event(self, after, |_, _| PartitionEffects::default());
+        });
     }
 }

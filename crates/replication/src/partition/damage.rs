@@ -5,7 +5,7 @@ use protocol::grpc::v1::{RepairEpochStart, RepairGapReply};
 use protocol::{BrokerId, LeaderEpoch, Offset};
 use storage::{DamagedRange, Log};
 
-use super::{ActionsAfterUnlock, Partition};
+use super::Partition;
 use crate::{LogPosition, PartitionReadError, PartitionState, RepairState, ReplicationError, RoleError};
 
 impl Partition {
@@ -36,18 +36,13 @@ impl Partition {
             let log = partition.log();
             let changed = change(&log).map_err(|error| error.to_string());
             partition.storage_failed_if_dead();
-            // The last stable offset may have changed too.
-            let mut after = ActionsAfterUnlock {
-                high_watermark_moved: true,
-                ..ActionsAfterUnlock::default()
-            };
-            {
-                let mut core = partition.core.lock();
-                core.refresh(&log, &mut after);
-                core.durable_moved(&log, &mut after);
-                core.event(&partition, &mut after, PartitionState::on_log_progress);
-            }
-            partition.run_deferred(after);
+            partition.update(|core, after| {
+                // The last stable offset may have changed too.
+                after.high_watermark_moved = true;
+                core.offsets.refresh(&log, after);
+                core.durable_moved(&log, after);
+                core.event(&partition, after, PartitionState::on_log_progress);
+            });
             changed
         });
         changed.await.map_err(|busy| busy.to_string())?
@@ -125,11 +120,7 @@ impl Partition {
             .ok_or(ReplicationError::Damaged)?;
         let partition = self.this();
         let stepped = self.strand.run(move || {
-            let log_end = {
-                let core = partition.core.lock();
-                core.state.check_follows(epoch)?;
-                core.end
-            };
+            let log_end = partition.follower_end(epoch)?;
             if log_end != start {
                 return Err(ReplicationError::Outdated { log_end });
             }

@@ -2,51 +2,10 @@
 //! has deleted would reappear after a leader change. The other replicas learn of the deletion from the metadata.
 
 use protocol::Offset;
-use tokio::sync::oneshot;
 
-use super::{ActionsAfterUnlock, Partition, PartitionMutableState};
+use super::Partition;
 use crate::listeners::ProgressChangeKind;
-use crate::{PartitionEffects, PartitionEventInputs, PartitionReadError, RoleError};
-
-/// A DeleteRecords request that waits until every live replica's log start offset has reached `up_to`.
-#[derive(Debug)]
-pub(super) struct PendingDeleteRecords {
-    up_to: Offset,
-    reply: oneshot::Sender<Result<(), RoleError>>,
-}
-
-impl PartitionMutableState {
-    /// Completes the requests whose records every live replica has deleted.
-    pub(super) fn release_deletions(&mut self, facts: &PartitionEventInputs<'_>) {
-        // Drop the requests that have timed out.
-        self.deletions.retain(|deletion| !deletion.reply.is_closed());
-        if self.deletions.is_empty() {
-            return;
-        }
-        let Ok(low_watermark) = self.state.low_watermark(facts) else {
-            return;
-        };
-        let (done, waiting) = std::mem::take(&mut self.deletions)
-            .into_iter()
-            .partition(|deletion| deletion.up_to <= low_watermark);
-        self.deletions = waiting;
-        response(done, Ok(()));
-    }
-
-    /// Fails all waiting requests. A replica that is no longer the leader does not learn the others' log start offsets.
-    pub(super) fn fail_deletions(&mut self, why: RoleError) {
-        response(std::mem::take(&mut self.deletions), Err(why));
-    }
-}
-
-/// Completes the DeleteRecords requests. Sending a response only wakes a task, so this is safe under the partition's
-/// state lock.
-fn response(deletions: Vec<PendingDeleteRecords>, outcome: Result<(), RoleError>) {
-    for deletion in deletions {
-        // The request may just have timed out.
-        let _ = deletion.reply.send(outcome);
-    }
-}
+use crate::{PartitionEffects, PartitionReadError, RoleError};
 
 impl Partition {
     /// Deletes the leader's records below `up_to`, or below the high watermark if it is `None`. Returns the new log
@@ -111,16 +70,13 @@ impl Partition {
     /// Waits until every live replica has deleted the records below `up_to`, so that no later leader serves them. The
     /// caller must apply its own timeout.
     pub async fn deleted_by_all(&self, up_to: Offset) -> Result<(), PartitionReadError> {
-        let (reply, response) = oneshot::channel();
-        let mut after = ActionsAfterUnlock::default();
-        {
-            let mut core = self.core.lock();
+        let response = self.update(|core, after| {
             core.state.check_append(None)?;
-            core.deletions.push(PendingDeleteRecords { up_to, reply });
+            let response = core.pending.wait_for_deletion(up_to);
             // The followers may have deleted the records already.
-            core.event(self, &mut after, |_, _| PartitionEffects::default());
-        }
-        self.run_deferred(after);
+            core.event(self, after, |_, _| PartitionEffects::default());
+            Ok::<_, RoleError>(response)
+        })?;
         Ok(response.await.unwrap_or(Err(RoleError::NotLeader))?)
     }
 }

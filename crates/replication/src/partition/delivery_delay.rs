@@ -54,7 +54,7 @@ impl Partition {
         delay: Duration,
     ) -> Result<FetchAttempt, PartitionReadError> {
         let cutoff_ms = self.shared.logs.cluster_ms() - delay.as_millis() as i64;
-        let known = *self.withheld.lock();
+        let known = self.core.lock().withheld;
         let mut limited = request;
         if let Some(known) = known.filter(|known| known.offset == request.from && known.append_ms > cutoff_ms)
         {
@@ -99,9 +99,15 @@ impl Partition {
     fn withhold(&self, mut attempt: FetchAttempt, append_ms: i64, cutoff_ms: i64) -> FetchAttempt {
         let now = Instant::now();
         let due = now + Duration::from_millis(append_ms.abs_diff(cutoff_ms)).clamp(MIN_WAIT, MAX_WAIT);
-        let mut withheld = self.withheld.lock();
-        let scheduled = withheld.map(|known| known.wakeup);
+        let mut core = self.core.lock();
+        let scheduled = core.withheld.map(|known| known.wakeup);
         let scheduled = scheduled.filter(|&wakeup| now < wakeup && wakeup <= due + MIN_WAIT);
+        core.withheld = Some(WithheldRecord {
+            offset: attempt.next,
+            append_ms,
+            wakeup: scheduled.unwrap_or(due),
+        });
+        drop(core);
         if scheduled.is_none() {
             let (listeners, tp) = (std::sync::Arc::clone(&self.listeners), self.tp);
             self.shared.runtime.spawn(async move {
@@ -110,18 +116,13 @@ impl Partition {
                 listeners.notify_from(change, tp, change);
             });
         }
-        *withheld = Some(WithheldRecord {
-            offset: attempt.next,
-            append_ms,
-            wakeup: scheduled.unwrap_or(due),
-        });
         attempt.is_delayed = true;
         attempt
     }
 
     /// Whether the last fetch that the delivery delay stopped was stopped at `offset`.
     pub fn was_delayed_at(&self, offset: Offset) -> bool {
-        self.withheld.lock().is_some_and(|known| known.offset == offset)
+        self.core.lock().withheld.map(|known| known.offset) == Some(offset)
     }
 }
 

@@ -20,6 +20,32 @@ pub enum DiskFullError {
     At(BrokerId),
 }
 
+/// Whether the last append or truncation, and the last flush, ran out of disk space or file descriptors.
+#[derive(Default)]
+pub(super) struct DiskStatus {
+    rejects_writes: bool,
+    rejects_flushes: bool,
+}
+
+impl DiskStatus {
+    pub(super) fn on_write(&mut self, is_rejected: bool) {
+        self.rejects_writes = is_rejected;
+    }
+
+    /// Returns whether the previous flush was rejected.
+    pub(super) fn on_flush(&mut self, is_rejected: bool) -> bool {
+        std::mem::replace(&mut self.rejects_flushes, is_rejected)
+    }
+
+    pub(super) fn rejects_flushes(&self) -> bool {
+        self.rejects_flushes
+    }
+
+    pub(super) fn is_lacking(&self) -> bool {
+        self.rejects_writes || self.rejects_flushes
+    }
+}
+
 impl Partition {
     /// Checks that there is disk space for clients' records. The cluster's own writes are small and skip this check, so
     /// they succeed for as long as the disk accepts them.

@@ -65,7 +65,7 @@ impl Partition {
     pub(crate) fn outline(&self, leader_epoch: LeaderEpoch) -> Option<ReplicaLogOutline> {
         let (core, log) = (self.core.lock(), self.log());
         // A replica may be elected for its records, so they must be durable.
-        let is_flushing = core.durable < core.end && !core.room.rejects_flushes;
+        let is_flushing = core.offsets.needs_flush() && !core.room.rejects_flushes();
         if core.state.leader_epoch() != Some(leader_epoch) || is_flushing {
             return None;
         }
@@ -76,13 +76,13 @@ impl Partition {
                 start_offset: log.epoch_start(epoch)?.get(),
             })
         };
-        let epochs = std::iter::successors(epoch_before(core.end.get()), |later| {
+        let epochs = std::iter::successors(epoch_before(core.offsets.end().get()), |later| {
             epoch_before(later.start_offset)
         });
         // An epoch that the partition has not reached comes from a damaged batch, and would win every comparison.
         let epochs = epochs.filter(|entry| entry.epoch <= leader_epoch.get());
         Some(ReplicaLogOutline {
-            log_end: core.end.get(),
+            log_end: core.offsets.end().get(),
             high_watermark: core.state.high_watermark().get(),
             epochs: epochs.take(REPORTED_EPOCHS).collect(),
             was_leader: false,

@@ -24,7 +24,7 @@ impl Partition {
         };
         let (partition, stop) = (self.this(), self.shared.repair.stop.clone());
         let check = async move {
-            while partition.is_following_in(epoch)
+            while partition.follower_end(epoch).is_ok()
                 && partition.check_last_batch(leader, epoch).await.is_none()
             {
                 tokio::time::sleep(RETRY_DELAY).await;
@@ -33,10 +33,6 @@ impl Partition {
         self.shared
             .runtime
             .spawn(async move { stop.run_until_cancelled(check).await });
-    }
-
-    fn is_following_in(&self, epoch: LeaderEpoch) -> bool {
-        self.core.lock().state.check_follows(epoch).is_ok()
     }
 
     /// Truncates the last batch if the leader has another one there. Returns `None` if the check must be repeated.
@@ -59,7 +55,7 @@ impl Partition {
         let partition = self.this();
         // Role changes run on the serial executor too, so the fetcher gets its updates in order.
         let released = self.strand.run(move || {
-            if partition.is_following_in(epoch) {
+            if partition.follower_end(epoch).is_ok() {
                 partition.core.lock().is_checking_last_batch = false;
                 partition.notify_fetcher();
             }

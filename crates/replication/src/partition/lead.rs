@@ -3,7 +3,7 @@
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset};
 use storage::ReadRequest;
 
-use super::{ActionsAfterUnlock, LogEpochs, Partition, read_guard::LogTruncated};
+use super::{LogEpochs, Partition, read_guard::LogTruncated};
 use crate::{
     BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerStatus,
     LeaderOffsets, PartitionEffects, PartitionReadError, RoleError,
@@ -14,7 +14,7 @@ impl Partition {
     pub fn leading(&self) -> Result<LeaderOffsets, RoleError> {
         let core = self.core.lock();
         let leader_epoch = core.state.check_append(None)?;
-        let view = core.view(&self.log.load());
+        let view = core.offsets.view(&self.log.load());
         Ok(LeaderOffsets {
             leader_epoch,
             log_end: view.end,
@@ -26,11 +26,7 @@ impl Partition {
 
     /// Handles the status that a follower reports with its fetch, such as whether its disk is full.
     pub fn on_follower_condition(&self, from: BrokerId, epoch: LeaderEpoch, condition: FollowerStatus) {
-        let mut after = ActionsAfterUnlock::default();
-        self.core.lock().event(self, &mut after, |state, facts| {
-            state.on_follower_condition(from, epoch, condition, facts)
-        });
-        self.run_deferred(after);
+        self.on_event(|state, facts| state.on_follower_condition(from, epoch, condition, facts));
     }
 
     /// Handles a follower's fetch, which is also its acknowledgement.
@@ -40,42 +36,29 @@ impl Partition {
         broker_epoch: BrokerEpoch,
         fetch: &FollowerFetch,
     ) -> Result<FollowerFetchDecision, FollowerFetchError> {
-        let mut after = ActionsAfterUnlock {
-            may_delay_high_watermark: true,
-            ..ActionsAfterUnlock::default()
-        };
-        let mut verdict = None;
-        let mut core = self.core.lock();
-        if self.follower_skips_to_tiered_end(fetch.position.log_end)
-            && core.state.check_append(Some(fetch.leader_epoch)).is_ok()
-        {
-            return Err(FollowerFetchError::Tiered);
-        }
-        core.event(self, &mut after, |state, facts| {
-            match state.on_follower_fetch(from, broker_epoch, fetch, &LogEpochs(&self.log.load()), facts) {
-                Ok((response, effects)) => {
-                    verdict = Some(Ok(response));
-                    effects
-                }
-                Err(refused) => {
-                    verdict = Some(Err(refused));
-                    PartitionEffects::default()
-                }
-            }
-        });
-        let mut verdict = verdict.expect("the event sets the verdict");
         let position = fetch.position;
-        let discards_log = match verdict {
-            Ok(FollowerFetchDecision::Diverged { end_offset, .. }) => {
-                end_offset < position.log_start && position.log_start < position.log_end
+        let (mut verdict, retention_checked) = self.update(|core, after| {
+            let mut verdict = Err(FollowerFetchError::Tiered);
+            if !self.follower_skips_to_tiered_end(position.log_end)
+                || core.state.check_append(Some(fetch.leader_epoch)).is_err()
+            {
+                after.may_delay_high_watermark = true;
+                core.event(self, after, |state, facts| {
+                    let log = self.log.load();
+                    let fetched = state.on_follower_fetch(from, broker_epoch, fetch, &LogEpochs(&log), facts);
+                    let effects;
+                    (verdict, effects) = match fetched {
+                        Ok((decision, effects)) => (Ok(decision), effects),
+                        Err(refused) => (Err(refused), PartitionEffects::default()),
+                    };
+                    effects
+                });
             }
-            Ok(FollowerFetchDecision::Continue { .. }) | Err(_) => false,
-        };
-        let checks_retention =
-            discards_log && core.retention_checked < Some((fetch.leader_epoch, position.log_start));
-        drop(core);
-        self.run_deferred(after);
-        if checks_retention {
+            (verdict, core.retention_checked)
+        });
+        let discards_log = matches!(verdict, Ok(FollowerFetchDecision::Diverged { end_offset, .. })
+            if end_offset < position.log_start && position.log_start < position.log_end);
+        if discards_log && retention_checked < Some((fetch.leader_epoch, position.log_start)) {
             self.check_retention(fetch.leader_epoch, position.log_start);
             verdict = Err(FollowerFetchError::RetentionPending);
         }
@@ -104,7 +87,10 @@ impl Partition {
     ) -> Option<BatchesForFollower> {
         let core = self.core.lock();
         core.state.check_append(Some(epoch)).ok()?;
-        let (high_watermark, log_start) = (core.state.high_watermark(), core.view(&self.log.load()).start);
+        let (high_watermark, log_start) = (
+            core.state.high_watermark(),
+            core.offsets.view(&self.log.load()).start,
+        );
         let found = core.tail.find(from, max_bytes).filter(|_| from >= log_start)?;
         drop(core);
         Some(BatchesForFollower {
@@ -133,7 +119,7 @@ impl Partition {
         let (upper, high_watermark, log_start, read_guard) = {
             let core = self.core.lock();
             core.state.check_append(Some(epoch)).map_err(RoleError::code)?;
-            let view = core.view(&self.log.load());
+            let view = core.offsets.view(&self.log.load());
             let high_watermark = core.state.high_watermark();
             (view.end, high_watermark, view.start, self.read_guard())
         };

@@ -51,14 +51,17 @@ impl Partition {
     /// Returns the leader's position, or an error if this replica is not the leader.
     pub fn mirror_position(&self) -> Result<MirrorPosition, RoleError> {
         let core = self.core.lock();
-        let view = core.view(&self.log.load());
+        let view = core.offsets.view(&self.log.load());
         Ok(MirrorPosition {
             leader_epoch: core.state.check_append(None)?,
             access: core.state.write_access(),
             log_start: self.visible_start(view.start).min(view.end),
             log_end: view.end,
             high_watermark: core.state.high_watermark().max(view.start),
-            last_epoch: core.last_epoch.or_else(|| self.uploaded_epoch_before(view.end)),
+            last_epoch: core
+                .offsets
+                .last_epoch()
+                .or_else(|| self.uploaded_epoch_before(view.end)),
             all_followers_fetched: core.state.all_followers_fetched()?,
         })
     }
@@ -104,10 +107,10 @@ impl Partition {
         {
             let mut core = self.core.lock();
             // After an error, some of the batches may be in the log too.
-            core.refresh(&log, after);
+            core.offsets.refresh(&log, after);
             after.flush = appended
                 .as_ref()
-                .map_or(core.durable < core.end, |info| info.flush_due);
+                .map_or_else(|_| core.offsets.needs_flush(), |info| info.flush_due);
             // The broker may have resigned its leaderships during the write.
             if let (Ok(info), Ok(_)) = (&appended, core.state.check_append(Some(position.leader_epoch))) {
                 let result = AppendResult {
@@ -115,7 +118,7 @@ impl Partition {
                     log_append_time: None,
                     log_start_offset: info.log_start_offset,
                 };
-                core.committed.wait(info.next_offset, result, reply);
+                core.pending.wait_for_commit(info.next_offset, result, reply);
             }
             core.event(self, after, PartitionState::on_log_progress);
         }
@@ -140,7 +143,7 @@ impl Partition {
             .check_mirror_append(position.leader_epoch, batch_epoch)?;
         if self.may_be_behind_store() {
             Err(MirrorAppendError::BehindStore)
-        } else if core.end == position.log_end {
+        } else if core.offsets.end() == position.log_end {
             Ok(())
         } else {
             Err(MirrorAppendError::Outdated)
@@ -212,19 +215,17 @@ impl Partition {
         } else {
             truncation.offset
         });
-        let mut after = ActionsAfterUnlock::default();
-        let end = {
-            let mut core = self.core.lock();
+        let end = self.update(|core, after| {
             let is_new =
                 core.state.leader_epoch() < Some(epoch) && !matches!(core.state.role(), crate::Role::Failed);
-            if !truncation.saved || !is_new || core.end <= target {
-                return;
+            if !truncation.saved || !is_new || core.offsets.end() <= target {
+                return None;
             }
             core.state.retire();
-            core.fail_pending_requests(RoleError::NotLeader, &mut after);
-            core.end
-        };
-        self.run_deferred(after);
+            core.fail_pending_requests(RoleError::NotLeader, after);
+            Some(core.offsets.end())
+        });
+        let Some(end) = end else { return };
         tracing::warn!(topic = %self.topic, partition = %self.tp.partition, %end, %target, "truncating the mirror to match its source");
         let truncated = if truncation.discard_all || target < self.log.load().log_start_offset() {
             self.restart(Offset::ZERO)

@@ -244,7 +244,7 @@ impl Partition {
     ) -> Result<(FetchedRecords, Option<ValidatedRead>), PartitionReadError> {
         let core = self.core.lock();
         let read_guard = self.read_guard();
-        let mut view = core.view(&self.log.load());
+        let mut view = core.offsets.view(&self.log.load());
         // Records are evicted only after the pointer has changed, so the pointer is read second.
         let (local_start, pointer) = (view.start, self.tier_pointer());
         if let Some(pointer) = &pointer {
@@ -405,7 +405,7 @@ impl Partition {
         requested: Option<LeaderEpoch>,
     ) -> Result<std::ops::Range<Offset>, PartitionReadError> {
         let core = self.core.lock();
-        let view = core.view(&self.log.load());
+        let view = core.offsets.view(&self.log.load());
         let range = view.start..view.end;
         core.state.check_read(range.end, requested, true, view)?;
         Ok(range)
@@ -419,7 +419,7 @@ impl Partition {
         let core = self.core.lock();
         core.state.check_offset_lookup(requested)?;
         let log = self.log.load();
-        let start = self.visible_start(core.view(&log).start);
+        let start = self.visible_start(core.offsets.view(&log).start);
         Ok((start, log.epoch_at(start)))
     }
 
@@ -509,7 +509,11 @@ impl Partition {
             return Ok(None);
         }
         // An empty mirror has no epoch, but a consumer that moved here with the source's must not be reset.
-        let of_empty_mirror = core.state.write_access().is_mirror().then_some((epoch, core.end));
+        let of_empty_mirror = core
+            .state
+            .write_access()
+            .is_mirror()
+            .then_some((epoch, core.offsets.end()));
         let end = self.log.load().end_offset_for_epoch(epoch).or(of_empty_mirror);
         Ok(end.map(|(epoch, end_offset)| EpochEndOffset { epoch, end_offset }))
     }

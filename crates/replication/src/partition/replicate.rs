@@ -156,17 +156,14 @@ impl Partition {
         epoch: LeaderEpoch,
         high_watermark: Offset,
     ) -> Result<(), ReplicationError> {
-        let mut after = ActionsAfterUnlock::default();
-        {
-            let mut core = self.core.lock();
+        self.update(|core, after| {
             core.state.check_follows(epoch)?;
-            core.event(self, &mut after, |state, facts| {
+            core.event(self, after, |state, facts| {
                 state.on_leader_high_watermark(high_watermark, facts)
             });
-        }
-        after.nothing_to_acknowledge = !after.moved;
-        self.run_deferred(after);
-        Ok(())
+            after.nothing_to_acknowledge = !after.moved;
+            Ok(())
+        })
     }
 
     /// Appends the leader's batches. Runs on the partition's serial executor. [`ReplicationError::Busy`] means that the
@@ -183,11 +180,9 @@ impl Partition {
         let removed_below = {
             let core = self.core.lock();
             core.state.check_follows(epoch)?;
-            if core.end != previous {
-                return Err(ReplicationError::NotNext {
-                    previous,
-                    log_end: core.end,
-                });
+            let log_end = core.offsets.end();
+            if log_end != previous {
+                return Err(ReplicationError::NotNext { previous, log_end });
             }
             core.state.removal_bounds().removed_below
         };
@@ -213,15 +208,15 @@ impl Partition {
         {
             let mut core = self.core.lock();
             match &appended {
-                Ok(()) if appends => core.room.rejects_writes = false,
-                Ok(()) => {}
-                Err(error) => core.room.rejects_writes |= lacks_room(error),
+                Ok(()) if appends => core.room.on_write(false),
+                Err(AppendError::Storage(error)) if error.is_exhaustion() => core.room.on_write(true),
+                Ok(()) | Err(_) => {}
             }
             if appends {
                 core.state.on_replicated_append(epoch);
             }
             // Refresh after an error too, because some of the batches may be in the log.
-            core.refresh(&self.log.load(), after);
+            core.offsets.refresh(&self.log.load(), after);
             if core.state.check_follows(epoch).is_ok() {
                 core.event(self, after, |state, facts| {
                     state.on_leader_high_watermark(high_watermark, facts)
@@ -306,14 +301,11 @@ impl Partition {
             return Err(ReplicationError::Busy);
         }
         let partition = self.this();
-        let cut = self
-            .strand
-            .run(move || {
-                partition.check_position(validated)?;
-                partition.cut(leader_epoch, diverged)
-            })
-            .await;
-        cut.map_err(|_| ReplicationError::Busy)?
+        let cut = self.strand.run(move || {
+            partition.check_position(validated)?;
+            partition.cut(leader_epoch, diverged)
+        });
+        cut.await.map_err(|_| ReplicationError::Busy)?
     }
 
     /// Empties the log and restarts it at the leader's log start offset, because the leader of `leader_epoch` has
@@ -324,34 +316,27 @@ impl Partition {
         log_start: Offset,
     ) -> Result<LogPosition, ReplicationError> {
         let partition = self.this();
-        let restarted = self
-            .strand
-            .run(move || {
-                let log_end = {
-                    let core = partition.core.lock();
-                    core.state.check_follows(leader_epoch)?;
-                    core.end
-                };
-                if log_end >= log_start {
-                    return Err(ReplicationError::Outdated { log_end });
-                }
-                tracing::warn!(
-                    topic = %partition.topic,
-                    partition = %partition.tp.partition,
-                    %log_end,
-                    %log_start,
-                    "the replica's log ends before the leader's log start offset; deleting it and restarting at that offset"
-                );
-                let log = partition.log();
-                if log.full_disk().is_some() {
-                    // The restart needs a little space, and retention frees none on followers. If this fails, the
-                    // restart reports why.
-                    let _ = log.advance_log_start(log_end);
-                }
-                partition.restart(log_start)
-            })
-            .await;
-        restarted.map_err(|_| ReplicationError::Busy)?
+        let restarted = self.strand.run(move || {
+            let log_end = partition.follower_end(leader_epoch)?;
+            if log_end >= log_start {
+                return Err(ReplicationError::Outdated { log_end });
+            }
+            tracing::warn!(
+                topic = %partition.topic, partition = %partition.tp.partition, %log_end, %log_start,
+                "the replica's log ends before the leader's log start offset; deleting it and restarting at that offset"
+            );
+            partition.make_room_for_restart(log_end);
+            partition.restart(log_start)
+        });
+        restarted.await.map_err(|_| ReplicationError::Busy)?
+    }
+
+    /// A restart needs a little space, and retention frees none on followers. If this fails, the restart reports why.
+    pub(super) fn make_room_for_restart(&self, log_end: Offset) {
+        let log = self.log();
+        if log.full_disk().is_some() {
+            let _ = log.advance_log_start(log_end);
+        }
     }
 
     /// Checks that the log still has the last epoch and end offset that the leader validated. Runs on the partition's
@@ -374,11 +359,8 @@ impl Partition {
         (epoch, leader_end): (Option<LeaderEpoch>, Offset),
     ) -> Result<LogPosition, ReplicationError> {
         let start = self.log.load().log_start_offset();
-        let (end, high_watermark) = {
-            let core = self.core.lock();
-            core.state.check_follows(leader_epoch)?;
-            (core.end, core.state.high_watermark())
-        };
+        let end = self.follower_end(leader_epoch)?;
+        let high_watermark = self.core.lock().state.high_watermark();
         let log = self.log();
         let own = DivergedLog {
             start,
@@ -424,39 +406,30 @@ impl Partition {
         end: Offset,
         change: impl FnOnce(&Log) -> Result<(), StorageError>,
     ) -> Result<LogPosition, ReplicationError> {
-        {
-            let mut core = self.core.lock();
-            core.end = core.end.min(end);
-            core.durable = core.durable.min(end);
+        self.update(|core, _| {
+            debug_assert!(
+                !core.pending.awaits_commit(),
+                "a producer waits for removed records"
+            );
+            core.offsets.lower_to(end);
             core.tail.clear();
             core.saved.on_truncated();
-            let view = core.view(&self.log.load());
-            core.state.on_truncated(view);
-        }
+            core.state.on_truncated(core.offsets.view(&self.log.load()));
+        });
         let changed = change(&self.log.load());
-        let mut after = ActionsAfterUnlock {
-            moved: true,
-            high_watermark_moved: true,
-            ..ActionsAfterUnlock::default()
-        };
-        let position = {
-            let mut core = self.core.lock();
-            core.refresh(&self.log.load(), &mut after);
-            let view = core.view(&self.log.load());
-            core.state.on_truncated(view);
-            core.room.rejects_writes = matches!(&changed, Err(error) if error.is_exhaustion());
-            core.event(self, &mut after, PartitionState::on_log_progress);
-            after.flush = core.durable < core.end;
+        let position = self.update(|core, after| {
+            (after.moved, after.high_watermark_moved) = (true, true);
+            core.offsets.refresh(&self.log.load(), after);
+            core.state.on_truncated(core.offsets.view(&self.log.load()));
+            core.room
+                .on_write(changed.as_ref().is_err_and(StorageError::is_exhaustion));
+            core.event(self, after, PartitionState::on_log_progress);
+            after.flush = core.offsets.needs_flush();
             core.position(&self.log.load())
-        };
-        self.run_deferred(after);
+        });
         changed.map_err(|error| self.replica_error(&AppendError::Storage(error)))?;
         Ok(position)
     }
-}
-
-fn lacks_room(error: &AppendError) -> bool {
-    matches!(error, AppendError::Storage(error) if error.is_exhaustion())
 }
 
 /// Checks that no batch has a later leader epoch than the leader that sent it. Otherwise a former leader that now

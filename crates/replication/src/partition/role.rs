@@ -85,7 +85,7 @@ impl Partition {
                 min_isr: role_assignment.min_isr,
             };
             core.copying = role_assignment.copying.clone();
-            core.refresh(&self.log.load(), &mut after);
+            core.offsets.refresh(&self.log.load(), &mut after);
             let was_in_sync = core.state.is_in_sync_follower();
             let mut transition = RoleTransition::Stale;
             core.event(self, &mut after, |state, facts| {
@@ -99,16 +99,16 @@ impl Partition {
             }
             if let RoleTransition::BecameFollower { .. } = transition {
                 core.is_checking_last_batch = self.log.load().ends_as_opened()
-                    && core.state.high_watermark() < core.end
+                    && core.state.high_watermark() < core.offsets.end()
                     && self.shared.repair.peers().is_ok();
                 core.fail_pending_requests(RoleError::NotLeader, &mut after);
             }
             if let RoleTransition::BecameLeader { .. } | RoleTransition::BecameFollower { .. } = transition {
                 after.moved = true;
                 after.high_watermark_moved = true;
-                after.flush = core.durable < core.end;
+                after.flush = core.offsets.needs_flush();
                 // A write failure under the previous leader says nothing about the new leader's records.
-                core.room.rejects_writes = false;
+                core.room.on_write(false);
             }
             (transition, was_in_sync != core.state.is_in_sync_follower())
         };
@@ -154,16 +154,12 @@ impl Partition {
 
     /// Resigns the leadership immediately. Appends in progress will not be acknowledged.
     pub(crate) fn resign(&self) {
-        let mut after = ActionsAfterUnlock::default();
-        {
-            let mut core = self.core.lock();
-            if !core.state.resign() {
-                return;
+        self.update(|core, after| {
+            if core.state.resign() {
+                core.fail_pending_requests(RoleError::NotLeader, after);
+                after.high_watermark_moved = true;
             }
-            core.fail_pending_requests(RoleError::NotLeader, &mut after);
-            after.high_watermark_moved = true;
-        }
-        self.run_deferred(after);
+        });
     }
 
     /// Whether the replica was the leader until this broker resigned.
@@ -180,23 +176,16 @@ impl Partition {
     /// Switches to a log with the same contents in another directory. The caller must have paused the replica with
     /// `hold`.
     pub(crate) fn take_log(&self, log: Arc<Log>) {
-        let mut after = ActionsAfterUnlock::default();
-        {
-            let mut core = self.core.lock();
-            debug_assert_eq!(
-                core.end,
-                log.log_end_offset(),
-                "both logs have the same end offset"
-            );
+        self.update(|core, after| {
+            debug_assert_eq!(core.offsets.end(), log.log_end_offset());
             // Transaction guards are issued under this lock. The leader epoch survives the swap, so every guard must
             // too.
             log.adopt_producers(&self.log.load());
             self.log.store(log);
-            core.refresh(&self.log.load(), &mut after);
-            core.durable_moved(&self.log.load(), &mut after);
-            core.event(self, &mut after, PartitionState::on_log_progress);
-        }
-        self.run_deferred(after);
+            core.offsets.refresh(&self.log.load(), after);
+            core.durable_moved(&self.log.load(), after);
+            core.event(self, after, PartitionState::on_log_progress);
+        });
     }
 
     /// Whether the replica has not been given a role yet.

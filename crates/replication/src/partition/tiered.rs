@@ -293,11 +293,7 @@ impl Partition {
         }
         let partition = self.this();
         let restarted = self.strand.run(move || {
-            let log_end = {
-                let core = partition.core.lock();
-                core.state.check_follows(epoch)?;
-                core.end
-            };
+            let log_end = partition.follower_end(epoch)?;
             if log_end >= offset {
                 return Err(ReplicationError::Outdated { log_end });
             }
@@ -306,11 +302,7 @@ impl Partition {
                 return Err(ReplicationError::UnknownTieredEnd);
             }
             tracing::info!(topic = %partition.topic, partition = %partition.tp.partition, %log_end, %offset, "skipping the records in tiered storage");
-            let log = partition.log();
-            if log.full_disk().is_some() {
-                // The restart needs a little space. If this fails, the restart reports why.
-                let _ = log.advance_log_start(log_end);
-            }
+            partition.make_room_for_restart(log_end);
             partition.change_log(offset, |log| log.restart_with_producers(offset, producers))
         });
         restarted.await.map_err(|_| ReplicationError::Busy)?
@@ -320,7 +312,7 @@ impl Partition {
     pub fn leader_log(&self) -> Option<LeaderLogView> {
         let core = self.core.lock();
         let (leader, log) = (core.state.leader().ok()?, self.log());
-        let view = core.view(&log);
+        let view = core.offsets.view(&log);
         let high_watermark = core.state.high_watermark().max(view.start);
         Some(LeaderLogView {
             generation: log.generation(),

@@ -169,7 +169,10 @@ impl Partition {
                 .map_err(|error| error.to_string())?;
             let log = self.log();
             // Uploaded offsets are committed, and the leader checks that this log has not diverged.
-            let committed = core.state.high_watermark().max(core.end.min(pointer.end()));
+            let committed = core
+                .state
+                .high_watermark()
+                .max(core.offsets.end().min(pointer.end()));
             (
                 self.read_guard(),
                 log.last_stable_offset(committed.max(log.log_start_offset())),
