@@ -1,10 +1,10 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-OGDUNRON.js",
+        path: "console/app-EEXSBUOO.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-OGDUNRON.js"),
+        content: include_bytes!("app-EEXSBUOO.js"),
     },
     ConsoleFile {
         path: "console/chunk-PF5F55A7.js",

@@ -270,6 +270,60 @@ export interface SetTopicsReadOnlyResponse {
   results: KafkaError[];
 }
 
+export interface DescribeTablesRequest {
+  topic: string;
+}
+
+export interface DescribeTablesResponse {
+  tables: TableStatus[];
+  unavailable: string[];
+}
+
+export interface TableStatus {
+  topic: string;
+  mode: string;
+  writer?: number;
+  location: string;
+  metadataLocation: string;
+  contents?: TableContents;
+  lagOffsets?: string;
+  lagMs: string;
+  targetLagMs: string;
+  topicRetentionMs?: string;
+  error: string;
+  errorMs: string;
+}
+
+export interface TableContents {
+  rows: string;
+  dataFiles: string;
+  dataBytes: string;
+  snapshots: number;
+  committedMs: string;
+  errorRows: string;
+  lastRowError: string;
+  lastRowErrorMs: string;
+  differences: TableDifference[];
+}
+
+export interface TableDifference {
+  kind: TableDifferenceKind;
+  partition: number;
+  startOffset: string;
+  endOffset: string;
+  foundMs: string;
+}
+
+export type TableDifferenceKind = "TABLE_DIFFERENCE_KIND_UNSPECIFIED" | "TABLE_DIFFERENCE_KIND_MISSED" | "TABLE_DIFFERENCE_KIND_TRUNCATED";
+
+export interface DeleteTableRequest {
+  topic: string;
+}
+
+export interface DeleteTableResponse {
+  location: string;
+}
+
 export interface AdminMethods {
   DescribeHealth: { request: DescribeHealthRequest; response: DescribeHealthResponse; kind: "single" };
   DescribeListener: { request: DescribeListenerRequest; response: DescribeListenerResponse; kind: "single" };
@@ -324,6 +378,8 @@ export interface AdminMethods {
   VerifyTierBackup: { request: VerifyTierBackupRequest; response: VerifyTierBackupResponse; kind: "single" };
   UploadTierBackup: { request: UploadTierBackupRequest; response: UploadTierBackupResponse; kind: "single" };
   ClaimTierStore: { request: ClaimTierStoreRequest; response: ClaimTierStoreResponse; kind: "single" };
+  DescribeTables: { request: DescribeTablesRequest; response: DescribeTablesResponse; kind: "single" };
+  DeleteTable: { request: DeleteTableRequest; response: DeleteTableResponse; kind: "single" };
   ListGroups: { request: ListGroupsRequest; response: ListGroupsResponse; kind: "single" };
   DescribeGroup: { request: DescribeGroupRequest; response: DescribeGroupResponse; kind: "single" };
   DescribeGroupLag: { request: DescribeGroupLagRequest; response: DescribeGroupLagResponse; kind: "single" };

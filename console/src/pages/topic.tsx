@@ -23,6 +23,7 @@ import { Records } from "./records.tsx";
 import { TieredPartitions } from "./tiered_topics.tsx";
 import { Partitions } from "./topic_partitions.tsx";
 import { Summary } from "./topic_summary.tsx";
+import { IcebergTable } from "./topic_table.tsx";
 
 export function Topic({ path, query }: { path: string[]; query: Query }) {
   const [name = "", asked = ""] = path;
@@ -93,6 +94,7 @@ export function Topic({ path, query }: { path: string[]; query: Query }) {
         <p class="buttons soft">To see the records, you need the READ permission on this topic.</p>
       )}
       {mirror && <MirrorNotice of={mirror} />}
+      {exists && <IcebergTable topic={name} />}
       <Tabs names={tabs} open={tab} path={["topics", name]} />
       <QueryResult of={known} what={`Topic ${name}`}>
         {(topic) => {

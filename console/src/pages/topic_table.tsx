@@ -1,0 +1,68 @@
+// The lag and the errors of a topic's Iceberg table.
+import { call } from "../api/client.ts";
+import { usePoll } from "../api/poll.ts";
+import type { TableDifference, TableStatus } from "../api/proto.ts";
+import { bytes, counted, duration, time } from "../lib/format.ts";
+import { State, type Tone } from "../parts/state.tsx";
+import { Text } from "../parts/text.tsx";
+
+function conditionOf({ mode, error, writer, lagOffsets, lagMs, topicRetentionMs }: TableStatus): [Tone, string] {
+  if (mode === "disabled") return ["none", "disabled"];
+  if (error) return ["bad", "failing"];
+  if (writer === undefined) return ["bad", "partition 0 has no leader"];
+  if (lagOffsets === undefined) return ["none", "lag unknown"];
+  if (lagOffsets === "0") return ["ok", "up to date"];
+  const isLate = topicRetentionMs !== undefined && Number(lagMs) > Number(topicRetentionMs) / 2;
+  return [isLate ? "warn" : "ok", `${counted(lagOffsets, "offset")} and ${duration(Number(lagMs) / 1000)} behind`];
+}
+
+function describe({ kind, partition, startOffset, endOffset, foundMs }: TableDifference): string {
+  const what =
+    kind === "TABLE_DIFFERENCE_KIND_MISSED"
+      ? "were deleted before the table had read them"
+      : "were truncated from the topic, and remain in the table";
+  return `Offsets ${startOffset} to ${BigInt(endOffset) - 1n} of partition ${partition} ${what} (${time(foundMs)}).`;
+}
+
+function problemsOf({ error, contents }: TableStatus): string[] {
+  const problems = error ? [error] : [];
+  if (!contents) return problems;
+  if (contents.errorRows !== "0") {
+    const rows = counted(contents.errorRows, "record");
+    problems.push(
+      `${rows} could not be converted, the last at ${time(contents.lastRowErrorMs)}: ${contents.lastRowError}`,
+    );
+  }
+  const [last, ...earlier] = [...contents.differences].reverse();
+  const more = earlier.length > 0 ? ` The command line lists ${earlier.length} more.` : "";
+  if (last) problems.push(describe(last) + more);
+  return problems;
+}
+
+export function IcebergTable({ topic }: { topic: string }) {
+  // A request for one topic would fail if it has no table.
+  const known = usePoll("tables", (signal) => call("DescribeTables", {}, { signal }), 5_000);
+  const table = known.data?.tables.find((each) => each.topic === topic);
+  if (!table) return null;
+  const [tone, words] = conditionOf(table);
+  const { contents } = table;
+  return (
+    <>
+      <p class="buttons">
+        <State tone={tone}>Iceberg table: {words}</State>{" "}
+        {contents && (
+          <span class="soft">
+            · {counted(contents.rows, "row")}, {bytes(contents.dataBytes)}
+          </span>
+        )}
+      </p>
+      {problemsOf(table).map((problem) => (
+        <p key={problem} class="buttons soft">
+          <span>
+            <Text of={problem} />
+          </span>
+        </p>
+      ))}
+    </>
+  );
+}
