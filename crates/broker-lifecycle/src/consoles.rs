@@ -48,7 +48,7 @@ impl SharedConsoleState {
         SchemaRegistryApi::new(broker, listener, self.rights, self.names.clone())
     }
 
-    /// The REST Proxy API on one listener, with the console's rules for browsers.
+    /// The REST Proxy API and the Iceberg catalog on one listener, with the console's rules for browsers.
     pub(super) fn rest_proxy(&self, proxy: Arc<RestProxy>, listener: &ListenerConfig) -> Router {
         let listener = RestListener {
             proxy,

@@ -1,4 +1,5 @@
-//! Confluent's REST Proxy API on a broker's client listeners: v2, and the part of v3 that produces.
+//! Confluent's REST Proxy API on a broker's client listeners: v2, and the part of v3 that produces. Also the
+//! read-only Iceberg REST catalog, which shares its checks and its memory accounting.
 //!
 //! **Owns** the API's routes and JSON, and the consumer instances of the groups that this broker coordinates.
 //!
@@ -6,6 +7,7 @@
 //! HTTP request's caller, so the usual ACLs and quotas apply.
 
 mod body;
+mod catalog;
 mod consumers;
 mod error;
 mod fields;

@@ -27,7 +27,7 @@ use crate::body::{self, BodyReader};
 use crate::error::{self, RestError, RestErrorCode, RestResult};
 use crate::fields::to_json;
 use crate::media::{self, EmbeddedFormat};
-use crate::{RestProxy, consumers, produce, topics};
+use crate::{RestProxy, catalog, consumers, produce, topics};
 
 /// `/kafka/v3` is Confluent Cloud's path for `/v3`.
 const ROOTS: [&str; 5] = ["/topics", "/brokers", "/consumers", "/v3", "/kafka/v3"];
@@ -47,8 +47,8 @@ pub struct RestListener {
     pub host_names: AllowedHostNames,
 }
 
-fn mount(handler: MethodRouter) -> Router {
-    let paths = ROOTS
+fn mount(roots: &[&str], handler: MethodRouter) -> Router {
+    let paths = roots
         .iter()
         .flat_map(|root| ["", "/", "/{*rest}"].map(|rest| format!("{root}{rest}")));
     paths.fold(Router::new(), |routes, path| routes.route(&path, handler.clone()))
@@ -56,10 +56,12 @@ fn mount(handler: MethodRouter) -> Router {
 
 /// The routes while the log directories are being opened. Clients would take a 404 to mean that their topic does not exist.
 pub fn unavailable_routes() -> Router {
-    mount(any(|| async { failure(media::JSON, &error::starting()) }))
+    let proxy = any(|| async { failure(media::JSON, &error::starting()) });
+    let tables = any(|| async { catalog::CatalogError::from(error::starting()).into_response() });
+    mount(&ROOTS, proxy).merge(mount(&[catalog::ROOT], tables))
 }
 
-fn response(status: StatusCode, media_type: &str, body: Body) -> Response {
+pub(crate) fn response(status: StatusCode, media_type: &str, body: Body) -> Response {
     (
         status,
         [(header::CONTENT_TYPE, media_type)],
@@ -97,19 +99,30 @@ async fn handle(
         Err(error) => return failure(media::JSON, &error),
     };
     let served = listener.serve(address, request, media_type).await;
-    metrics::counter!(metric_names::REQUESTS, "request" => name).increment(1);
-    metrics::histogram!(metric_names::REQUEST_SECONDS, "request" => name)
-        .record(began.elapsed().as_secs_f64());
+    count_request(name, began);
     served.unwrap_or_else(|error| failure(media_type, &error))
 }
 
+pub(crate) fn count_request(name: &'static str, began: Instant) {
+    metrics::counter!(metric_names::REQUESTS, "request" => name).increment(1);
+    metrics::histogram!(metric_names::REQUEST_SECONDS, "request" => name)
+        .record(began.elapsed().as_secs_f64());
+}
+
 impl RestListener {
-    /// The HTTP routes. The listener adds authentication.
+    /// The HTTP routes of the API and of the Iceberg catalog. The listener adds authentication.
     pub fn router(self) -> Router {
-        mount(any(handle).with_state(Arc::new(self)))
+        let listener = Arc::new(self);
+        let tables = any(catalog::handle).with_state(Arc::clone(&listener));
+        mount(&ROOTS, any(handle).with_state(listener)).merge(mount(&[catalog::ROOT], tables))
     }
 
-    fn check_browser(&self, address: SocketAddr, request: &mut Request) -> RestResult<()> {
+    pub(crate) fn check_browser(
+        &self,
+        address: SocketAddr,
+        request: &mut Request,
+        api: &str,
+    ) -> RestResult<()> {
         let is_read = request.method().is_safe();
         let has = |name: &str| request.headers().contains_key(name);
         // Node.js resembles a browser. But a browser adds `Origin` to every change, and sends all `Sec-Fetch` headers or none.
@@ -125,10 +138,10 @@ impl RestListener {
         // A GET moves a consumer's position, and any page can cause one with a link or an image.
         let is_consuming_page = is_browser && request.uri().path().starts_with("/consumers");
         if is_from_other_site(request) || (is_consuming_page && site != "same-origin") {
-            return Err(RestErrorCode::Forbidden.error(
-                "Pages of other sites cannot call the REST Proxy API. A client that sends a browser's headers must use an IP \
-                 address, localhost, or a name in advertised.listeners or ottla.console.hosts.",
-            ));
+            return Err(RestErrorCode::Forbidden.error(format!(
+                "Pages of other sites cannot call {api}. A client that sends a browser's headers must use an IP \
+                 address, localhost, or a name in advertised.listeners or ottla.console.hosts."
+            )));
         }
         if (!is_read || is_consuming_page) && !self.rights.allows_changes(address.ip(), headers) {
             return Err(RestErrorCode::Forbidden.error(
@@ -167,7 +180,7 @@ impl RestListener {
             produce::REQUEST_BYTES
         };
         let mut reader = BodyReader::new(std::mem::take(request.body_mut()), max_bytes, memory);
-        self.check_browser(address, &mut request)?;
+        self.check_browser(address, &mut request, "the REST Proxy API")?;
         proxy.check_enabled()?;
         let (method, uri) = (request.method().clone(), request.uri().clone());
         let request = tonic::Request::from_http(request);
@@ -260,7 +273,7 @@ impl RestListener {
         }
     }
 
-    fn respond(
+    pub(crate) fn respond(
         &self,
         status: StatusCode,
         media_type: &str,
@@ -284,7 +297,7 @@ impl RestListener {
     }
 }
 
-fn decode_path(path: &str) -> RestResult<Vec<Cow<'_, str>>> {
+pub(crate) fn decode_path(path: &str) -> RestResult<Vec<Cow<'_, str>>> {
     let segments = path
         .strip_prefix("/kafka")
         .unwrap_or(path)

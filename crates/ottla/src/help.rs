@@ -9,7 +9,7 @@ const GROUPS: [(&str, &str); 7] = [
     ),
     (
         "Topics and records",
-        "topics produce consume groups transactions schemas configs apply",
+        "topics produce consume groups transactions schemas tables configs apply",
     ),
     (
         "Monitor and diagnose",

@@ -8,6 +8,7 @@ mod damage;
 mod mirrors;
 mod partitions;
 mod placement;
+mod tables;
 #[cfg(test)]
 mod tests;
 mod tiering;
@@ -17,12 +18,12 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use metadata::ClusterImage;
-use protocol::BrokerId;
 use protocol::grpc::v1::{
     BrokerIntegrity, BrokerLogDirectory, DescribeBrokerRequest, DescribeHealthResponse,
     DescribeMirrorLinksRequest, DescribeTieringRequest, DescribeTieringResponse, DiskUse, HealthLevel,
-    HealthProblem, MirrorLinkDescription, TopicFigures,
+    HealthProblem, MirrorLinkDescription, TableStatus, TopicFigures,
 };
+use protocol::{BrokerId, wall_ms};
 use security::acl::Operation;
 use tokio::time::Instant;
 use tonic::Status;
@@ -76,8 +77,9 @@ async fn build_health_report(
             )
             .await
     };
-    let (tiering, quorum, disks, figures, links) = tokio::join!(
+    let (tiering, tables, quorum, disks, figures, links) = tokio::join!(
         tiering,
+        service.tables_for_health(grant),
         service.describe_quorum(Instant::now() + TIMEOUT),
         disks,
         service.figures(ForwardingPolicy::Cluster),
@@ -100,6 +102,7 @@ async fn build_health_report(
         integrity: integrity.into_iter().flatten().collect(),
         traffic: figures.total(),
         tiering,
+        tables,
         links: links.map(|described| described.links).unwrap_or_default(),
     };
     Ok(seen.validate())
@@ -118,6 +121,7 @@ struct HealthReportInputs<'a> {
     traffic: TopicFigures,
     links: Vec<MirrorLinkDescription>,
     tiering: DescribeTieringResponse,
+    tables: Vec<TableStatus>,
 }
 
 fn problem(
@@ -228,6 +232,7 @@ impl HealthReportInputs<'_> {
             .chain(partitions::throttled_moves(image, &causes))
             .chain(self.links.iter().filter_map(mirrors::of_link))
             .chain(tiering::problems(&self.tiering))
+            .chain(tables::problems(&self.tables, &self.tiering, wall_ms()))
             .chain(mirrors::read_only_topics(image))
             .partition(|found| found.level() == HealthLevel::Ok);
         problems.extend(warnings);

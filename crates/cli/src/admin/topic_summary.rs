@@ -11,15 +11,15 @@ use futures::{StreamExt, stream};
 use human_units::setting;
 use protocol::grpc::v1::{
     AdminConfigScope, AdminListOffsetsRequest, ConfigDescription, DescribeActivityRequest,
-    DescribeConfigsRequest, EarliestOffset, LatestOffset, ListTopicsRequest, ListTopicsResponse, OffsetQuery,
-    TopicDescription, offset_query::At,
+    DescribeConfigsRequest, DescribeTablesRequest, EarliestOffset, LatestOffset, ListTopicsRequest,
+    ListTopicsResponse, OffsetQuery, TopicDescription, offset_query::At,
 };
 use schemas::payload::RecordPart;
 use schemas::{RegistryError, RegistryErrorCode};
 
 use super::login::AuthenticatedChannel;
 use super::schemas::client::{RegisteredSchema, RegistryClient, encoded};
-use super::{AuthenticatedAdminClient, admin_client, check, response_of, units};
+use super::{AuthenticatedAdminClient, admin_client, check, response_of, tables, units};
 use crate::printable::print_line;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(4);
@@ -35,6 +35,8 @@ struct TopicDetails {
     retention: anyhow::Result<String>,
     schemas: anyhow::Result<String>,
     groups: anyhow::Result<String>,
+    /// Absent if the topic has no table, or if the broker does not say.
+    table: Option<String>,
 }
 
 /// Prints a summary of each topic that has partitions. Returns the offsets of all partitions, in order.
@@ -76,6 +78,9 @@ pub(super) async fn print(channel: &AuthenticatedChannel, topics: &[TopicDescrip
                 text.unwrap_or_else(|error| format!("unknown ({error})"))
             );
         }
+        if let Some(table) = details.table {
+            print_line!(" {:<10} {table}", "Table");
+        }
         print_line!("");
         offsets.extend(details.offsets);
     }
@@ -90,12 +95,13 @@ async fn in_time<T>(lookup: impl Future<Output = anyhow::Result<T>>) -> anyhow::
 
 async fn details(channel: &AuthenticatedChannel, topic: &TopicDescription) -> TopicDetails {
     let admin = || admin_client(channel.clone());
-    let (starts, ends, retention, schemas, groups) = tokio::join!(
+    let (starts, ends, retention, schemas, groups, table) = tokio::join!(
         in_time(offsets(admin(), topic, At::Earliest(EarliestOffset {}))),
         in_time(offsets(admin(), topic, At::Latest(LatestOffset {}))),
         in_time(async { Ok(retention(&configs(admin(), &topic.name).await?)) }),
         in_time(schemas_of(RegistryClient(channel.clone()), &topic.name)),
         in_time(groups(admin(), &topic.name)),
+        in_time(table(admin(), &topic.name)),
     );
     let bounds = [starts, ends].map(Result::unwrap_or_default);
     let offsets = topic.partitions.iter().map(|found| {
@@ -108,7 +114,16 @@ async fn details(channel: &AuthenticatedChannel, topic: &TopicDescription) -> To
         retention,
         schemas,
         groups,
+        table: table.ok().flatten(),
     }
+}
+
+async fn table(mut admin: AuthenticatedAdminClient, topic: &str) -> anyhow::Result<Option<String>> {
+    let request = DescribeTablesRequest {
+        topic: topic.to_owned(),
+    };
+    let described = response_of(admin.describe_tables(request).await)?;
+    Ok(described.tables.first().map(tables::summary))
 }
 
 async fn offsets(

@@ -147,6 +147,9 @@ pub(crate) enum Command {
     /// Show the state of tiered storage, and restore topics or a whole cluster from the object store.
     #[command(after_help = "Example:\n  ottla tier status")]
     Tier(admin::TierArgs),
+    /// Show and delete the Iceberg tables of topics.
+    #[command(after_help = "Example:\n  ottla tables list")]
+    Tables(admin::TablesArgs),
     /// Write lines from standard input to a topic.
     #[command(after_help = "Example:\n  ottla produce orders --key-separator : < orders.txt")]
     #[cfg(feature = "librdkafka")]
@@ -215,6 +218,7 @@ impl Command {
             Self::Balance(command) => command.run(),
             Self::Mirror(command) => command.run(),
             Self::Tier(command) => command.run(),
+            Self::Tables(command) => command.run(),
             #[cfg(feature = "librdkafka")]
             Self::Produce(command) => command.run(),
             #[cfg(feature = "librdkafka")]

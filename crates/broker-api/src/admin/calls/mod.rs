@@ -7,6 +7,7 @@ mod configs;
 mod groups;
 mod mirroring;
 mod partitions;
+mod tables;
 mod tiering;
 mod topics;
 mod transactions;
@@ -90,6 +91,9 @@ route! {
     partitions::admin_alter_reassignments(AdminAlterReassignmentsRequest).await -> AdminAlterReassignmentsResponse;
     partitions::list_reassignments(ListReassignmentsRequest).await -> ListReassignmentsResponse;
     partitions::admin_describe_balance(AdminDescribeBalanceRequest).await -> AdminDescribeBalanceResponse;
+
+    tables::describe_tables(DescribeTablesRequest).await -> DescribeTablesResponse;
+    tables::delete_table(DeleteTableRequest).await -> DeleteTableResponse;
 
     tiering::describe_tiering(DescribeTieringRequest).await -> DescribeTieringResponse;
     tiering::list_tier_backups(ListTierBackupsRequest).await -> ListTierBackupsResponse;

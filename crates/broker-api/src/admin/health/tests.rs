@@ -73,6 +73,7 @@ fn validate(image: &ClusterImage, disks: LogDirsByBroker) -> DescribeHealthRespo
         traffic: TopicFigures::default(),
         links: Vec::new(),
         tiering: DescribeTieringResponse::default(),
+        tables: Vec::new(),
     };
     seen.validate()
 }

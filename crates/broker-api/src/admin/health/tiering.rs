@@ -10,7 +10,7 @@ const KIND: &str = "tiered-storage";
 const OVERDUE_MS: u64 = 60_000;
 
 /// Splits an error into its first sentence and the remedy that follows it.
-fn fact_and_remedy<'a>(error: &'a str, otherwise: &'a str) -> (&'a str, String) {
+pub(super) fn fact_and_remedy<'a>(error: &'a str, otherwise: &'a str) -> (&'a str, String) {
     let (fact, remedy) = error.rsplit_once(". ").unwrap_or((error, otherwise));
     (fact, format!("{remedy}."))
 }

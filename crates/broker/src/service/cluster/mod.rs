@@ -13,6 +13,7 @@ pub(crate) mod peer;
 pub(crate) mod quorum;
 pub(crate) mod restore;
 mod restore_state;
+mod table_health;
 pub(crate) mod tiering;
 mod upgrade_check;
 mod upload;

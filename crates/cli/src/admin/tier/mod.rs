@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use protocol::grpc::v1::TierClaimMode;
 
 use super::ConnectionArgs;
-pub(super) use status::warn_of_stopped_purges;
+pub(super) use status::{age, warn_of_stopped_purges};
 
 /// Arguments of `ottla tier`.
 #[derive(Debug, clap::Args)]

@@ -13,7 +13,7 @@ use crate::admin::{
 use crate::printable::eprint_line;
 
 /// A duration: rounded in a table, and in seconds in JSON.
-pub(super) fn age(ms: u64, format: OutputFormat) -> Value {
+pub(in crate::admin) fn age(ms: u64, format: OutputFormat) -> Value {
     match format {
         OutputFormat::Table => units::duration(ms as f64 / 1000.0).into(),
         OutputFormat::Json => (ms as f64 / 1000.0).into(),

@@ -66,6 +66,7 @@ impl Addresses {
             format!("  Kafka            {}", self.bootstrap_servers),
             format!("  Console          {}", self.console),
             format!("  Schema registry  {}", self.schema_registry),
+            format!("  Iceberg catalog  http://{}/iceberg", self.brokers[0]),
             format!("  Data             {}", self.data),
             String::new(),
             format!("Try this in another terminal: {next}{servers}"),

@@ -36,6 +36,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
             "voters" => report.add(finding(CheckKind::Quorum, problem)),
             "mirror-link" => report.add(finding(CheckKind::Mirror, problem)),
             "tiered-storage" => report.add(finding(CheckKind::Tier, problem)),
+            "iceberg-table" => report.add(finding(CheckKind::Table, problem)),
             "offline-partitions" | "under-replicated" => report.add(finding(CheckKind::Partition, problem)),
             _ if problem.topic.is_empty() => report.add(finding(CheckKind::Broker, problem)),
             _ => report.add(finding(CheckKind::Partition, problem)),
@@ -49,6 +50,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
             "shared-rack" => CheckKind::Rack,
             "mirror-link" => CheckKind::Mirror,
             "tiered-storage" => CheckKind::Tier,
+            "iceberg-table" => CheckKind::Table,
             "internal-topic-replicas" => CheckKind::Partition,
             _ => CheckKind::Balance,
         };

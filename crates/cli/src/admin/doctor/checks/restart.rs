@@ -17,7 +17,7 @@ const MIN_VOTERS: usize = 3;
 /// The number of problems at which a broker truncates its health report.
 const MAX_HEALTH_PROBLEMS: usize = 100;
 /// The kinds of warnings that a broker lists after every risk to a restart.
-const LISTED_LAST: [&str; 3] = ["shared-rack", "mirror-link", "tiered-storage"];
+const LISTED_LAST: [&str; 4] = ["shared-rack", "mirror-link", "tiered-storage", "iceberg-table"];
 
 /// Runs all checks, and turns the findings that do not endanger a restart into notes.
 pub(in crate::admin::doctor) fn validate_restart(seen: &CollectedDiagnostics) -> DoctorReport {
@@ -149,7 +149,7 @@ fn is_risk(finding: &Finding) -> bool {
         | CheckKind::MinIsr
         | CheckKind::Partition
         | CheckKind::Damage => true,
-        CheckKind::Mirror | CheckKind::Tier | CheckKind::ShareGroup => false,
+        CheckKind::Mirror | CheckKind::Tier | CheckKind::Table | CheckKind::ShareGroup => false,
         _ => finding.level == FindingSeverity::Critical,
     }
 }

@@ -1,0 +1,28 @@
+//! The calls for Iceberg tables.
+
+use protocol::grpc::v1::{
+    DeleteTableRequest, DeleteTableResponse, DescribeTablesRequest, DescribeTablesResponse,
+};
+use tonic::{Request, Response, Status};
+
+use crate::admin::AdminService;
+
+pub(super) async fn describe_tables(
+    admin: &AdminService,
+    request: Request<DescribeTablesRequest>,
+) -> Result<Response<DescribeTablesResponse>, Status> {
+    let (service, forwarding) = (admin.service(&request), admin.forwarding(&request));
+    service.known_view()?;
+    let response = service.describe_tables(request.into_inner(), forwarding).await?;
+    Ok(Response::new(response))
+}
+
+pub(super) async fn delete_table(
+    admin: &AdminService,
+    request: Request<DeleteTableRequest>,
+) -> Result<Response<DeleteTableResponse>, Status> {
+    let service = admin.service(&request);
+    Ok(Response::new(
+        service.delete_table(&request.get_ref().topic).await?,
+    ))
+}

@@ -1,0 +1,232 @@
+//! The health of Iceberg tables.
+
+use protocol::grpc::v1::{
+    DescribeTieringResponse, HealthLevel, HealthProblem, TableContents, TableDifferenceKind, TableStatus,
+};
+
+use super::tiering::fact_and_remedy;
+use super::{argument, list, problem};
+
+/// For how long a writer may fail before that is a problem. Its attempts also fail during an election or a restart.
+const FAILING_MS: u64 = 60_000;
+/// For how long error rows and differences are reported. Nothing removes them, and `ottla tables describe` keeps showing them.
+const RECENT_MS: i64 = 24 * 3_600_000;
+
+/// A level, a sentence and advice.
+type Found = (HealthLevel, String, String);
+
+/// Warnings for tables that are stuck, late or incomplete, and notes about error rows.
+pub(super) fn problems(
+    tables: &[TableStatus],
+    tiering: &DescribeTieringResponse,
+    now_ms: i64,
+) -> Vec<HealthProblem> {
+    tables
+        .iter()
+        .flat_map(|table| of_table(table, tiering, now_ms))
+        .collect()
+}
+
+fn of_table(table: &TableStatus, tiering: &DescribeTieringResponse, now_ms: i64) -> Vec<HealthProblem> {
+    let mut found = Vec::new();
+    if table.mode != "disabled" {
+        found.extend(without_store(table, tiering).or_else(|| failing(table, tiering)));
+        found.extend(late(table));
+    }
+    if let Some(contents) = &table.contents {
+        let since_ms = now_ms.saturating_sub(RECENT_MS);
+        for kind in [TableDifferenceKind::Missed, TableDifferenceKind::Truncated] {
+            found.extend(differences(&table.topic, contents, kind, since_ms));
+        }
+        found.extend(error_rows(&table.topic, contents, since_ms));
+    }
+    let found = found.into_iter().map(|(level, sentence, advice)| HealthProblem {
+        topic: table.topic.clone(),
+        ..problem(level, "iceberg-table", sentence, advice)
+    });
+    found.collect()
+}
+
+fn without_store(table: &TableStatus, tiering: &DescribeTieringResponse) -> Option<Found> {
+    let (name, writer, brokers) = (&table.topic, table.writer?, &tiering.brokers);
+    // No broker is asked while the cluster has no store.
+    let has_none = brokers.is_empty()
+        || brokers
+            .iter()
+            .any(|broker| broker.broker_id == writer && broker.url.is_empty());
+    has_none.then(|| {
+        (
+            HealthLevel::Warning,
+            format!("The table of topic {name} is not written, because broker {writer} has no object store."),
+            "Set `ottla.tier.url` on every broker and restart them, or set the topic's `ottla.iceberg.mode` to `disabled`."
+                .to_owned(),
+        )
+    })
+}
+
+fn failing(table: &TableStatus, tiering: &DescribeTieringResponse) -> Option<Found> {
+    // A broker that cannot use the store is reported once, and not for each of its tables.
+    let mut errors = tiering.brokers.iter().map(|broker| &broker.error);
+    let is_reported = errors.any(|error| !error.is_empty() && table.error.ends_with(error));
+    if table.error.is_empty() || table.error_ms < FAILING_MS || is_reported {
+        return None;
+    }
+    let (name, minutes) = (&table.topic, table.error_ms / 60_000);
+    let describe = format!("Run `ottla tables describe {}`", argument(name));
+    let (fact, remedy) = fact_and_remedy(table.error.trim_end_matches('.'), &describe);
+    Some((
+        HealthLevel::Warning,
+        format!("The table of topic {name} has not been written for {minutes} min: {fact}."),
+        remedy,
+    ))
+}
+
+fn late(table: &TableStatus) -> Option<Found> {
+    let retention_ms = table.topic_retention_ms?;
+    if table.lag_ms <= retention_ms / 2 {
+        return None;
+    }
+    let advice = "Raise the topic's `retention.ms` until the table has caught up. Retention does not wait for a table.";
+    Some((
+        HealthLevel::Warning,
+        format!(
+            "The table of topic {} is {} s behind, and may miss records, because the topic deletes them after {} s.",
+            table.topic,
+            table.lag_ms / 1000,
+            retention_ms / 1000
+        ),
+        advice.to_owned(),
+    ))
+}
+
+fn differences(
+    name: &str,
+    contents: &TableContents,
+    kind: TableDifferenceKind,
+    since_ms: i64,
+) -> Option<Found> {
+    let ranges: Vec<String> = contents
+        .differences
+        .iter()
+        .filter(|found| found.kind() == kind && found.found_ms >= since_ms)
+        .map(|found| {
+            let last = found.end_offset.saturating_sub(1);
+            format!(
+                "{} to {last} of partition {}",
+                found.start_offset, found.partition
+            )
+        })
+        .collect();
+    if ranges.is_empty() {
+        return None;
+    }
+    let ranges = list(ranges);
+    let (sentence, advice) = if kind == TableDifferenceKind::Missed {
+        (
+            format!("The table of topic {name} lacks records that were deleted before it had read them: offsets {ranges}."),
+            "If retention deleted them, raise the topic's `retention.ms` or `retention.bytes`. This warning ends after a day."
+                .to_owned(),
+        )
+    } else {
+        (
+            format!(
+                "The table of topic {name} has rows that the topic has lost in a truncation: offsets {ranges}."
+            ),
+            format!(
+                "New records may have the same offsets. To rebuild the table from the records that the topic still has, run \
+                 `ottla tables delete {}`. This warning ends after a day.",
+                argument(name)
+            ),
+        )
+    };
+    Some((HealthLevel::Warning, sentence, advice))
+}
+
+/// Only a note, because any producer can cause it, and the rows keep their bytes. It omits the reason, which may quote a record.
+fn error_rows(name: &str, contents: &TableContents, since_ms: i64) -> Option<Found> {
+    (contents.error_rows > 0 && contents.last_row_error_ms >= since_ms).then(|| {
+        (
+            HealthLevel::Ok,
+            format!("The table of topic {name} has records that could not be converted, {} so far.", contents.error_rows),
+            format!("Run `ottla tables describe {}` for the last reason, or query the rows in which `kafka_error` is not null.", argument(name)),
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::grpc::v1::{TableDifference, TieringBroker};
+
+    use super::*;
+
+    const NOW_MS: i64 = 10 * RECENT_MS;
+
+    fn sentences(change: impl FnOnce(&mut TableStatus)) -> Vec<String> {
+        let broker = |broker_id, url: &str| TieringBroker {
+            broker_id,
+            url: url.to_owned(),
+            ..TieringBroker::default()
+        };
+        let tiering = DescribeTieringResponse {
+            brokers: vec![broker(1, "s3://bucket"), broker(2, "")],
+            ..DescribeTieringResponse::default()
+        };
+        let mut table = TableStatus {
+            topic: "orders".to_owned(),
+            mode: "key_value".to_owned(),
+            writer: Some(1),
+            topic_retention_ms: Some(600_000),
+            ..TableStatus::default()
+        };
+        change(&mut table);
+        let found = problems(&[table], &tiering, NOW_MS);
+        found.into_iter().map(|found| found.sentence).collect()
+    }
+
+    #[test]
+    fn a_failure_is_reported_only_when_it_lasts() {
+        let failing_for = |error_ms| {
+            sentences(|table| {
+                table.error = "the registry does not respond. Check it".to_owned();
+                table.error_ms = error_ms;
+            })
+        };
+        assert!(failing_for(5_000).is_empty());
+        assert_eq!(
+            failing_for(120_000),
+            ["The table of topic orders has not been written for 2 min: the registry does not respond."]
+        );
+    }
+
+    #[test]
+    fn a_lag_is_reported_above_half_of_the_retention() {
+        assert!(sentences(|table| table.lag_ms = 300_000).is_empty());
+        assert!(sentences(|table| table.lag_ms = 301_000)[0].contains("is 301 s behind"));
+    }
+
+    #[test]
+    fn a_writer_without_a_store_is_reported_at_once() {
+        assert!(sentences(|table| table.writer = Some(2))[0].contains("broker 2 has no object store"));
+    }
+
+    #[test]
+    fn only_recent_differences_are_named() {
+        let missed = |start_offset, found_ms| TableDifference {
+            kind: TableDifferenceKind::Missed.into(),
+            partition: 3,
+            start_offset,
+            end_offset: start_offset + 10,
+            found_ms,
+        };
+        let found = sentences(|table| {
+            table.contents = Some(TableContents {
+                differences: vec![missed(0, 0), missed(50, NOW_MS)],
+                ..TableContents::default()
+            });
+        });
+        assert!(
+            found[0].ends_with(": offsets 50 to 59 of partition 3."),
+            "{found:?}"
+        );
+    }
+}

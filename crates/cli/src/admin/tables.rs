@@ -1,0 +1,358 @@
+//! `ottla tables`: shows and deletes the Iceberg tables of topics.
+
+use std::io::Write;
+use std::process::ExitCode;
+
+use anyhow::{Context, ensure};
+use protocol::grpc::v1::{
+    DeleteTableRequest, DescribeListenerRequest, DescribeTablesRequest, DescribeTablesResponse,
+    TableDifference, TableDifferenceKind, TableStatus,
+};
+use serde_json::{Value, json};
+
+use super::output::size;
+use super::tier::age;
+use super::{
+    AuthenticatedAdminClient, ConnectionArgs, OutputFormat, OutputTable, confirm, incomplete, or_none,
+    response_of, timestamp, units,
+};
+use crate::printable::{eprint_line, print_line, printable_json};
+
+const DISABLED: &str = "disabled";
+
+/// Arguments of `ottla tables`.
+#[derive(Debug, clap::Args)]
+pub struct TablesArgs {
+    #[command(subcommand)]
+    action: TablesCommand,
+    #[command(flatten)]
+    target: ConnectionArgs,
+    /// The same as --output json.
+    #[arg(long, global = true)]
+    json: bool,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum TablesCommand {
+    /// List the tables with their size, lag and errors.
+    #[command(after_help = "Example:\n  ottla tables list")]
+    List,
+    /// Show a table's state, its location, and a query for it. The JSON output is one object.
+    #[command(after_help = "Example:\n  ottla tables describe orders")]
+    Describe {
+        /// The table's topic.
+        topic: String,
+    },
+    /// Delete a table and its files. The topic keeps its records.
+    ///
+    /// Unless the topic's ottla.iceberg.mode is disabled, a new table is built from the records that the topic still has.
+    #[command(after_help = "Example:\n  ottla tables delete orders")]
+    Delete {
+        /// The table's topic.
+        topic: String,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+impl TablesArgs {
+    /// Runs the command and returns its exit code.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        let format = if self.json {
+            OutputFormat::Json
+        } else {
+            self.target.output
+        };
+        self.target.run(async |mut client| match self.action {
+            TablesCommand::List => list(&mut client, format).await,
+            TablesCommand::Describe { topic } => describe(&mut client, &topic, format).await,
+            TablesCommand::Delete { topic, yes } => delete(&mut client, topic, yes, format).await,
+        })
+    }
+}
+
+/// One topic's table, and the brokers that did not respond.
+async fn look_up(
+    client: &mut AuthenticatedAdminClient,
+    topic: &str,
+) -> anyhow::Result<(TableStatus, Vec<String>)> {
+    // The broker would describe all tables.
+    ensure!(
+        !topic.is_empty(),
+        "the topic's name is empty; `ottla tables list` shows the names"
+    );
+    let request = DescribeTablesRequest {
+        topic: topic.to_owned(),
+    };
+    let DescribeTablesResponse {
+        mut tables,
+        unavailable,
+    } = response_of(client.describe_tables(request).await)?;
+    let table = tables.pop().with_context(|| {
+        format!("topic {topic} has no table; the topic key ottla.iceberg.mode turns it on")
+    })?;
+    Ok((table, unavailable))
+}
+
+/// Why the table gets no new rows although it should, or an empty string.
+fn problem(table: &TableStatus) -> String {
+    if table.writer.is_none() && table.error.is_empty() && table.mode != DISABLED {
+        "partition 0 has no leader, so no broker writes the table. Run `ottla doctor`".to_owned()
+    } else {
+        table.error.clone()
+    }
+}
+
+async fn list(client: &mut AuthenticatedAdminClient, format: OutputFormat) -> anyhow::Result<ExitCode> {
+    let described = response_of(client.describe_tables(DescribeTablesRequest::default()).await)?;
+    let mut rows = OutputTable::new([
+        "topic",
+        "mode",
+        "writer",
+        "rows",
+        "error rows",
+        "size",
+        "files",
+        "lag offsets",
+        "lag",
+        "problem",
+    ]);
+    for table in &described.tables {
+        let contents = table.contents.as_ref();
+        rows.push([
+            table.topic.as_str().into(),
+            table.mode.as_str().into(),
+            table.writer.into(),
+            contents.map(|known| known.rows).into(),
+            contents.map(|known| known.error_rows).into(),
+            contents.map(|known| size(known.data_bytes, format)).into(),
+            contents.map(|known| known.data_files).into(),
+            table.lag_offsets.into(),
+            table.lag_offsets.map(|_| age(table.lag_ms, format)).into(),
+            or_none(problem(table)),
+        ]);
+    }
+    rows.print(format);
+    if described.tables.is_empty() && format == OutputFormat::Table {
+        eprint_line!("No topic has a table. The topic key ottla.iceberg.mode turns it on.");
+    }
+    Ok(incomplete(&described.unavailable))
+}
+
+/// The catalog's URL at the address that the connected broker advertises.
+async fn catalog_url(client: &mut AuthenticatedAdminClient) -> Option<String> {
+    let listener = response_of(client.describe_listener(DescribeListenerRequest {}).await).ok()?;
+    let mut brokers = listener.brokers.iter();
+    let own = brokers.find(|broker| broker.broker_id == listener.broker_id)?;
+    let scheme = if listener.security_protocol.ends_with("SSL") {
+        "https"
+    } else {
+        "http"
+    };
+    Some(format!("{scheme}://{}/iceberg", own.address.as_ref()?))
+}
+
+/// A query by path, which needs no login. The directory's version hint leads to the current metadata.
+fn duckdb_query(table: &TableStatus) -> Option<String> {
+    let location = table.location.replace('\'', "''");
+    (!table.metadata_location.is_empty())
+        .then(|| format!("SELECT * FROM iceberg_scan('{location}') LIMIT 10;"))
+}
+
+fn lag(table: &TableStatus) -> String {
+    match table.lag_offsets {
+        _ if table.mode == DISABLED => "gets no new rows".to_owned(),
+        None => "lag unknown".to_owned(),
+        Some(0) => "up to date".to_owned(),
+        Some(offsets) => format!(
+            "{} and {} behind",
+            counted(offsets, "offset"),
+            duration(table.lag_ms)
+        ),
+    }
+}
+
+fn duration(ms: u64) -> String {
+    units::duration(ms as f64 / 1000.0)
+}
+
+fn counted(count: u64, noun: &str) -> String {
+    format!(
+        "{} {noun}{}",
+        units::count(count),
+        if count == 1 { "" } else { "s" }
+    )
+}
+
+fn difference(found: &TableDifference) -> String {
+    let what = match found.kind() {
+        TableDifferenceKind::Missed => "were deleted before the table had read them",
+        TableDifferenceKind::Truncated => "were truncated from the topic, and remain in the table",
+        TableDifferenceKind::Unspecified => "differ from the topic",
+    };
+    format!(
+        "offsets {} to {} of partition {} {what} (found {})",
+        found.start_offset,
+        found.end_offset.saturating_sub(1),
+        found.partition,
+        timestamp::format(found.found_ms)
+    )
+}
+
+/// The labelled lines of `ottla tables describe`.
+fn lines(table: &TableStatus, catalog: Option<&str>) -> Vec<(&'static str, String)> {
+    let writer = table.writer.map(|id| format!("broker {id}"));
+    let mut lines = vec![
+        ("Topic", table.topic.clone()),
+        ("Mode", table.mode.clone()),
+        ("Writer", writer.unwrap_or_else(|| "none".to_owned())),
+        (
+            "Lag",
+            format!("{} (target {})", lag(table), duration(table.target_lag_ms)),
+        ),
+    ];
+    if table.error.is_empty() {
+        lines.push(("Problem", problem(table)));
+    } else {
+        lines.push((
+            "Problem",
+            format!("for {}: {}", duration(table.error_ms), table.error),
+        ));
+    }
+    if let Some(contents) = &table.contents {
+        let files = format!(
+            "{} in {}, with {}",
+            units::bytes(contents.data_bytes),
+            counted(contents.data_files, "file"),
+            counted(contents.snapshots.into(), "snapshot")
+        );
+        let errors = match contents.error_rows {
+            0 => "none".to_owned(),
+            rows => format!(
+                "{}, the last at {}: {}",
+                units::count(rows),
+                timestamp::format(contents.last_row_error_ms),
+                contents.last_row_error
+            ),
+        };
+        lines.extend([
+            ("Rows", units::count(contents.rows)),
+            ("Size", files),
+            ("Error rows", errors),
+        ]);
+        let differences = contents.differences.iter();
+        lines.extend(differences.map(|found| ("Difference", difference(found))));
+        lines.extend(
+            (contents.committed_ms > 0).then(|| ("Committed", timestamp::format(contents.committed_ms))),
+        );
+    }
+    lines.extend([
+        ("Location", table.location.clone()),
+        ("Metadata", table.metadata_location.clone()),
+    ]);
+    lines.extend(catalog.map(|url| ("Catalog", format!("{url}, table ottla.{}", table.topic))));
+    lines.extend(duckdb_query(table).map(|query| ("DuckDB", query)));
+    lines.retain(|(_, text)| !text.is_empty());
+    lines
+}
+
+fn to_json(table: &TableStatus, catalog: Option<&str>) -> Value {
+    let contents = table.contents.as_ref();
+    let errors = contents.filter(|known| known.error_rows > 0);
+    let differences = contents.iter().flat_map(|known| &known.differences).map(|found| {
+        let kind = found.kind().as_str_name().rsplit('_').next().unwrap_or_default();
+        json!({
+            "kind": kind.to_ascii_lowercase(),
+            "partition": found.partition,
+            "start_offset": found.start_offset,
+            "end_offset": found.end_offset,
+            "found_ms": found.found_ms,
+        })
+    });
+    json!({
+        "topic": table.topic,
+        "mode": table.mode,
+        "writer": table.writer,
+        "lag_offsets": table.lag_offsets,
+        "lag": table.lag_offsets.map(|_| age(table.lag_ms, OutputFormat::Json)),
+        "target_lag": age(table.target_lag_ms, OutputFormat::Json),
+        "problem": or_none(problem(table)),
+        "rows": contents.map(|known| known.rows),
+        "size": contents.map(|known| known.data_bytes),
+        "files": contents.map(|known| known.data_files),
+        "snapshots": contents.map(|known| known.snapshots),
+        "committed_ms": contents.map(|known| known.committed_ms).filter(|ms| *ms > 0),
+        "error_rows": contents.map(|known| known.error_rows),
+        "last_row_error": errors.map(|known| &known.last_row_error),
+        "last_row_error_ms": errors.map(|known| known.last_row_error_ms),
+        "differences": differences.collect::<Value>(),
+        "location": or_none(table.location.clone()),
+        "metadata_location": or_none(table.metadata_location.clone()),
+        "catalog": catalog,
+        "duckdb": duckdb_query(table),
+    })
+}
+
+async fn describe(
+    client: &mut AuthenticatedAdminClient,
+    topic: &str,
+    format: OutputFormat,
+) -> anyhow::Result<ExitCode> {
+    let (table, unavailable) = look_up(client, topic).await?;
+    let catalog = catalog_url(client).await;
+    if format == OutputFormat::Json {
+        let text = printable_json(&to_json(&table, catalog.as_deref()));
+        // A broken pipe, as with `| head`, is not a failure.
+        let _ = writeln!(std::io::stdout(), "{text}");
+    } else {
+        for (label, text) in lines(&table, catalog.as_deref()) {
+            print_line!(" {label:<11} {text}");
+        }
+    }
+    Ok(incomplete(&unavailable))
+}
+
+async fn delete(
+    client: &mut AuthenticatedAdminClient,
+    topic: String,
+    yes: bool,
+    format: OutputFormat,
+) -> anyhow::Result<ExitCode> {
+    let (table, _) = look_up(client, &topic).await?;
+    let rows = table
+        .contents
+        .map(|known| format!(" with its {}", counted(known.rows, "row")));
+    let afterwards = if table.mode == DISABLED {
+        "No new table is built, because the topic's ottla.iceberg.mode is disabled."
+    } else {
+        "A new table is built from the topic. To prevent that, set its ottla.iceberg.mode to disabled."
+    };
+    if !yes {
+        format.print_progress(format_args!(
+            "This deletes the table of topic {topic}{}. Rows whose records the topic no longer has are lost. {afterwards}",
+            rows.unwrap_or_default()
+        ));
+    }
+    confirm(yes)?;
+    let request = DeleteTableRequest { topic: topic.clone() };
+    let location = response_of(client.delete_table(request).await)?.location;
+    format.print_result(format_args!(
+        "Deleted the table of topic {topic}. Its files in {location} are removed after ottla.tier.delete.delay.ms."
+    ));
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The table's line in `ottla topics describe`.
+pub(super) fn summary(table: &TableStatus) -> String {
+    let contents = table.contents.as_ref();
+    let errors = contents.map(|known| known.error_rows).filter(|rows| *rows > 0);
+    let parts = [
+        Some(table.mode.clone()),
+        contents.map(|known| counted(known.rows, "row")),
+        errors.map(|rows| counted(rows, "error row")),
+        Some(lag(table)),
+        Some(problem(table)).filter(|text| !text.is_empty()),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
