@@ -31,7 +31,7 @@ changed=$( (git diff --name-only HEAD; git diff --name-only 'HEAD~1' 2>/dev/null
 packages=()
 in_dependency_order=(
   human-units record-filter
-  protocol-grpc protocol security schemas schema-worker metadata record-validation transport properties kafka-client mirror storage
+  protocol-grpc protocol security schemas schema-worker metadata tables record-validation transport properties kafka-client mirror storage
   replication tiering coordinator controller server import cli broker broker-{api,kafka,rest,lifecycle} ottla
 )
 for manifest in crates/*/Cargo.toml; do

@@ -327,6 +327,7 @@ impl CoreBrokerComponents {
         let tiering = Arc::clone(&replicas.tiering);
         let context = Arc::new(BrokerContext {
             tiering,
+            tables: Arc::default(),
             commit_hold: CommitHold::default(),
             shutdown: BrokerShutdownRequester::new(me, peers.clone(), shutdown_requested.clone()),
             mirrors: MirrorManager::start(mirrors, self.stop.child_token()),
@@ -381,6 +382,8 @@ impl CoreBrokerComponents {
             let backups = broker::service::backup::back_up(Arc::clone(&context));
             tokio::spawn(self.stop.child_token().run_until_cancelled_owned(backups));
         }
+        let tables = broker::service::tables::write(Arc::clone(&context));
+        tokio::spawn(self.stop.child_token().run_until_cancelled_owned(tables));
         let cordons = broker::cordons::follow(Arc::clone(&context));
         tokio::spawn(self.stop.child_token().run_until_cancelled_owned(cordons));
         let following = follower::follow(Arc::clone(&context));
@@ -420,7 +423,13 @@ impl CoreBrokerComponents {
             metrics = metrics.with(KafkaPartitionSeries(Arc::clone(&context.replicas), budget));
         }
         let clients = ClientSeries(context.telemetry.clone(), metrics.budget(SeriesKind::Clients));
-        metrics.with(lags).with(stray_series).with(traffic).with(clients)
+        let tables = broker::service::tables::TableSeries(broker(), metrics.budget(SeriesKind::Tables));
+        metrics
+            .with(lags)
+            .with(stray_series)
+            .with(traffic)
+            .with(clients)
+            .with(tables)
     }
 
     /// Starts tracking whether this broker's replicas have rejoined the ISR since startup, and subscribes to the

@@ -63,6 +63,8 @@ pub struct BrokerContext {
     pub mirrors: Arc<MirrorManager>,
     /// Tiered storage.
     pub tiering: Arc<tiering::TieredStorage>,
+    /// The writers of the Iceberg tables that belong to this broker.
+    pub tables: Arc<tables::TableWriters>,
     /// Delays commit markers while the backup takes a cut.
     pub commit_hold: CommitHold,
     /// Connections to the inter-broker listeners of other brokers.

@@ -324,6 +324,7 @@ impl ClusterImage {
             Record::TieredTopic(record) => self.set_tiered_topic(record),
             Record::TierPointer(record) => self.set_tier_pointer(record),
             Record::TierPurge(record) => self.set_tier_purge(record),
+            Record::Table(record) => self.set_table(record),
             Record::TierState(record) => {
                 self.tiering.state = Arc::new(record.clone());
                 Ok(())
@@ -484,6 +485,10 @@ impl ClusterImage {
 
     fn remove_topic(&mut self, record: &RemoveTopicRecord) -> RecordApplyResult {
         let id = records::topic_id(&record.topic_id)?;
+        if let Some(topic) = self.topics.get(&id) {
+            let configs = self.configs.get(&ConfigResource::Topic(topic.name.clone()));
+            self.remove_table(id, &configs.cloned().unwrap_or_default());
+        }
         self.detach_topic(id)?;
         self.undelete.markers.remove(&id);
         self.deleted_topics.insert(id);

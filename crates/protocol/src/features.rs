@@ -21,6 +21,7 @@ use crate::grpc::v1::SupportedFeature;
 /// | 9 | the repair of damaged replicas, and the restoration of deleted topics |
 /// | 10 | the object store's owner, and restores to a consistent cut |
 /// | 11 | topics' delivery delays, and share groups' retry backoff |
+/// | 12 | Iceberg tables |
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The level of `metadata.version` from which the active controller's log entries have sequence numbers, and the
@@ -76,8 +77,11 @@ pub const TIER_OWNERSHIP: i16 = 10;
 /// deliver the records at once, and its retention could delete them before they are deliverable.
 pub const DELAYED_DELIVERY: i16 = 11;
 
+/// The level of `metadata.version` that adds Iceberg tables. An older node cannot read their records.
+pub const ICEBERG_TABLES: i16 = 12;
+
 /// The level of `metadata.version` that new clusters start with.
-pub const NEWEST_METADATA_VERSION: i16 = DELAYED_DELIVERY;
+pub const NEWEST_METADATA_VERSION: i16 = ICEBERG_TABLES;
 
 /// The level of `metadata.version` from which an ACL's host may be a name. An older node cannot apply such a record.
 pub const ACL_HOST_NAMES: i16 = 10;

@@ -33,10 +33,12 @@ pub enum WorkerQueue {
     Decoding,
     /// Records that are produced as JSON through the REST Proxy API.
     Encoding,
+    /// The conversion of records for Iceberg tables. A worker inherits the low priority of the thread that starts it.
+    Tables,
 }
 
 /// The most workers of each [`WorkerQueue`], in its order.
-const WORKERS: [usize; 6] = [2, 1, 1, 1, 2, 2];
+const WORKERS: [usize; 7] = [2, 1, 1, 1, 2, 2, 4];
 
 #[derive(Debug)]
 struct QueueState {

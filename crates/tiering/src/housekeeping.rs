@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use metadata::ClusterImage;
-use metadata::tiering::READ_ONLY_STORE;
+use metadata::tiering::{READ_ONLY_STORE, TABLES_DIRECTORY, is_table_directory};
 use protocol::BrokerId;
 use protocol::features::TIERED_STORAGE;
 use protocol::grpc::v1::tiering_change::Change;
@@ -19,6 +19,7 @@ use crate::context::{RemoteStore, TaskError, TierContext};
 use crate::format::{ObjectKind, ObjectName};
 use crate::ownership::{self, check_deleting, cluster_of, delete_owned};
 use crate::store::{Bucket, StoreError, StoreErrorKind};
+use crate::table_files;
 
 /// The maximum number of unknown objects and directories that a broker reports.
 pub(crate) const MAX_UNKNOWN: usize = 20;
@@ -266,7 +267,7 @@ impl Purger {
                 empty(tier, image, directory).await?;
                 tracing::info!(
                     directory,
-                    "deleted the remote segments of a topic that was deleted or is no longer tiered"
+                    "deleted the objects of a deleted topic or table, or of a topic that is no longer tiered"
                 );
                 self.emptied.insert(directory.to_owned(), Instant::now());
             }
@@ -278,6 +279,9 @@ impl Purger {
 /// Deletes the objects in a topic's directory that have Ottla's names. Manifests go first, so that no restore finds one
 /// without its segments.
 async fn empty(tier: &TierContext, image: &ClusterImage, directory: &str) -> Result<(), TaskError> {
+    if is_table_directory(directory) {
+        return table_files::purge(tier, image, directory).await;
+    }
     let store = tier.verified_store(image)?;
     for partition in store.bucket.list_directories(directory).await? {
         let (mut manifests, mut others) = (Vec::new(), Vec::new());
@@ -313,7 +317,7 @@ pub(crate) async fn unknown_directories(tier: &TierContext) -> Result<Vec<String
     let (bucket, mut listed, mut known) = (&tier.verified_store(&image)?.bucket, Vec::new(), HashSet::new());
     for cluster in owned_clusters(&image) {
         listed.extend(bucket.list_directories(&cluster).await?);
-        known.extend(["store", "backup", "owner"].map(|name| format!("{cluster}/{name}")));
+        known.extend(["store", "backup", "owner", TABLES_DIRECTORY].map(|name| format!("{cluster}/{name}")));
     }
     listed.sort_unstable();
     // A topic may have been created or purged during the listing.

@@ -30,6 +30,7 @@ mod safeguard;
 mod scheduler;
 mod search;
 mod store;
+mod table_files;
 mod upload_requests;
 
 pub use archiver::RemoteTruncation;
@@ -37,3 +38,4 @@ pub use context::{CommitError, TierController};
 pub use manager::{StartError, TieredStorage, TieredStorageDependencies};
 pub use scheduler::add_usage;
 pub use store::{StoreError, StoreSettings, StoreSettingsError};
+pub use table_files::TableFiles;

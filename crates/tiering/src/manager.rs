@@ -28,7 +28,7 @@ use crate::ownership::{Renewal, await_first_listing, housekeeper, identify_disk,
 use crate::scheduler::{Scheduler, TrackedPartition};
 use crate::store::{StoreClient, StoreSettings};
 use crate::upload_requests::GroupBackupRequests;
-use crate::{backup, format};
+use crate::{TableFiles, backup, format};
 
 /// The nice value of the store's threads. Checksums, signatures and TLS for cold data yield to producers.
 const NICENESS: i32 = 5;
@@ -211,6 +211,11 @@ impl TieredStorage {
     /// The backups in this broker's store.
     pub fn backups(&self) -> Backups<'_> {
         Backups(&self.context)
+    }
+
+    /// The files of Iceberg tables in this broker's store.
+    pub fn table_files(&self) -> TableFiles<'_> {
+        TableFiles(self)
     }
 
     /// Whether this broker writes the cluster's backup.
@@ -411,7 +416,7 @@ impl TieredStorage {
                 continue;
             };
             let interval = tier.settings(&image).renewal_interval();
-            let is_first = image.tiering.state.owner.is_none() && !image.tiering.topics.is_empty();
+            let is_first = image.tiering.state.owner.is_none() && image.tiering.has_topics_or_tables();
             let interval = if is_first || image.is_behind_store() {
                 interval.min(RECHECK.1)
             } else {

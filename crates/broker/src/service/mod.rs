@@ -15,6 +15,7 @@ mod groups;
 mod records;
 pub mod schemas;
 mod share_consumption;
+pub mod tables;
 mod telemetry;
 mod topics;
 mod transaction_admin;

@@ -153,9 +153,17 @@ fn alter(
     let old = view.image.configs.get(&resource).cloned().unwrap_or_default();
     let mut new: BTreeMap<String, Option<String>> = BTreeMap::new();
     for change in &requested_change.configs {
-        let value = changed_value(view, &resource, change)?;
+        let key = match resource {
+            ConfigResource::Topic(_) => metadata::configs::stored_topic_key(&change.key),
+            _ => &change.key,
+        };
+        let change = AlterConfig {
+            key: key.to_owned(),
+            ..change.clone()
+        };
+        let value = changed_value(view, &resource, &change)?;
         if new.insert(change.key.clone(), value).is_some() {
-            return Err(AlterConfigsError::NamedTwice(change.key.clone()));
+            return Err(AlterConfigsError::NamedTwice(change.key));
         }
     }
     if replace_all {

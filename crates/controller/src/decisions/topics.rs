@@ -78,8 +78,9 @@ fn create_topic(
             .value
             .as_deref()
             .ok_or_else(|| TopicError::NullValue(config.key.clone()))?;
-        let value = stored_value(ConfigScope::Topic, &config.key, value)?;
-        config_records.push(records::config_record(&resource, &config.key, Some(&value)));
+        let key = metadata::configs::stored_topic_key(&config.key);
+        let value = stored_value(ConfigScope::Topic, key, value)?;
+        config_records.push(records::config_record(&resource, key, Some(&value)));
     }
     let assignments = if requested_change.assignments.is_empty() {
         working.place_new(requested_change)?

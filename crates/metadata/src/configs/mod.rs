@@ -44,6 +44,7 @@ mod scrub;
 mod share_settings;
 mod spelling;
 mod streams_settings;
+mod table_settings;
 mod tier_settings;
 mod topic_deletion;
 pub mod topic_keys;
@@ -92,6 +93,8 @@ pub use share_settings::{
     accepts_dead_letters,
 };
 pub use streams_settings::{StreamsBrokerSettings, StreamsGroupSettings};
+pub(crate) use table_settings::keeps_table;
+pub use table_settings::{TableMode, TableSettings, is_table_key, stored_topic_key};
 pub use tier_settings::{
     BrokerTierSettings, RetentionLimits, TIERING_KEY, TopicCompaction, TopicTierSettings, UploadPolicy,
     followers_skip_tiered_records, is_tiering_key, remote_fetch_wait_ms, tier_url,

@@ -2,9 +2,10 @@
 //! says otherwise.
 
 use crate::configs::UpdateMode::ClusterWide;
-use crate::configs::ValidValues::{Between, OneOf, Replicas};
+use crate::configs::ValidValues::{AtLeast, Between, OneOf, Replicas};
 use crate::configs::key::{NEVER, NoDefault, TopicKey, config_keys};
 use crate::configs::schema_settings::{DEFAULT_STRATEGY, STRATEGIES};
+use crate::configs::table_settings::MODES;
 use crate::configs::{BrokerSynonym, node_keys};
 
 config_keys! {
@@ -129,6 +130,22 @@ config_keys! {
     /// How long after its append a record becomes visible to consumers, up to a year. A delay implies
     /// `message.timestamp.type=LogAppendTime`. Retention and compaction count from the end of the delay.
     OTTLA_DELIVERY_DELAY_MS: i64 = long("ottla.delivery.delay.ms").default("0").valid(Between(0, 31_536_000_000));
+
+    /// Whether the files of the topic's Iceberg table are deleted when the topic is purged.
+    OTTLA_ICEBERG_DELETE: bool = boolean("ottla.iceberg.delete").default("true");
+
+    /// Whether the topic's records are also written to an Iceberg table in `ottla.tier.url`. `key_value` keeps the values
+    /// as bytes. `value_schema_id_prefix` converts each value to columns with the schema that it names, and
+    /// `value_schema_latest` with the latest schema of the topic's subject. `disabled` keeps an existing table.
+    OTTLA_ICEBERG_MODE: String = string("ottla.iceberg.mode").default("disabled").valid(OneOf(MODES));
+
+    /// How long a file of the topic's Iceberg table is kept after the timestamp of its newest row. -1 means no limit.
+    OTTLA_ICEBERG_RETENTION_MS: i64 = long("ottla.iceberg.retention.ms").default("-1").valid(AtLeast(-1));
+
+    /// The interval between the commits to the topic's Iceberg table. It is shorter if 128 MiB of records are waiting, or
+    /// if the topic's retention would otherwise delete them.
+    OTTLA_ICEBERG_TARGET_LAG_MS: i64 =
+        long("ottla.iceberg.target.lag.ms").default("60000").valid(Between(10, 31_536_000_000));
 
     /// Whether Ottla's schema registry is the only writer of this topic, which must be `_schemas`. Otherwise the
     /// registry only reads the topic, and clients may write to it.

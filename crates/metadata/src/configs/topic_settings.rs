@@ -157,6 +157,7 @@ impl TopicSettings {
         schema_settings::check(image, topic, node)?;
         super::topic_deletion::check(image, topic)?;
         super::delays::check_topic(image, topic)?;
+        super::table_settings::check(image, topic, node)?;
         let resource = ConfigResource::Topic(topic.clone());
         let keeps_all = image
             .config(&resource, CLEANUP_POLICY.name)

@@ -58,6 +58,9 @@ impl ConfigScope {
         };
         found.ok_or_else(|| {
             let key: String = key.chars().take(200).collect();
+            if let Some(error) = super::table_settings::unsupported(&key) {
+                return error;
+            }
             if matches!(self, Self::Broker | Self::ClusterDefault) {
                 if is_known_but_absent(&key) {
                     return ConfigError::UnsupportedKafkaKey { key };

@@ -8,6 +8,7 @@ use protocol::grpc::v1::{
 use protocol::{Offset, TopicId, TopicPartition};
 
 use super::TieringImage;
+use super::tables::table_record;
 use crate::records::record;
 
 /// The record that names the cluster's object store.
@@ -62,6 +63,8 @@ pub(crate) fn snapshot_records(tiering: &TieringImage) -> impl Iterator<Item = M
         });
         std::iter::once(topic_record(id, &topic.directory, &topic.inherited)).chain(pointers)
     });
+    let tables = tiering.tables.clone().into_iter();
+    let tables = tables.map(|(id, table)| table_record(id, &table));
     let purges = tiering.purges.clone().into_iter();
     let purges = purges.map(|(directory, state)| purge_record(&directory, state));
     let state =
@@ -72,6 +75,7 @@ pub(crate) fn snapshot_records(tiering: &TieringImage) -> impl Iterator<Item = M
     store
         .into_iter()
         .chain(topics)
+        .chain(tables)
         .chain(purges)
         .chain(state)
         .chain(steps)

@@ -7,6 +7,7 @@ mod apply;
 mod commit;
 mod encode;
 mod state;
+mod tables;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +24,10 @@ pub use commit::{TierCommitError, commit_records, truncation_records};
 pub(crate) use encode::snapshot_records;
 pub use encode::{pointer_record, purge_record, store_record, topic_record, untiered_record};
 pub use state::state_records;
+pub use tables::{
+    TABLES_DIRECTORY, TablePointer, commit_table_records, create_table_records, delete_table_records,
+    is_table_directory,
+};
 
 use crate::ClusterImage;
 
@@ -36,6 +41,8 @@ pub struct TieringImage {
     pub store: Option<String>,
     /// The topics with `remote.storage.enable=true`.
     pub topics: OrdMap<TopicId, Arc<TieredTopic>>,
+    /// The Iceberg tables, including those of deleted topics that can still be restored.
+    pub tables: OrdMap<TopicId, Arc<TablePointer>>,
     /// The directories that no topic uses any more, and whose objects are to be deleted.
     pub purges: OrdMap<String, TierPurgeState>,
     /// The store's owner, and the brokers that can use it.
@@ -168,7 +175,14 @@ impl TieringImage {
     /// Whether the store has objects of this cluster, so that it must not be replaced by another one.
     pub fn is_store_in_use(&self) -> bool {
         let mut pointers = self.topics.values().flat_map(|topic| topic.pointers.values());
-        !self.purges.is_empty() || pointers.any(|pointer| pointer.manifest.is_some())
+        !self.purges.is_empty()
+            || pointers.any(|pointer| pointer.manifest.is_some())
+            || self.tables.values().any(|table| table.sequence > 0)
+    }
+
+    /// Whether any topic is tiered or has a table.
+    pub fn has_topics_or_tables(&self) -> bool {
+        !self.topics.is_empty() || !self.tables.is_empty()
     }
 
     /// Ends a topic's tiering, and schedules the directories that it owns for a purge.
@@ -207,14 +221,18 @@ impl ClusterImage {
         self.metadata_version() < TIER_OWNERSHIP || self.tiering.state.ready_brokers.contains(&broker.get())
     }
 
-    /// A directory for a topic that becomes tiered after this image: `LINEAGE/TOPIC_ID.GENERATION`. The generation is
-    /// at least the next metadata offset, so no directory is used twice.
+    /// A directory for a topic that becomes tiered after this image: `LINEAGE/TOPIC_ID.GENERATION`.
     pub fn new_tier_directory(&self, topic: TopicId) -> String {
         let lineage = self.lineage.map(|lineage| lineage.id).unwrap_or_default();
+        self.unused_directory(&format!("{lineage}/{topic}"))
+    }
+
+    /// Appends a generation to `stem`. It is at least the next metadata offset, so no directory is used twice.
+    fn unused_directory(&self, stem: &str) -> String {
         let mut generation = self.offset.map_or(0, |offset| offset.next().get());
         loop {
-            let directory = format!("{lineage}/{topic}.{generation}");
-            // Tiering may have been turned off by a record that is still in flight.
+            let directory = format!("{stem}.{generation}");
+            // A record that is still in flight may have ended the last generation.
             if !self.tiering.purges.contains_key(&directory) {
                 return directory;
             }

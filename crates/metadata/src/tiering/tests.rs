@@ -1,14 +1,16 @@
 //! Tests of commits, purges and snapshots.
 
+use protocol::features::{ICEBERG_TABLES, METADATA_VERSION};
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::{
-    MetadataRecord, RemoveTopicRecord, TierCatchUp, TierCommit, TierOwner, TierOwnerChange, TierStateChange,
+    MetadataRecord, RemoveTopicRecord, TableCommit, TierCatchUp, TierCommit, TierOwner, TierOwnerChange,
+    TierStateChange,
 };
 use protocol::{BrokerId, DirectoryId, LeaderEpoch, PartitionEpoch, TopicName};
 
 use super::*;
-use crate::{PartitionRegistration, SnapshotReader, records, snapshot_entries};
+use crate::{PartitionRegistration, SnapshotReader, records, snapshot_entries, undelete};
 
 const LEADER: BrokerId = BrokerId(1);
 
@@ -130,9 +132,7 @@ fn deleting_a_topic_purges_only_the_directories_that_it_owns() {
 /// Applies a change, and checks that its repetition changes nothing.
 fn changed(image: &ClusterImage, kind: Kind) -> Result<ClusterImage, String> {
     let (mut image, change) = (image.clone(), TierStateChange { kind: Some(kind) });
-    image
-        .features
-        .insert(protocol::features::METADATA_VERSION.to_owned(), TIER_OWNERSHIP);
+    image.features.insert(METADATA_VERSION.to_owned(), TIER_OWNERSHIP);
     let image = image.speculate(&state_records(&image, LEADER, &change)?).unwrap();
     assert_eq!(state_records(&image, LEADER, &change), Ok(Vec::new()));
     Ok(image)
@@ -207,4 +207,86 @@ fn a_snapshot_keeps_the_tiering_state() {
     let mut reader = SnapshotReader::new(&header).unwrap();
     entries.for_each(|entry| reader.entry(&entry).unwrap());
     assert_eq!(reader.finish().tiering, image.tiering);
+}
+
+/// An image whose topic has a table with one commit, and that commit.
+fn with_table(configs: &[(&str, &str)]) -> (ClusterImage, TopicId, TableCommit) {
+    let (mut image, TopicPartition { topic_id, .. }) = tiered();
+    let resource = crate::ConfigResource::Topic(TopicName::new("orders").unwrap());
+    for (key, value) in [&[("ottla.iceberg.mode", "key_value")], configs].concat() {
+        image = image
+            .speculate(&[records::config_record(&resource, key, Some(value))])
+            .unwrap();
+    }
+    assert!(create_table_records(&image, &topic_id.to_vec()).is_err());
+    image.features.insert(METADATA_VERSION.to_owned(), ICEBERG_TABLES);
+    let image = image
+        .speculate(&create_table_records(&image, &topic_id.to_vec()).unwrap())
+        .unwrap();
+    let mut table = image.tiering.tables[&topic_id].to_record(topic_id);
+    (table.sequence, table.metadata_file) = (1, "first".to_owned());
+    let commit = TableCommit {
+        table: Some(table),
+        previous_metadata_file: String::new(),
+        store_id: "store".to_owned(),
+    };
+    let image = image
+        .speculate(&commit_table_records(&image, &commit).unwrap())
+        .unwrap();
+    (image, topic_id, commit)
+}
+
+#[test]
+fn a_table_commit_must_continue_from_the_current_metadata_file() {
+    let (image, _, first) = with_table(&[]);
+    assert_eq!(commit_table_records(&image, &first), Ok(Vec::new()));
+    for (sequence, previous, store, is_accepted) in [
+        (2, "first", "store", true),
+        (2, "", "store", false),
+        (1, "first", "store", false),
+        (2, "first", "another", false),
+    ] {
+        let mut table = first.table.clone().unwrap();
+        (table.sequence, table.metadata_file) = (sequence, "second".to_owned());
+        let commit = TableCommit {
+            table: Some(table),
+            previous_metadata_file: previous.to_owned(),
+            store_id: store.to_owned(),
+        };
+        assert_eq!(
+            commit_table_records(&image, &commit).is_ok(),
+            is_accepted,
+            "{commit:?}"
+        );
+    }
+}
+
+#[test]
+fn a_table_lasts_as_long_as_its_topic_can_be_restored_and_is_purged_only_if_the_topic_says_so() {
+    for deletes in [true, false] {
+        let (image, id, _) = with_table(&[("ottla.iceberg.delete", &deletes.to_string())]);
+        let table = image.tiering.tables[&id].clone();
+        let deleted = image.speculate(&[undelete::retain_record(&image, id)]).unwrap();
+        let (header, entries) = snapshot_entries(&deleted);
+        let mut reader = SnapshotReader::new(&header).unwrap();
+        entries.for_each(|entry| reader.entry(&entry).unwrap());
+        let deleted = reader.finish();
+        let restoration = [
+            vec![undelete::restoration_record(id)],
+            deleted.undelete.topics[&id].creation_records(),
+        ];
+        let restored = deleted.speculate(&restoration.concat()).unwrap().tiering;
+        assert!(restored.tables[&id] == table && !restored.purges.contains_key(&table.directory));
+
+        let topic_id = id.to_vec().into();
+        let removal = records::record(Record::RemoveTopic(RemoveTopicRecord { topic_id }));
+        for gone in [
+            deleted.speculate(&[undelete::purge_record(id)]),
+            image.speculate(&[removal]),
+        ] {
+            let tiering = gone.unwrap().tiering;
+            assert!(tiering.tables.is_empty());
+            assert_eq!(tiering.purges.contains_key(&table.directory), deletes);
+        }
+    }
 }

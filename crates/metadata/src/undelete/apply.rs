@@ -80,6 +80,7 @@ impl ClusterImage {
         }
         self.undelete.markers.remove(&id);
         if !record.restored {
+            self.remove_table(id, &deleted.configs);
             self.deleted_topics.insert(id);
         }
         Ok(())

@@ -99,6 +99,14 @@ fn check_topic_entry(
             let next_step = "If the link's client file sets client.id, keep that prefix.";
             findings.add(Note, "topic-config", topics, problem, next_step);
         }
+        ("ottla.iceberg.mode" | "redpanda.iceberg.mode", mode) if mode != "disabled" => {
+            let problem =
+                "These topics have Iceberg tables. A link copies neither the tables nor their settings.";
+            let next_step = "Set ottla.iceberg.mode on the mirrors to build new tables from their records.";
+            findings.add(Note, "topic-config", topics, problem, next_step);
+            return;
+        }
+        _ if metadata::configs::is_table_key(key) => return,
         ("unclean.leader.election.enable", "true") => {
             let problem = "An unclean leader election may truncate these topics after they have been copied.";
             let next_step = "Set unclean.leader.election.enable=false until the move is complete.";

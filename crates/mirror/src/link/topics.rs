@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kafka_client::{BrokerError, ClusterMetadata, ConfigEntry, ConfigSource, TopicMetadata};
 use metadata::configs::{
     ConfigScope, NodeDefaults, SCHEMA_REGISTRY_KEY, SCHEMA_VALIDATION_KEYS, TIERING_KEY, TopicSettings,
-    is_tiering_key, topic_keys, validate,
+    is_table_key, is_tiering_key, topic_keys, validate,
 };
 use metadata::{ClusterImage, ConfigResource, records};
 use protocol::TopicName;
@@ -350,7 +350,8 @@ impl<'a> TopicPlanner<'a> {
             {
                 continue;
             }
-            if key == TIMESTAMP_DIFFERENCE_KEY {
+            // Each cluster's operator decides whether it writes a table.
+            if key == TIMESTAMP_DIFFERENCE_KEY || is_table_key(key) {
                 continue;
             }
             // Each cluster has its own store, so its operator decides about a tiered mirror's uploads and local copies.

@@ -112,7 +112,7 @@ impl Registry {
     }
 
     /// A subject's versions in ascending order, with the soft-deleted ones if `deleted` is set.
-    pub(crate) fn versions_of(
+    pub fn versions_of(
         &self,
         subject: &str,
         deleted: bool,

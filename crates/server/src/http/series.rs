@@ -22,6 +22,8 @@ pub enum SeriesKind {
     Partitions,
     /// Stray replicas.
     Strays,
+    /// Iceberg tables.
+    Tables,
 }
 
 impl SeriesKind {
@@ -31,6 +33,7 @@ impl SeriesKind {
             Self::Clients => "clients",
             Self::Partitions => "partitions",
             Self::Strays => "strays",
+            Self::Tables => "tables",
         }
     }
 
@@ -40,6 +43,7 @@ impl SeriesKind {
             Self::Groups | Self::Clients => page_bytes / 8,
             Self::Partitions => page_bytes / 2,
             Self::Strays => page_bytes / 16,
+            Self::Tables => page_bytes / 32,
         };
         SeriesBudget {
             kind: self,

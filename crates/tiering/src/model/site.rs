@@ -186,6 +186,9 @@ impl Disks {
                     .collect();
                 vec![tiering::topic_record(self.topic, &topic.directory, &owned)]
             }
+            Change::CreateTable(_) | Change::CommitTable(_) | Change::DeleteTable(_) => {
+                unreachable!("the topic has no table")
+            }
             Change::LostSettings(_) => unreachable!("the operator changes no settings"),
             Change::RestoreTopic(_) => unreachable!("the operator creates restored topics"),
         })

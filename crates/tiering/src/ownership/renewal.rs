@@ -34,7 +34,7 @@ impl Renewal {
         }
         let tiering = &image.tiering;
         if tiering.state.owner.is_none()
-            && tiering.topics.is_empty()
+            && !tiering.has_topics_or_tables()
             && tiering.purges.is_empty()
             && image.recoveries.is_empty()
         {

@@ -99,7 +99,7 @@ impl TrackedPartition {
 impl TieredStorage {
     /// Why the broker cannot use the store, if it has one or needs one.
     fn store_problem(&self, image: &ClusterImage) -> Option<String> {
-        let is_needed = self.has_store() || !image.tiering.topics.is_empty();
+        let is_needed = self.has_store() || image.tiering.has_topics_or_tables();
         let error = self.context.verified_store(image).err();
         error
             .filter(|error| *error != TaskError::AwaitsOriginal)

@@ -1,4 +1,4 @@
-//! Decides changes to tiered storage: the store's identity, leaders' commits, purges and restores.
+//! Decides changes to tiered storage: the store's identity, leaders' commits, tables, purges and restores.
 
 mod catch_up;
 mod restore;
@@ -93,6 +93,13 @@ pub fn alter_tiering(
             Some(Change::AdoptTopic(name)) => restore::adopt_objects(&image, name),
             Some(Change::State(change)) => catch_up::state_records(&image, broker, change),
             Some(Change::LostSettings(change)) => lost_settings(view, change),
+            Some(Change::CreateTable(topic_id)) => {
+                tiering::create_table_records(&image, topic_id).map_err(TieringError::Conflict)
+            }
+            Some(Change::CommitTable(commit)) => {
+                tiering::commit_table_records(&image, commit).map_err(TieringError::Conflict)
+            }
+            Some(Change::DeleteTable(directory)) => Ok(tiering::delete_table_records(&image, directory)),
             None => Err(TieringError::Invalid("the kind of change is unknown".to_owned())),
         };
         match decided.and_then(|made| Ok((image.speculate(&made)?, made))) {

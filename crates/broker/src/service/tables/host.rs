@@ -1,0 +1,205 @@
+//! Connects the writers of tables to the partitions' leaders, the schema registry, the store and the controller.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use metadata::configs::NodeDefaults;
+use metadata::{ClusterImage, Topic};
+use protocol::batch::{BatchIterator, verify_crc};
+use protocol::grpc::v1::offset_query::At;
+use protocol::grpc::v1::tiering_change::Change;
+use protocol::grpc::v1::{EarliestOffset, OffsetAnswer, OffsetQuery};
+use protocol::{ErrorCode, LeaderEpoch, Offset, TopicName, TopicPartition};
+use replication::FetchIsolation;
+use storage::RetentionClock;
+use tables::data::SchemaLookup;
+use tables::{Computation, HostFuture, PartitionRead, ReadBatch, TableHost};
+use tokio::time::{Instant, timeout};
+
+use super::schemas::{TableWorkers, TopicSchemas};
+use crate::context::BrokerContext;
+use crate::partitions::aborted::AbortedTransactionFilter;
+use crate::partitions::read::FetchLimits;
+use crate::relay::{LeaderAndCoordinatorRouter, PartitionReadRequest};
+use crate::service::{ForwardingPolicy, LeaderOffsetLookup};
+
+/// The timeout for the registry, and for a committed change to reach this broker's image.
+const TIMEOUT: Duration = Duration::from_secs(10);
+const READ_LIMITS: FetchLimits = FetchLimits {
+    isolation: FetchIsolation::ReadCommitted,
+    min_bytes: 1,
+    max_bytes: 1 << 20,
+    wait_until: None,
+};
+/// The most partitions in one request for offsets.
+const QUERIED_PARTITIONS: usize = 1000;
+/// The nice value of the threads that convert records, and of the schema workers that they start.
+const NICENESS: i32 = 19;
+
+pub(super) struct BrokerTableHost(pub(super) Arc<BrokerContext>);
+
+fn offset_of(answer: &OffsetAnswer) -> Result<i64, String> {
+    let why = || {
+        answer
+            .error
+            .as_ref()
+            .map(|error| error.message.clone())
+            .unwrap_or_default()
+    };
+    answer.offset.ok_or_else(why)
+}
+
+impl TableHost for BrokerTableHost {
+    fn image(&self) -> Arc<ClusterImage> {
+        self.0.images.current()
+    }
+
+    fn node(&self) -> &NodeDefaults {
+        &self.0.config.node_defaults
+    }
+
+    fn cluster_ms(&self) -> i64 {
+        self.0.clock.cluster_ms()
+    }
+
+    fn expiry_ms(&self) -> Option<i64> {
+        self.0.clock.now_ms()
+    }
+
+    fn alter(&self, change: Change) -> HostFuture<'_, ()> {
+        Box::pin(async move {
+            let unconfirmed =
+                |why: String| format!("the controller did not confirm a change to the table: {why}");
+            let altered = self.0.tiering.alter(change).await;
+            altered.map_err(|error| unconfirmed(error.to_string()))?;
+            let (applied, mut images) = (self.0.replicas.image().offset, self.0.images.subscribe());
+            let shown = timeout(TIMEOUT, images.wait_for(|image| image.offset >= applied)).await;
+            shown
+                .map(drop)
+                .map_err(|_| unconfirmed("this broker's metadata is behind".to_owned()))
+        })
+    }
+
+    fn offsets<'a>(&'a self, topic: &'a Topic) -> BoxFuture<'a, Vec<Result<Range<i64>, String>>> {
+        Box::pin(async move {
+            let queries = topic.partitions.keys().flat_map(|index| {
+                [Some(At::Earliest(EarliestOffset {})), None].map(|at| OffsetQuery {
+                    topic: topic.name.to_string(),
+                    partition: index.get(),
+                    at,
+                    read_committed: true,
+                    ..OffsetQuery::default()
+                })
+            });
+            let (queries, mut answers): (Vec<_>, _) = (queries.collect(), Vec::new());
+            for queries in queries.chunks(2 * QUERIED_PARTITIONS) {
+                let lookup = LeaderOffsetLookup(&self.0);
+                answers.extend(
+                    lookup
+                        .find_offsets(queries.to_vec(), ForwardingPolicy::Cluster)
+                        .await,
+                );
+            }
+            let offsets = answers.chunks_exact(2).map(|pair| {
+                let (start, end) = (offset_of(&pair[0])?, offset_of(&pair[1])?);
+                Ok(start..end.max(start))
+            });
+            offsets.collect()
+        })
+    }
+
+    fn read(
+        &self,
+        tp: TopicPartition,
+        from: Offset,
+        last_epoch: Option<LeaderEpoch>,
+    ) -> BoxFuture<'_, Result<PartitionRead, ErrorCode>> {
+        Box::pin(async move {
+            let leader = self.image().partition(tp).and_then(|partition| partition.leader);
+            let leader = leader.ok_or(ErrorCode::LeaderNotAvailable)?;
+            let (router, wanted) = (
+                LeaderAndCoordinatorRouter::new(Arc::clone(&self.0)),
+                [PartitionReadRequest { tp, from, last_epoch }],
+            );
+            let read = router.read(leader, &wanted, READ_LIMITS).await.pop();
+            let read = read.ok_or(ErrorCode::UnknownServerError)??;
+            if let Some(diverging) = read.diverging_epoch {
+                return Ok(PartitionRead::Diverged(diverging.epoch, diverging.end_offset));
+            }
+            let mut aborted = AbortedTransactionFilter::new(read.aborted);
+            let batches = BatchIterator::new(read.records).map(|batch| {
+                let (header, bytes) = batch?;
+                let is_visible = !aborted.hides(&header) && !header.is_control();
+                verify_crc(&bytes).map(|()| ReadBatch {
+                    header,
+                    bytes: is_visible.then_some(bytes),
+                })
+            });
+            let batches: Result<_, _> = batches.collect();
+            batches
+                .map(PartitionRead::Batches)
+                .map_err(|_| ErrorCode::CorruptMessage)
+        })
+    }
+
+    fn schemas<'a>(&'a self, topic: &'a TopicName) -> HostFuture<'a, Arc<dyn SchemaLookup + Send + Sync>> {
+        Box::pin(async move {
+            let snapshot = self.0.schemas.current(Instant::now() + TIMEOUT).await;
+            let schemas: Arc<dyn SchemaLookup + Send + Sync> = Arc::new(TopicSchemas {
+                topic: topic.clone(),
+                registry: snapshot.map_err(|error| error.message)?.registry.clone(),
+                image: self.image(),
+                authorizer: self.0.config.authorizer.clone(),
+            });
+            Ok(schemas)
+        })
+    }
+
+    fn compute(&self, work: Computation) {
+        let (workers, runtime) = (
+            Arc::clone(&self.0.schemas.workers),
+            tokio::runtime::Handle::current(),
+        );
+        // A thread cannot raise its priority again, so it cannot be one of a shared pool.
+        let thread = std::thread::Builder::new()
+            .name("ottla-table".to_owned())
+            .stack_size(8 << 20);
+        let spawned = thread.spawn(move || {
+            // On Linux this affects only the calling thread. If it fails, the thread keeps its priority.
+            #[cfg(target_os = "linux")]
+            let _ = rustix::process::setpriority_process(None, NICENESS);
+            let _runtime = runtime.enter();
+            work(&TableWorkers(&workers));
+        });
+        if let Err(error) = spawned {
+            tracing::warn!(%error, "cannot start a thread for an Iceberg table");
+        }
+    }
+
+    fn url(&self, key: &str) -> String {
+        self.0.tiering.table_files().url(key)
+    }
+
+    fn read_file<'a>(&'a self, key: &'a str, max_bytes: u64) -> HostFuture<'a, Option<Bytes>> {
+        Box::pin(self.0.tiering.table_files().read(key, max_bytes))
+    }
+
+    fn list_files<'a>(&'a self, directory: &'a str) -> HostFuture<'a, Vec<String>> {
+        Box::pin(self.0.tiering.table_files().list(directory))
+    }
+
+    fn write_file<'a>(&'a self, key: &'a str, bytes: Bytes) -> HostFuture<'a, ()> {
+        Box::pin(self.0.tiering.table_files().write(key, bytes))
+    }
+
+    fn delete_files(&self, keys: Vec<String>) -> HostFuture<'_, bool> {
+        Box::pin(self.0.tiering.table_files().delete(keys))
+    }
+
+    fn confirm_store(&self) -> HostFuture<'_, String> {
+        Box::pin(self.0.tiering.table_files().confirm())
+    }
+}

@@ -1,0 +1,199 @@
+//! Iceberg tables: describing them, loading them for the catalog, and deleting them.
+
+mod host;
+mod schemas;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use protocol::grpc::v1::tiering_change::Change;
+use protocol::grpc::v1::{DeleteTableResponse, DescribeTablesRequest, DescribeTablesResponse};
+use protocol::{BrokerId, ErrorCode, TopicName};
+use security::acl::Operation;
+use server::http::{BoundedSeries, MetricFamily, MetricsCollector, RenderedSeries, SeriesBudget};
+use tokio::time::Instant;
+
+use self::host::BrokerTableHost;
+use crate::context::BrokerContext;
+use crate::service::{
+    AuthorizationGrant, AuthorizedMetadataView, AuthorizedTopic, CallerScopedBrokerService, ForwardingPolicy,
+    ServiceError, ServiceResult, fan_out,
+};
+
+/// The timeout for another broker's part.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The current version of a table.
+#[derive(Clone, Debug)]
+pub struct LoadedTable {
+    /// The URL of the metadata file.
+    pub metadata_location: String,
+    /// Its JSON.
+    pub metadata: Bytes,
+}
+
+/// Runs the writers of the tables that belong to this broker.
+pub async fn write(broker: Arc<BrokerContext>) {
+    let (host, images) = (BrokerTableHost(Arc::clone(&broker)), broker.images.subscribe());
+    broker
+        .tables
+        .run(Arc::new(host), broker.config.node_id, images)
+        .await;
+}
+
+/// Collects the metrics of the tables that this broker writes, at each scrape.
+#[derive(Debug)]
+pub struct TableSeries(pub Arc<BrokerContext>, pub SeriesBudget);
+
+impl MetricsCollector for TableSeries {
+    fn collect(&self) -> RenderedSeries {
+        let (broker, image, mut series) = (&self.0, self.0.images.current(), BoundedSeries::new(self.1));
+        for topic in broker
+            .tables
+            .topics()
+            .iter()
+            .filter_map(|id| image.topics.get(id))
+        {
+            let table = broker
+                .tables
+                .describe(&image, topic, &broker.config.node_defaults, |_| String::new());
+            for (name, help, value) in tables::metric_names::GAUGES {
+                if let Some(value) = value(&table) {
+                    // Topic names have nothing to escape.
+                    let labels = format_args!(r#"{{topic="{}"}}"#, table.topic);
+                    series.add(MetricFamily::gauge(name, help), labels, value);
+                }
+            }
+        }
+        series.finish()
+    }
+}
+
+fn no_table(topic: &str) -> ServiceError {
+    ServiceError::NotFound(format!(
+        "topic {topic:.255} has no Iceberg table; set ottla.iceberg.mode to give it one"
+    ))
+}
+
+/// Looks up a topic on which the caller may perform `operation`.
+fn authorized_topic<'a>(
+    view: &'a AuthorizedMetadataView,
+    name: &str,
+    operation: Operation,
+) -> ServiceResult<AuthorizedTopic<'a>> {
+    view.topic_named(name, operation).map_err(|code| match code {
+        ErrorCode::TopicAuthorizationFailed => ServiceError::Rejected(code, view.denial()),
+        _ => ServiceError::NotFound(format!("topic {name:.255} does not exist")),
+    })
+}
+
+impl CallerScopedBrokerService {
+    /// Describes the tables of the topics that the caller may describe, and asks their writers for their state.
+    pub async fn describe_tables(
+        &self,
+        request: DescribeTablesRequest,
+        forwarding: ForwardingPolicy,
+    ) -> Result<DescribeTablesResponse, ServiceError> {
+        let (broker, view) = (self.broker(AuthorizationGrant::FREE), self.view());
+        let image = view.whole(AuthorizationGrant::FREE);
+        let mut topics: Vec<_> = match request.topic.as_str() {
+            "" => view.topics().collect(),
+            name => vec![authorized_topic(&view, name, Operation::Describe)?.topic()],
+        };
+        topics.retain(|topic| tables::has_table(image, topic));
+        if topics.is_empty() && !request.topic.is_empty() {
+            return Err(no_table(&request.topic));
+        }
+        topics.sort_by_key(|topic| &topic.name);
+        let (node, files) = (&broker.config.node_defaults, broker.tiering.table_files());
+        let tables = topics
+            .iter()
+            .map(|topic| broker.tables.describe(image, topic, node, |key| files.url(key)));
+        let mut described = DescribeTablesResponse {
+            tables: tables.collect(),
+            unavailable: Vec::new(),
+        };
+        let writers = described
+            .tables
+            .iter()
+            .filter_map(|table| table.writer.map(BrokerId));
+        let others: BTreeSet<_> = writers
+            .filter(|&id| id != self.broker_id() && forwarding != ForwardingPolicy::LocalOnly)
+            .collect();
+        let request = &request;
+        let responses = fan_out(others, Some(Instant::now() + TIMEOUT), |id| async move {
+            let mut peer = broker.peers.admin(id, TIMEOUT).await?;
+            Ok(peer.describe_tables(request.clone()).await?.into_inner())
+        });
+        for (id, response) in responses.await {
+            match response {
+                Ok(part) => {
+                    for table in part.tables {
+                        let found = described
+                            .tables
+                            .binary_search_by(|known| known.topic.cmp(&table.topic));
+                        if let Some(known) = found.ok().map(|index| &mut described.tables[index])
+                            && known.writer == Some(id.get())
+                        {
+                            *known = table;
+                        }
+                    }
+                }
+                Err(error) => described.unavailable.push(format!("broker {id}: {error}")),
+            }
+        }
+        Ok(described)
+    }
+
+    /// Deletes a topic's table. Its files follow after the delete delay.
+    pub async fn delete_table(&self, topic: &str) -> Result<DeleteTableResponse, ServiceError> {
+        let view = self.view();
+        let found = authorized_topic(&view, topic, Operation::Delete)?;
+        let table = view.whole(found.grant).tiering.tables.get(&found.id);
+        let directory = &table.ok_or_else(|| no_table(topic))?.directory;
+        self.audit_change("DeleteTable", [topic]);
+        let tiering = &self.broker(found.grant).tiering;
+        tiering.alter(Change::DeleteTable(directory.clone())).await?;
+        Ok(DeleteTableResponse {
+            location: tiering.table_files().url(directory),
+        })
+    }
+
+    /// The names of the committed tables whose topics the caller may describe, in order.
+    pub fn table_names(&self) -> Vec<TopicName> {
+        let view = self.view();
+        let image = view.whole(AuthorizationGrant::FREE);
+        let committed = image
+            .tiering
+            .tables
+            .iter()
+            .filter(|(_, table)| table.sequence > 0);
+        let topics = committed.filter_map(|(id, _)| image.topics.get(id));
+        let mut names: Vec<_> = topics.map(|topic| topic.name.clone()).collect();
+        names.retain(|name| view.may_with_topic(name.as_str(), Operation::Describe));
+        names.sort();
+        names
+    }
+
+    /// Reads the current metadata of a topic's table. Returns `None` if there is no such topic or table.
+    pub async fn load_table(&self, topic: &str) -> Result<Option<LoadedTable>, ServiceError> {
+        let view = self.view();
+        let found = match authorized_topic(&view, topic, Operation::Read) {
+            Err(ServiceError::NotFound(_)) => return Ok(None),
+            found => found?,
+        };
+        let pointer = view.whole(found.grant).tiering.tables.get(&found.id);
+        let Some((pointer, key)) = pointer.and_then(|pointer| Some((pointer, pointer.metadata_key()?)))
+        else {
+            return Ok(None);
+        };
+        let broker = self.broker(found.grant);
+        let metadata = tables::read_metadata_file(&BrokerTableHost(Arc::clone(broker)), pointer).await;
+        Ok(Some(LoadedTable {
+            metadata_location: broker.tiering.table_files().url(&key),
+            metadata: metadata.map_err(ServiceError::Unavailable)?,
+        }))
+    }
+}

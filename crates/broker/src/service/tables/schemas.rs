@@ -1,0 +1,115 @@
+//! The schemas with which a table converts its topic's values, and the workers that apply them.
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use metadata::ClusterImage;
+use protocol::TopicName;
+use schema_worker::{CpuAccount, SchemaWorkers, WorkerQueue};
+use schemas::payload::{RecordPart, SchemaIdentifier};
+use schemas::subject::{acl_resource, split};
+use schemas::tasks::{SchemaTask, TaskRunner};
+use schemas::{Registry, RegistryError, SchemaSource};
+use security::Principal;
+use security::acl::{AclResource, AclSubject, Authorizer, Operation, ResourceType};
+use tables::data::SchemaLookup;
+use tokio_util::sync::CancellationToken;
+
+/// Runs each task in its own turn at a worker, with its own limits.
+pub(super) struct TableWorkers<'a>(pub(super) &'a SchemaWorkers);
+
+impl TaskRunner for TableWorkers<'_> {
+    fn run(&self, source: &SchemaSource, task: &SchemaTask, data: &[u8]) -> Result<Vec<u8>, RegistryError> {
+        let (never, account) = (CancellationToken::new(), CpuAccount::default());
+        self.0
+            .run_blocking(WorkerQueue::Tables, &never, &account, |runner| {
+                runner.run(source, task, data)
+            })
+    }
+}
+
+pub(super) struct TopicSchemas {
+    pub(super) topic: TopicName,
+    pub(super) registry: Registry,
+    pub(super) image: Arc<ClusterImage>,
+    pub(super) authorizer: Option<Arc<Authorizer>>,
+}
+
+/// Whether a subject's name ties it to `topic`, with the default naming strategy or with `TopicRecordNameStrategy`.
+fn belongs_to(subject: &str, topic: &str) -> bool {
+    let name = split(subject).1;
+    let resource = acl_resource(name);
+    // A record's name has no hyphen, so `a-b-value` and `a-b-Order` do not belong to `a`.
+    let owner = name.rsplit_once('-').map_or(name, |(owner, _)| owner);
+    resource == topic || owner == topic
+}
+
+impl TopicSchemas {
+    /// Whether the table may show a subject's field names. A producer could otherwise learn any schema by naming its id.
+    fn may_use(&self, subject: &str) -> bool {
+        let Some(authorizer) = self
+            .authorizer
+            .as_ref()
+            .filter(|_| !belongs_to(subject, self.topic.as_str()))
+        else {
+            return true;
+        };
+        let everyone = AclSubject {
+            principal: &Principal::user("*"),
+            address: Ipv4Addr::UNSPECIFIED.into(),
+        };
+        let resource = AclResource {
+            resource_type: ResourceType::Topic,
+            name: acl_resource(subject),
+        };
+        authorizer
+            .decide(&self.image.acls, everyone, Operation::Describe, resource)
+            .is_allowed()
+    }
+}
+
+impl SchemaLookup for TopicSchemas {
+    fn source(&self, id: Option<SchemaIdentifier>) -> Result<SchemaSource, String> {
+        let subject = RecordPart::Value.subject(self.topic.as_str());
+        let version = match id {
+            None => {
+                let latest = self.registry.versions_of(&subject, false).next_back();
+                latest.ok_or_else(|| format!("the registry has no subject {subject}"))?
+            }
+            Some(id) => {
+                let mut versions = self.registry.find(id, &subject).peekable();
+                versions
+                    .peek()
+                    .ok_or_else(|| format!("the registry has no schema {id}"))?;
+                versions.find(|version| self.may_use(&version.subject)).ok_or_else(|| {
+                    format!(
+                        "schema {id} belongs to another subject. Register it under {subject}, or give User:* the Describe \
+                         permission on its subject"
+                    )
+                })?
+            }
+        };
+        self.registry
+            .source_for_reading(version)
+            .map_err(|error| error.message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_subject_belongs_only_to_the_topic_that_it_names() {
+        for (subject, expected) in [
+            ("a-value", true),
+            (":.staging:a-key", true),
+            ("a-shop.Order", true),
+            ("a-b-value", false),
+            ("a-b-shop.Order", false),
+            ("shop.Order", false),
+        ] {
+            assert_eq!(belongs_to(subject, "a"), expected, "{subject}");
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! A table's directory in the store: reading its versions, and committing the next one.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use metadata::tiering::TablePointer;
+use protocol::TopicId;
+use protocol::grpc::v1::TableCommit;
+use protocol::grpc::v1::tiering_change::Change;
+
+use crate::data::DataFile;
+use crate::format::{
+    DataFileInfo, EntryStatus, FileKind, FileName, ManifestEntry, ManifestFile, TableMetadata, VERSION_HINT,
+    read_manifest, read_manifest_list,
+};
+use crate::host::TableHost;
+use crate::version::{CommitContext, TableChange, TableVersion};
+
+/// The largest file that is read. No metadata file, manifest or small data file comes near it.
+const READ_BYTES: u64 = 64 << 20;
+
+/// Why a file cannot be used.
+#[derive(Debug)]
+pub(crate) enum ReadError {
+    /// The file with this URL is missing or damaged.
+    Lost(String),
+    /// The store has failed.
+    Store(String),
+}
+
+impl From<ReadError> for String {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Lost(url) => format!(
+                "{url} is missing or damaged. Restore it from an earlier version or a copy, or run `ottla tables delete` \
+                 to build the table again from the records that the topic still has"
+            ),
+            ReadError::Store(error) => error,
+        }
+    }
+}
+
+/// Reads a file of the table in `directory`, and checks it against its name. Only the last part of `path` counts, so a
+/// table can be read after its store has moved.
+async fn read_file(host: &dyn TableHost, directory: &str, path: &str) -> Result<Bytes, ReadError> {
+    let name = FileName::parse(path).ok_or_else(|| ReadError::Lost(path.to_owned()))?;
+    let key = name.within(directory);
+    let contents = host.read_file(&key, READ_BYTES).await.map_err(ReadError::Store)?;
+    let contents = contents.filter(|contents| name.matches(contents));
+    contents.ok_or_else(|| ReadError::Lost(host.url(&key)))
+}
+
+/// Returns the contents of the metadata file that `pointer` names.
+pub async fn read_metadata_file(host: &dyn TableHost, pointer: &TablePointer) -> Result<Bytes, String> {
+    Ok(read_file(host, &pointer.directory, &pointer.metadata_file).await?)
+}
+
+/// A table's directory, as of one pointer.
+#[derive(Clone, Copy)]
+pub(crate) struct TableDirectory<'a> {
+    pub(crate) host: &'a dyn TableHost,
+    pub(crate) topic: TopicId,
+    pub(crate) pointer: &'a TablePointer,
+}
+
+impl TableDirectory<'_> {
+    pub(crate) fn location(self) -> String {
+        self.host.url(&self.pointer.directory)
+    }
+
+    pub(crate) async fn read(self, path: &str) -> Result<Bytes, ReadError> {
+        read_file(self.host, &self.pointer.directory, path).await
+    }
+
+    async fn parse<T>(self, path: &str, parse: fn(&[u8]) -> Option<T>) -> Result<T, ReadError> {
+        parse(&self.read(path).await?).ok_or_else(|| ReadError::Lost(path.to_owned()))
+    }
+
+    pub(crate) async fn manifest_list(self, path: &str) -> Result<Vec<ManifestFile>, ReadError> {
+        self.parse(path, read_manifest_list).await
+    }
+
+    /// The entries of a manifest, without those of removed files.
+    pub(crate) async fn manifest(self, path: &str) -> Result<Vec<ManifestEntry>, ReadError> {
+        let mut entries = self.parse(path, read_manifest).await?;
+        entries.retain(|entry| entry.status != EntryStatus::Deleted);
+        Ok(entries)
+    }
+
+    /// The files that have a writer's names and are where it puts them.
+    pub(crate) async fn list(self) -> Result<Vec<FileName>, String> {
+        let directory = &self.pointer.directory;
+        let keys = self.host.list_files(directory).await?.into_iter();
+        let names = keys.filter_map(|key| FileName::parse(&key).filter(|name| name.within(directory) == key));
+        Ok(names.collect())
+    }
+
+    /// Reads the version that a metadata file describes.
+    pub(crate) async fn load(self, metadata_file: &str) -> Result<TableVersion, ReadError> {
+        let metadata = self.parse(metadata_file, TableMetadata::parse).await?;
+        let current = metadata
+            .snapshots
+            .last()
+            .map_or("", |current| &current.manifest_list);
+        let (mut sealed, mut open) = (self.manifest_list(current).await?, Vec::new());
+        let is_open = |last: &mut ManifestFile| {
+            FileName::parse(&last.path).is_some_and(|name| name.kind == FileKind::OpenManifest)
+        };
+        if let Some(manifest) = sealed.pop_if(is_open) {
+            open = self.manifest(&manifest.path).await?;
+        }
+        TableVersion::new(metadata, sealed, open).ok_or_else(|| ReadError::Lost(metadata_file.to_owned()))
+    }
+
+    /// Like [`Self::load`], but the store must also have every data file.
+    async fn load_whole(self, name: FileName, stored: &BTreeSet<String>) -> Result<TableVersion, ReadError> {
+        let version = self.load(&name.to_string()).await?;
+        let check = |entries: &[ManifestEntry]| {
+            let is_stored =
+                |path: &str| FileName::parse(path).is_some_and(|name| stored.contains(&name.to_string()));
+            let missing = entries.iter().find(|entry| !is_stored(&entry.file.path));
+            missing.map_or(Ok(()), |entry| Err(ReadError::Lost(entry.file.path.clone())))
+        };
+        check(&version.open)?;
+        for manifest in &version.sealed {
+            check(&self.manifest(&manifest.path).await?)?;
+        }
+        Ok(version)
+    }
+
+    /// Finds the newest usable version in the store, and a sequence number above all files there.
+    ///
+    /// Every metadata file has the offsets that match its rows, so the table can continue from any of them, committed or
+    /// not. A directory without data files gets an empty table.
+    pub(crate) async fn find_newest(self) -> Result<(TableVersion, u64), String> {
+        let mut names = self.list().await?;
+        names.sort_by_key(|name| {
+            (
+                Reverse(name.sequence),
+                name.to_string() != self.pointer.metadata_file,
+            )
+        });
+        let sequence = names
+            .first()
+            .map_or(0, |newest| newest.sequence)
+            .max(self.pointer.sequence)
+            + 1;
+        let stored: BTreeSet<_> = names.iter().map(FileName::to_string).collect();
+        let mut first_loss = None;
+        for &name in names.iter().filter(|name| name.kind == FileKind::Metadata) {
+            // A lost data file is no reason to give up the committed version's other rows.
+            let loaded = if name.to_string() == self.pointer.metadata_file {
+                self.load(&self.pointer.metadata_file).await
+            } else {
+                self.load_whole(name, &stored).await
+            };
+            match loaded {
+                Ok(mut version) => {
+                    // The files of its earlier snapshots may have been deleted.
+                    version.drop_snapshots(version.metadata.snapshots.len() - 1);
+                    return Ok((version, sequence));
+                }
+                Err(ReadError::Lost(url)) => _ = first_loss.get_or_insert(url),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        if names.iter().any(|name| matches!(name.kind, FileKind::Data(_))) {
+            let current = || self.host.url(&self.pointer.metadata_key().unwrap_or_default());
+            return Err(ReadError::Lost(first_loss.unwrap_or_else(current)).into());
+        }
+        Ok((TableVersion::empty(self.topic), sequence))
+    }
+
+    /// Uploads a data file for the commit that follows the pointer.
+    pub(crate) async fn upload(self, file: DataFile) -> Result<DataFileInfo, String> {
+        let name = FileName::new(
+            FileKind::Data(file.schema_id),
+            self.pointer.sequence + 1,
+            &file.bytes,
+        );
+        let (key, bytes) = (name.within(&self.pointer.directory), file.bytes.len() as i64);
+        self.host.write_file(&key, file.bytes).await?;
+        Ok(DataFileInfo {
+            path: self.host.url(&key),
+            rows: file.rows,
+            bytes,
+            columns: file.columns,
+        })
+    }
+
+    /// Publishes the version that follows `base` with `change`, unless the pointer has changed. It deletes nothing after a
+    /// failure, because the controller may still apply the commit.
+    pub(crate) async fn commit(
+        self,
+        base: &TableVersion,
+        mut change: TableChange,
+        sequence: u64,
+    ) -> Result<(TablePointer, TableVersion), String> {
+        let (host, location) = (self.host, self.location());
+        if base.metadata.location != location {
+            for manifest in &base.sealed {
+                change
+                    .rewritten
+                    .insert(manifest.path.clone(), self.manifest(&manifest.path).await?);
+            }
+        }
+        let context = CommitContext {
+            sequence,
+            location: &location,
+            now_ms: host.cluster_ms(),
+            expiry_ms: host.expiry_ms(),
+        };
+        let ((version, files), mut pointer) = (base.next(change, context), self.pointer.clone());
+        // The metadata file is last, so an engine that finds it by listing also finds its manifests.
+        for (name, contents) in files {
+            host.write_file(&name.within(&pointer.directory), contents)
+                .await?;
+            (pointer.sequence, pointer.metadata_file) = (sequence, name.to_string());
+        }
+        let commit = TableCommit {
+            table: Some(pointer.to_record(self.topic)),
+            previous_metadata_file: self.pointer.metadata_file.clone(),
+            store_id: host.confirm_store().await?,
+        };
+        host.alter(Change::CommitTable(commit)).await?;
+        Ok((pointer, version))
+    }
+
+    /// Makes the version hint name the pointer's metadata file. A deposed writer may have written an older one.
+    pub(crate) async fn update_hint(self, is_known_outdated: bool) -> Result<(), String> {
+        let key = format!("{}/{VERSION_HINT}", self.pointer.directory);
+        let hint = self.pointer.metadata_file.trim_end_matches(".metadata.json");
+        if is_known_outdated
+            || self
+                .host
+                .read_file(&key, 1024)
+                .await?
+                .is_none_or(|stored| stored != hint)
+        {
+            self.host.write_file(&key, hint.to_owned().into()).await?;
+        }
+        Ok(())
+    }
+}

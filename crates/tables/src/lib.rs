@@ -1,0 +1,25 @@
+//! Topics as Apache Iceberg tables (`docs/internals/tables.md`).
+//!
+//! **Owns** the files of tables: it converts a topic's committed records to Parquet, writes Iceberg's metadata, merges small
+//! files, and deletes those that no snapshot names.
+//!
+//! **Never** decides what is published, and never holds back a topic. A version counts only once the controller has committed
+//! its name. All I/O goes through a [`TableHost`].
+
+mod append;
+pub mod data;
+mod directory;
+pub mod format;
+mod host;
+mod maintenance;
+pub mod metric_names;
+mod plan;
+mod progress;
+mod sweep;
+mod version;
+mod writer;
+mod writers;
+
+pub use directory::read_metadata_file;
+pub use host::{Computation, HostFuture, PartitionRead, ReadBatch, TableHost};
+pub use writers::{TableWriters, has_table};

@@ -1,0 +1,381 @@
+//! The task that keeps one table current.
+//!
+//! It has no state that matters: each step begins at the committed pointer, and a step that fails is simply repeated.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::configs::{BrokerTierSettings, TableMode, TableSettings, TopicTierSettings};
+use metadata::tiering::TablePointer;
+use metadata::{ClusterImage, Topic};
+use parking_lot::Mutex;
+use protocol::grpc::v1::TableContents;
+use protocol::grpc::v1::tiering_change::Change;
+use protocol::{Backoff, TopicId, TopicName};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+
+use crate::directory::{ReadError, TableDirectory};
+use crate::host::TableHost;
+use crate::maintenance::{self, Retention};
+use crate::sweep::Sweeper;
+use crate::version::{TableChange, TableVersion};
+use crate::{append, plan};
+
+/// The interval between two looks at the topic's offsets, for a new writer and for one that has run for a while.
+const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
+/// The first and the longest pause after a failure.
+const RETRY_DELAY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
+/// The longest pause after failed maintenance, which may read much before it fails.
+const MAINTENANCE_RETRY_DELAY: Duration = Duration::from_secs(60);
+/// How long steps fail before that is logged. They also fail briefly during an election or a restart.
+const WARNING_DELAY: Duration = Duration::from_secs(30);
+
+/// What a writer reports about its table.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct WriterStatus {
+    pub(crate) contents: Option<TableContents>,
+    pub(crate) lag_offsets: Option<u64>,
+    /// When the writer first saw the oldest record that the table lacks.
+    pub(crate) behind_since: Option<Instant>,
+    /// The last error, and since when steps have been failing.
+    pub(crate) failure: Option<(String, Instant)>,
+}
+
+/// A committed version.
+struct CommittedTable {
+    pointer: TablePointer,
+    version: TableVersion,
+}
+
+pub(crate) struct TableWriter {
+    host: Arc<dyn TableHost>,
+    topic: TopicId,
+    name: TopicName,
+    /// Limits the tables that hold files in memory at one time.
+    turns: Arc<Semaphore>,
+    status: Arc<Mutex<WriterStatus>>,
+    table: Option<Arc<CommittedTable>>,
+    /// When the last pass began that added records and reached the end of the topic.
+    caught_up: Option<Instant>,
+    /// The average size of a record in the last pass.
+    record_bytes: u64,
+    retention: Retention,
+    sweeper: Sweeper,
+    /// Why maintenance has failed, and when it is tried again. Records are appended meanwhile.
+    maintenance_failure: Option<(String, Instant)>,
+}
+
+impl TableWriter {
+    pub(crate) fn new(
+        host: Arc<dyn TableHost>,
+        topic: &Topic,
+        turns: Arc<Semaphore>,
+        status: Arc<Mutex<WriterStatus>>,
+    ) -> Self {
+        Self {
+            host,
+            topic: topic.id,
+            name: topic.name.clone(),
+            turns,
+            status,
+            table: None,
+            caught_up: None,
+            record_bytes: 0,
+            retention: Retention::default(),
+            sweeper: Sweeper::default(),
+            maintenance_failure: None,
+        }
+    }
+
+    pub(crate) async fn run(mut self) {
+        let (started, first_retry) = (Instant::now(), Backoff::new(RETRY_DELAY.0, RETRY_DELAY.1));
+        let (mut retry, mut has_warned) = (first_retry, false);
+        loop {
+            let poll = (started.elapsed() / 20).clamp(POLL_INTERVAL.0, POLL_INTERVAL.1);
+            let (pause, error) = match self.step().await {
+                Ok((pause, error)) => {
+                    retry = first_retry;
+                    (pause.min(poll), error)
+                }
+                Err(error) => {
+                    retry.advance();
+                    (retry.delay(), Some(error))
+                }
+            };
+            let failure = {
+                let mut status = self.status.lock();
+                let since = status
+                    .failure
+                    .take()
+                    .map_or_else(Instant::now, |(_, since)| since);
+                status.failure = error.map(|error| (error, since));
+                status.failure.clone()
+            };
+            match failure {
+                Some((error, since)) if !has_warned && since.elapsed() >= WARNING_DELAY => {
+                    tracing::warn!(topic = %self.name, error, "cannot write the topic's Iceberg table; retrying");
+                    has_warned = true;
+                }
+                Some((error, _)) => {
+                    tracing::debug!(topic = %self.name, error, "a step of a table's writer failed");
+                }
+                None if std::mem::take(&mut has_warned) => {
+                    tracing::info!(topic = %self.name, "the topic's Iceberg table is being written again");
+                }
+                None => {}
+            }
+            sleep(pause).await;
+        }
+    }
+
+    /// Returns the longest pause before the next step, and a problem that has not stopped this one.
+    async fn step(&mut self) -> Result<(Duration, Option<String>), String> {
+        let (host, image) = (Arc::clone(&self.host), self.host.image());
+        let settings = TableSettings::resolve(&image, &self.name);
+        let Some(topic) = image.topics.get(&self.topic) else {
+            return Ok((Duration::MAX, None));
+        };
+        let Some(pointer) = image.tiering.tables.get(&self.topic) else {
+            (self.table, *self.status.lock()) = (None, WriterStatus::default());
+            if settings.mode == TableMode::Disabled {
+                return Ok((Duration::MAX, None));
+            }
+            host.alter(Change::CreateTable(self.topic.to_vec().into()))
+                .await?;
+            return Ok((Duration::ZERO, None));
+        };
+        self.load(&image, pointer).await?;
+        let (mut pause, mut error) = (Duration::MAX, None);
+        if settings.mode == TableMode::Disabled {
+            let mut status = self.status.lock();
+            (status.lag_offsets, status.behind_since) = (None, None);
+        } else {
+            (pause, error) = self.append(&image, topic, settings).await?;
+        }
+        if self
+            .maintenance_failure
+            .as_ref()
+            .is_none_or(|(_, retry_at)| Instant::now() >= *retry_at)
+        {
+            let delete_delay = BrokerTierSettings::resolve(&image, host.node()).delete_delay;
+            self.maintenance_failure = match self.maintain(settings, delete_delay).await {
+                Ok(()) => None,
+                Err(error) => {
+                    if let ReadError::Lost(_) = error {
+                        // The next step reads the table again, and finds an intact version if this one is not.
+                        self.table = None;
+                    }
+                    let failing = self
+                        .status
+                        .lock()
+                        .failure
+                        .as_ref()
+                        .map(|(_, since)| since.elapsed());
+                    let delay = failing.unwrap_or_default().min(MAINTENANCE_RETRY_DELAY);
+                    Some((error.into(), Instant::now() + delay))
+                }
+            };
+        }
+        Ok((pause, error.or_else(|| Some(self.maintenance_failure.clone()?.0))))
+    }
+
+    fn committed(&self) -> Arc<CommittedTable> {
+        Arc::clone(self.table.as_ref().expect("each step loads the table first"))
+    }
+
+    fn directory<'a>(&self, host: &'a Arc<dyn TableHost>, pointer: &'a TablePointer) -> TableDirectory<'a> {
+        TableDirectory {
+            host: &**host,
+            topic: self.topic,
+            pointer,
+        }
+    }
+
+    fn set_table(&mut self, pointer: TablePointer, version: TableVersion) {
+        self.status.lock().contents = Some(version.describe());
+        self.table = Some(Arc::new(CommittedTable { pointer, version }));
+    }
+
+    /// Reads the version that `pointer` names. It commits another one if the table is new, if that version is lost or may be
+    /// outdated after a quorum recovery, or if the store has a new URL.
+    async fn load(&mut self, image: &ClusterImage, pointer: &TablePointer) -> Result<(), String> {
+        let is_current = pointer.recovery == image.last_recovery_start();
+        if is_current && self.table.as_ref().is_some_and(|table| table.pointer == *pointer) {
+            return Ok(());
+        }
+        let host = Arc::clone(&self.host);
+        let pointer = TablePointer {
+            recovery: image.last_recovery_start(),
+            ..pointer.clone()
+        };
+        let (directory, mut found) = (self.directory(&host, &pointer), None);
+        if is_current && pointer.sequence > 0 {
+            match directory.load(&pointer.metadata_file).await {
+                Ok(version) if version.metadata.location == directory.location() => {
+                    self.set_table(pointer, version);
+                    return Ok(());
+                }
+                Ok(moved) => found = Some((moved, pointer.sequence + 1)),
+                Err(ReadError::Lost(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let (version, sequence) = match found {
+            Some(found) => found,
+            None => directory.find_newest().await?,
+        };
+        self.commit(directory, &version, TableChange::default(), sequence)
+            .await?;
+        self.caught_up = None;
+        if pointer.sequence > 0 {
+            tracing::warn!(
+                topic = %self.name,
+                location = directory.location(),
+                "the Iceberg table continues from its newest intact version, because the quorum was recovered, the \
+                 store has moved, or a metadata file was lost"
+            );
+        }
+        Ok(())
+    }
+
+    async fn commit(
+        &mut self,
+        directory: TableDirectory<'_>,
+        base: &TableVersion,
+        change: TableChange,
+        sequence: u64,
+    ) -> Result<(), String> {
+        let (pointer, version) = directory.commit(base, change, sequence).await?;
+        let known = base.describe().differences;
+        for found in version
+            .describe()
+            .differences
+            .iter()
+            .filter(|found| !known.contains(found))
+        {
+            tracing::warn!(
+                topic = %self.name,
+                partition = found.partition,
+                offsets = ?(found.start_offset..found.end_offset),
+                kind = ?found.kind(),
+                "the Iceberg table differs from its topic"
+            );
+        }
+        self.set_table(pointer.clone(), version);
+        TableDirectory {
+            pointer: &pointer,
+            ..directory
+        }
+        .update_hint(true)
+        .await
+    }
+
+    /// Commits `change` on top of `table`.
+    async fn change(&mut self, table: &CommittedTable, change: TableChange) -> Result<(), String> {
+        let host = Arc::clone(&self.host);
+        let directory = self.directory(&host, &table.pointer);
+        self.commit(directory, &table.version, change, table.pointer.sequence + 1)
+            .await
+    }
+
+    /// Reports the number of offsets in `logs` that the table lacks, and returns it.
+    fn report_lag(&self, logs: &[(i32, Range<i64>)], is_complete: bool) -> u64 {
+        let table = self.committed();
+        let behind = |(partition, log): &(i32, Range<i64>)| {
+            let next = table.version.progress.position(*partition, log.start).next;
+            (log.end - next.max(log.start)).max(0).unsigned_abs()
+        };
+        let (lag, mut status) = (logs.iter().map(behind).sum(), self.status.lock());
+        status.lag_offsets = (is_complete || lag > 0).then_some(lag);
+        status.behind_since =
+            (lag > 0 || !is_complete).then(|| status.behind_since.unwrap_or_else(Instant::now));
+        lag
+    }
+
+    /// Adds the waiting records if it is time. Returns the pause until it may be, and why a partition cannot be read.
+    async fn append(
+        &mut self,
+        image: &ClusterImage,
+        topic: &Topic,
+        settings: TableSettings,
+    ) -> Result<(Duration, Option<String>), String> {
+        let (host, table, began) = (Arc::clone(&self.host), self.committed(), Instant::now());
+        let (mut logs, mut error) = (Vec::new(), None);
+        for (index, offsets) in topic.partitions.keys().zip(host.offsets(topic).await) {
+            match offsets {
+                Ok(offsets) => logs.push((index.get(), offsets)),
+                Err(why) => error = Some(format!("cannot find the offsets of partition {index}: {why}")),
+            }
+        }
+        let (lag, progress) = (self.report_lag(&logs, error.is_none()), &table.version.progress);
+        let retention = TopicTierSettings::resolve(image, &topic.name, host.node()).total;
+        let (interval, bytes) = plan::commit_limits(settings.target_lag, retention);
+        let is_unchanged = |(partition, log): &(i32, Range<i64>)| {
+            progress.has_seen(*partition) && progress.position(*partition, log.start).next == log.end
+        };
+        if logs.iter().all(is_unchanged) {
+            return Ok((interval, error));
+        }
+        let wait = self
+            .caught_up
+            .map_or(Duration::ZERO, |at| interval.saturating_sub(at.elapsed()));
+        if !wait.is_zero() && lag.saturating_mul(self.record_bytes) < bytes {
+            return Ok((wait, error));
+        }
+        if self.status.lock().failure.is_some() {
+            // Without these checks, each retry during an outage would convert records and leave files behind.
+            host.confirm_store().await?;
+            host.alter(Change::CreateTable(self.topic.to_vec().into()))
+                .await?;
+        }
+        let pass = {
+            let _turn = self.turns.acquire().await;
+            let directory = self.directory(&host, &table.pointer);
+            append::run(directory, (topic, settings.mode), &table.version, &mut logs).await?
+        };
+        if pass.change.progress.is_some() {
+            self.change(&table, pass.change).await?;
+        }
+        if let Some(record_bytes) = pass.bytes.checked_div(pass.offsets) {
+            (self.record_bytes, self.caught_up) = (record_bytes, (!pass.has_more).then_some(began));
+        }
+        self.report_lag(&logs, error.is_none());
+        let pause = if pass.has_more { Duration::ZERO } else { interval };
+        Ok((pause, error.or(pass.error)))
+    }
+
+    async fn maintain(&mut self, settings: TableSettings, delete_delay: Duration) -> Result<(), ReadError> {
+        let host = Arc::clone(&self.host);
+        let limit_ms = host
+            .expiry_ms()
+            .zip(settings.retention_ms)
+            .map(|(now, ms)| now.saturating_sub(ms));
+        if let Some(limit_ms) = limit_ms {
+            let table = self.committed();
+            let directory = self.directory(&host, &table.pointer);
+            if let Some(change) = self.retention.expire(directory, &table.version, limit_ms).await? {
+                self.change(&table, change).await.map_err(ReadError::Store)?;
+            }
+        }
+        let table = self.committed();
+        if let Some((schema_id, files)) = plan::merge(&table.version.open, settings.retention_ms) {
+            let change = {
+                let _turn = self.turns.acquire().await;
+                maintenance::merge(self.directory(&host, &table.pointer), schema_id, &files).await?
+            };
+            self.change(&table, change).await.map_err(ReadError::Store)?;
+        } else if table.version.keeps_removed_files(host.expiry_ms()) {
+            self.change(&table, TableChange::default())
+                .await
+                .map_err(ReadError::Store)?;
+        }
+        let table = self.committed();
+        if self.sweeper.is_due(table.pointer.sequence, delete_delay) {
+            let directory = self.directory(&host, &table.pointer);
+            self.sweeper.run(directory, &table.version, delete_delay).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,145 @@
+//! Runs a writer for each table whose topic's partition 0 this broker leads.
+//!
+//! The leadership only spreads the work. Two writers of one table do no harm, because only one of their commits succeeds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use metadata::configs::{NodeDefaults, TableMode, TableSettings, TopicTierSettings};
+use metadata::{ClusterImage, ConfigResource, Topic};
+use parking_lot::Mutex;
+use protocol::grpc::v1::TableStatus;
+use protocol::{BrokerId, PartitionIndex, TopicId};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::host::TableHost;
+use crate::writer::{TableWriter, WriterStatus};
+
+/// The fewest and the most tables that convert or merge at one time. Each holds up to about 100 MiB.
+const TURNS: (usize, usize) = (2, 4);
+
+/// The writers on one broker.
+#[derive(Debug, Default)]
+pub struct TableWriters {
+    statuses: Mutex<BTreeMap<TopicId, Arc<Mutex<WriterStatus>>>>,
+}
+
+/// The broker that writes the topic's table.
+fn writer_of(topic: &Topic) -> Option<BrokerId> {
+    topic.partitions.get(&PartitionIndex(0))?.leader
+}
+
+/// Whether the topic has a table, or is about to get one.
+pub fn has_table(image: &ClusterImage, topic: &Topic) -> bool {
+    image.tiering.tables.contains_key(&topic.id) || TableMode::of(image, &topic.name) != TableMode::Disabled
+}
+
+/// The topics whose mode is not `disabled`.
+fn enabled_topics(image: &ClusterImage) -> Vec<TopicId> {
+    let names = image.configs.keys().filter_map(|resource| match resource {
+        ConfigResource::Topic(name) if TableMode::of(image, name) != TableMode::Disabled => Some(name),
+        _ => None,
+    });
+    names
+        .filter_map(|name| image.topic_ids.get(name).copied())
+        .collect()
+}
+
+impl TableWriters {
+    /// Starts and stops writers as the metadata changes. Dropping the future stops them all.
+    pub async fn run(
+        &self,
+        host: Arc<dyn TableHost>,
+        me: BrokerId,
+        mut images: watch::Receiver<Arc<ClusterImage>>,
+    ) {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let turns = Arc::new(Semaphore::new((cores / 2).clamp(TURNS.0, TURNS.1)));
+        let mut tasks = BTreeMap::<TopicId, AbortOnDropHandle<()>>::new();
+        let (mut configs, mut enabled) = (ClusterImage::default().configs, Vec::new());
+        loop {
+            let image = Arc::clone(&images.borrow_and_update());
+            if !configs.ptr_eq(&image.configs) {
+                (configs, enabled) = (image.configs.clone(), enabled_topics(&image));
+            }
+            let is_mine = |id: &&TopicId| {
+                image
+                    .topics
+                    .get(*id)
+                    .is_some_and(|topic| writer_of(topic) == Some(me))
+            };
+            let wanted: BTreeSet<_> = enabled
+                .iter()
+                .chain(image.tiering.tables.keys())
+                .filter(is_mine)
+                .collect();
+            // A task ends only by a panic.
+            tasks.retain(|id, task| wanted.contains(id) && !task.is_finished());
+            self.statuses.lock().retain(|id, _| tasks.contains_key(id));
+            for id in wanted {
+                tasks.entry(*id).or_insert_with(|| {
+                    let status = Arc::clone(self.statuses.lock().entry(*id).or_default());
+                    let writer =
+                        TableWriter::new(Arc::clone(&host), &image.topics[id], Arc::clone(&turns), status);
+                    AbortOnDropHandle::new(tokio::spawn(writer.run()))
+                });
+            }
+            drop(image);
+            if images.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// The topics whose tables this broker writes.
+    pub fn topics(&self) -> Vec<TopicId> {
+        self.statuses.lock().keys().copied().collect()
+    }
+
+    /// Describes a topic's table from the metadata, and from its writer if that runs here. `url` gives a key's URL.
+    pub fn describe(
+        &self,
+        image: &ClusterImage,
+        topic: &Topic,
+        node: &NodeDefaults,
+        url: impl Fn(&str) -> String,
+    ) -> TableStatus {
+        let (settings, pointer) = (
+            TableSettings::resolve(image, &topic.name),
+            image.tiering.tables.get(&topic.id),
+        );
+        let status = self
+            .statuses
+            .lock()
+            .get(&topic.id)
+            .map(|status| status.lock().clone());
+        let (status, age_ms) = (status.unwrap_or_default(), |since: Instant| {
+            since.elapsed().as_millis() as u64
+        });
+        let retention = TopicTierSettings::resolve(image, &topic.name, node)
+            .after_delivery_delay()
+            .total;
+        let (error, error_ms) = status
+            .failure
+            .map(|(error, since)| (error, age_ms(since)))
+            .unwrap_or_default();
+        TableStatus {
+            topic: topic.name.to_string(),
+            mode: settings.mode.name().to_owned(),
+            writer: writer_of(topic).map(BrokerId::get),
+            location: pointer.map(|pointer| url(&pointer.directory)).unwrap_or_default(),
+            metadata_location: pointer
+                .and_then(|pointer| Some(url(&pointer.metadata_key()?)))
+                .unwrap_or_default(),
+            contents: status.contents,
+            lag_offsets: status.lag_offsets,
+            lag_ms: status.behind_since.map_or(0, age_ms),
+            target_lag_ms: settings.target_lag.as_millis() as u64,
+            topic_retention_ms: retention.ms.map(i64::unsigned_abs),
+            error,
+            error_ms,
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! The store as Iceberg tables use it. They follow the same rules of ownership as remote segments.
+
+use bytes::Bytes;
+use metadata::ClusterImage;
+
+use crate::TieredStorage;
+use crate::context::{TaskError, TierContext};
+use crate::housekeeping::confirm_store;
+use crate::ownership::delete_owned;
+
+/// The endings of the names that a table's writer uses. A purge keeps any other object.
+const ENDINGS: [&str; 4] = [".parquet", ".avro", ".metadata.json", "/version-hint.text"];
+
+/// A broker's access to the files of tables. Each error names its remedy.
+#[derive(Clone, Copy, Debug)]
+pub struct TableFiles<'a>(pub(crate) &'a TieredStorage);
+
+impl TableFiles<'_> {
+    /// The URL by which a query engine reads the object or directory `key`.
+    pub fn url(self, key: &str) -> String {
+        let scheme = if self.0.url.starts_with('/') {
+            "file://"
+        } else {
+            ""
+        };
+        format!("{scheme}{}/{key}", self.0.url)
+    }
+
+    /// Reads up to `max_bytes` of an object. Returns `None` if the store works and the object is missing or empty.
+    pub async fn read(self, key: &str, max_bytes: u64) -> Result<Option<Bytes>, String> {
+        let read = async |tier: &TierContext| -> Result<Option<Bytes>, TaskError> {
+            let bucket = &*tier.configured_store()?.bucket;
+            match bucket.get(key, 0..max_bytes).await {
+                Err(error) if error.concerns_object() => {
+                    confirm_store(bucket, &tier.controller.image()).await?;
+                    Ok(None)
+                }
+                read => Ok(Some(read?)),
+            }
+        };
+        read(&self.0.context).await.map_err(|error| error.to_string())
+    }
+
+    /// Lists the keys of the objects below `directory`.
+    pub async fn list(self, directory: &str) -> Result<Vec<String>, String> {
+        let list = async |tier: &TierContext| -> Result<Vec<String>, TaskError> {
+            let image = tier.controller.image();
+            let bucket = &*tier.verified_store(&image)?.bucket;
+            let listed = bucket.list(directory, usize::MAX).await?;
+            confirm_store(bucket, &image).await?;
+            Ok(listed.into_iter().map(|object| object.key).collect())
+        };
+        list(&self.0.context).await.map_err(|error| error.to_string())
+    }
+
+    /// Writes an object, unless another cluster owns the store.
+    pub async fn write(self, key: &str, bytes: Bytes) -> Result<(), String> {
+        let write = async |tier: &TierContext| -> Result<(), TaskError> {
+            let store = tier.verified_store(&tier.controller.image())?;
+            Ok(store.bucket.put(key, bytes).await?)
+        };
+        write(&self.0.context).await.map_err(|error| error.to_string())
+    }
+
+    /// Checks that the earlier writes have reached the cluster's store, and returns its id.
+    pub async fn confirm(self) -> Result<String, String> {
+        let confirm = async |tier: &TierContext| -> Result<String, TaskError> {
+            let image = tier.controller.image();
+            confirm_store(&*tier.verified_store(&image)?.bucket, &image).await?;
+            Ok(image.tiering.store.clone().unwrap_or_default())
+        };
+        confirm(&self.0.context).await.map_err(|error| error.to_string())
+    }
+
+    /// Deletes objects. Returns `false` if that must wait because the store's owner is in doubt.
+    pub async fn delete(self, keys: Vec<String>) -> Result<bool, String> {
+        match delete_owned(&self.0.context, keys).await {
+            Ok(()) => Ok(true),
+            Err(TaskError::OwnershipInDoubt) => Ok(false),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+}
+
+/// Deletes the files of a deleted table. The metadata files go first, so that no engine finds one without its data.
+pub(crate) async fn purge(
+    tier: &TierContext,
+    image: &ClusterImage,
+    directory: &str,
+) -> Result<(), TaskError> {
+    let listed = tier
+        .verified_store(image)?
+        .bucket
+        .list(directory, usize::MAX)
+        .await?;
+    for ending in ENDINGS.into_iter().rev() {
+        let keys = listed.iter().filter(|object| object.key.ends_with(ending));
+        delete_owned(tier, keys.map(|object| object.key.clone()).collect()).await?;
+    }
+    Ok(())
+}
