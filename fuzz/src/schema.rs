@@ -6,8 +6,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use schemas::payload::{FramedPayload, RecordPart};
 use schemas::rest::{RestRequest, plan};
+use schemas::tasks::InProcessRunner;
 use schemas::{
-    ParsedSchema, Registry, RegistryError, RegistryErrorCode, SchemaDefinition, SchemaOrigin, SchemaType,
+    ParsedSchema, Registry, RegistryError, RegistryErrorCode, SchemaDefinition, SchemaOrigin, SchemaSource,
+    SchemaType,
 };
 use serde_json::{Value, json};
 
@@ -56,16 +58,30 @@ fn convert(schema: &ParsedSchema, payload: &[u8]) {
     }
 }
 
+/// Converts `payload` to a row of a table, with and without Protobuf's message indexes.
+fn convert_to_row(format: SchemaType, text: &str, payload: &[u8]) {
+    thread_local!(static RUNNER: InProcessRunner = InProcessRunner::default());
+    let no_references = |_: &str, _| Err(RegistryErrorCode::SchemaNotFound.error("there are no references"));
+    let source = SchemaSource::collect(
+        &SchemaDefinition::new(format, text),
+        ".",
+        SchemaOrigin::Stored,
+        no_references,
+    )
+    .expect("a stored schema has a source");
+    for is_framed in [true, false] {
+        if let Err(error) = RUNNER.with(|runner| source.rows(runner, &[payload], is_framed, 0)) {
+            assert!(error.is(RegistryErrorCode::TooLarge), "{error}");
+        }
+    }
+}
+
 fn register(registry: &mut Registry, format: SchemaType, text: &str, payload: &[u8]) {
     let body = json!({"schemaType": format, "schema": text}).to_string();
     if let Ok(stored) = call(registry, "POST", "/subjects/s/versions", body.as_bytes()) {
-        convert(
-            &parse(
-                format,
-                stored["schema"].as_str().expect("the response has the text"),
-            ),
-            payload,
-        );
+        let stored = stored["schema"].as_str().expect("the response has the text");
+        convert(&parse(format, stored), payload);
+        convert_to_row(format, stored, payload);
     }
 }
 
@@ -104,20 +120,18 @@ pub fn protobuf_descriptor(data: &[u8]) {
 
 /// A payload for an Avro schema with every type.
 pub fn avro_record(data: &[u8]) {
-    static SCHEMA: LazyLock<ParsedSchema> =
-        LazyLock::new(|| parse(SchemaType::Avro, include_str!("../corpus/avro_schema/every-type")));
+    const TEXT: &str = include_str!("../corpus/avro_schema/every-type");
+    static SCHEMA: LazyLock<ParsedSchema> = LazyLock::new(|| parse(SchemaType::Avro, TEXT));
     convert(&SCHEMA, data);
+    convert_to_row(SchemaType::Avro, TEXT, data);
 }
 
 /// A payload for a Protobuf schema with every kind of field.
 pub fn protobuf_record(data: &[u8]) {
-    static SCHEMA: LazyLock<ParsedSchema> = LazyLock::new(|| {
-        parse(
-            SchemaType::Protobuf,
-            include_str!("../corpus/protobuf_schema/every-type"),
-        )
-    });
+    const TEXT: &str = include_str!("../corpus/protobuf_schema/every-type");
+    static SCHEMA: LazyLock<ParsedSchema> = LazyLock::new(|| parse(SchemaType::Protobuf, TEXT));
     convert(&SCHEMA, data);
+    convert_to_row(SchemaType::Protobuf, TEXT, data);
 }
 
 /// The key and the value of a record of `_schemas`, and a request: its method, target and body, separated by spaces.

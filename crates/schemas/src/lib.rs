@@ -20,6 +20,7 @@ pub mod payload;
 mod protobuf;
 mod registry;
 pub mod rest;
+pub mod rows;
 mod source;
 pub mod subject;
 pub mod tasks;

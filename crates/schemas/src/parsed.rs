@@ -10,6 +10,7 @@ use crate::compatibility::{Incompatibilities, StepBudget, TooComplexError};
 use crate::json_schema::JsonSchema;
 use crate::limits::PAYLOAD_BYTES;
 use crate::protobuf::{PrintStyle, ProtobufSchema};
+use crate::rows::RowRequest;
 use crate::{RegistryError, SchemaDefinition, SchemaOrigin, SchemaSource, SchemaType, json};
 
 /// The JSON form of Avro and Protobuf values.
@@ -193,6 +194,15 @@ impl ParsedSchema {
                 json::check_depth(text.get())?;
                 Ok(json::minify(text.get()))
             }
+        }
+    }
+
+    /// The result of a task that converts payloads to rows.
+    pub(crate) fn rows(&self, request: &RowRequest, data: &[u8]) -> Vec<u8> {
+        match &self.format {
+            Format::Avro(schema) => request.execute(schema, data),
+            Format::Protobuf(schema) => request.execute(schema, data),
+            Format::Json(schema) => request.execute(schema, data),
         }
     }
 

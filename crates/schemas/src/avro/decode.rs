@@ -12,13 +12,13 @@ use crate::payload::read_zigzag;
 
 const TRUNCATED: &str = "the data ends in the middle of a value";
 
-struct AvroDecoder<'a> {
-    schema: &'a AvroSchema,
-    style: JsonStyle,
-    input: &'a [u8],
-    json: Vec<u8>,
+pub(super) struct AvroDecoder<'a> {
+    pub(super) schema: &'a AvroSchema,
+    pub(super) style: JsonStyle,
+    pub(super) input: &'a [u8],
+    pub(super) json: Vec<u8>,
     /// The most bytes of JSON.
-    limit: usize,
+    pub(super) limit: usize,
 }
 
 impl AvroSchema {
@@ -45,19 +45,19 @@ impl AvroSchema {
 }
 
 impl<'a> AvroDecoder<'a> {
-    fn long(&mut self) -> Result<i64, &'static str> {
+    pub(super) fn long(&mut self) -> Result<i64, &'static str> {
         read_zigzag(&mut self.input).ok_or(TRUNCATED)
     }
 
-    fn take(&mut self, length: usize) -> Result<&'a [u8], &'static str> {
+    pub(super) fn take(&mut self, length: usize) -> Result<&'a [u8], &'static str> {
         self.input.split_off(..length).ok_or(TRUNCATED)
     }
 
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], &'static str> {
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], &'static str> {
         self.take(N)?.try_into().map_err(|_| TRUNCATED)
     }
 
-    fn bytes(&mut self) -> Result<&'a [u8], &'static str> {
+    pub(super) fn bytes(&mut self) -> Result<&'a [u8], &'static str> {
         let length = usize::try_from(self.long()?).map_err(|_| "a length is negative")?;
         self.take(length)
     }
@@ -68,7 +68,7 @@ impl<'a> AvroDecoder<'a> {
         Ok(())
     }
 
-    fn choice<T>(&mut self, choices: &'a [T]) -> Result<&'a T, String> {
+    pub(super) fn choice<T>(&mut self, choices: &'a [T]) -> Result<&'a T, String> {
         let index = self.long()?;
         let choice = usize::try_from(index).ok().and_then(|index| choices.get(index));
         choice.ok_or_else(|| format!("a union or an enum has no member {index}"))
@@ -134,7 +134,7 @@ impl<'a> AvroDecoder<'a> {
         }
     }
 
-    fn value(&mut self, index: TypeIndex, depth: usize) -> Result<(), String> {
+    pub(super) fn value(&mut self, index: TypeIndex, depth: usize) -> Result<(), String> {
         if depth >= JSON_DEPTH {
             return Err(format!("it is nested more than {JSON_DEPTH} levels deep"));
         }

@@ -9,6 +9,7 @@ mod decode;
 mod encode;
 mod identity;
 mod parse;
+mod rows;
 #[cfg(test)]
 mod tests;
 

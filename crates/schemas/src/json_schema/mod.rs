@@ -8,6 +8,7 @@ mod equality;
 mod evaluated;
 mod keywords;
 mod numbers;
+mod rows;
 #[cfg(test)]
 mod tests;
 mod validate;

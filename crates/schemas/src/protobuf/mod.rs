@@ -8,6 +8,7 @@ mod imports;
 mod leniency;
 mod payload;
 mod print;
+mod rows;
 mod similar_names;
 #[cfg(test)]
 mod tests;

@@ -84,6 +84,27 @@ fn check_required(message: &DynamicMessage) -> Result<(), String> {
     Ok(())
 }
 
+/// The JSON of a message, if it has at most `limit` bytes.
+pub(super) fn to_json(message: &DynamicMessage, style: JsonStyle, limit: usize) -> Result<String, String> {
+    let options = SerializeOptions::new()
+        .skip_default_fields(false)
+        .use_proto_field_name(style == JsonStyle::Readable)
+        .stringify_64_bit_integers(style == JsonStyle::Standard);
+    let mut serializer = Serializer::with_formatter(
+        LimitedJson {
+            json: Vec::new(),
+            limit,
+        },
+        DepthLimitedFormatter(0),
+    );
+    message
+        .serialize_with_options(&mut serializer, &options)
+        .map_err(|error| error.to_string())?;
+    Ok(similar_names::restore(
+        String::from_utf8(serializer.into_inner().json).expect("JSON is UTF-8"),
+    ))
+}
+
 fn from_json(descriptor: MessageDescriptor, value: Value) -> Result<DynamicMessage, String> {
     let name = descriptor.full_name().to_owned();
     let message =
@@ -136,7 +157,7 @@ impl ProtobufSchema {
     ///
     /// Go's and Python's serializers count the entries of `map<,>` fields, and Java's does not. Where the indexes can
     /// therefore name two messages, Java's reading applies unless the data fits only the other.
-    fn message_of(&self, body: &mut &[u8]) -> Option<MessageDescriptor> {
+    pub(super) fn message_of(&self, body: &mut &[u8]) -> Option<MessageDescriptor> {
         let mut rest = *body;
         let counted = self.follow_indexes(&mut rest, true);
         let Some(skipped) = self.follow_indexes(body, false) else {
@@ -185,27 +206,11 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn decode(&self, mut body: &[u8], style: JsonStyle) -> Result<String, String> {
-        let options = SerializeOptions::new()
-            .skip_default_fields(false)
-            .use_proto_field_name(style == JsonStyle::Readable)
-            .stringify_64_bit_integers(style == JsonStyle::Standard);
         let descriptor = self
             .message_of(&mut body)
             .ok_or("its message indexes name no message of the schema")?;
         let message = DynamicMessage::decode(descriptor, body).map_err(|error| error.to_string())?;
-        let mut serializer = Serializer::with_formatter(
-            LimitedJson {
-                json: Vec::new(),
-                limit: decoded_bytes(body.len()),
-            },
-            DepthLimitedFormatter(0),
-        );
-        message
-            .serialize_with_options(&mut serializer, &options)
-            .map_err(|error| error.to_string())?;
-        Ok(similar_names::restore(
-            String::from_utf8(serializer.into_inner().json).expect("JSON is UTF-8"),
-        ))
+        to_json(&message, style, decoded_bytes(body.len()))
     }
 
     pub(crate) fn encode(

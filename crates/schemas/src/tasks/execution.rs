@@ -61,6 +61,7 @@ impl LoadedSchema {
                 });
                 to_vec(&decoded.collect::<Vec<_>>())
             }
+            TaskKind::Rows(request) => return Ok(parsed.rows(request, data)),
             TaskKind::EncodeEach { id, sizes } => {
                 let texts = sizes.iter().map_while(|&size| data.split_off(..size));
                 let payloads = texts.map(|text| {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::compatibility::{CompatibilityLevel, StepBudget};
 use crate::parsed::{Fingerprint, check_payload_size};
+use crate::rows::{RowBatch, RowRequest};
 use crate::{JsonStyle, RegistryError, RegistryErrorCode, SchemaSource};
 pub use execution::LoadedSchema;
 
@@ -43,6 +44,8 @@ pub(crate) enum TaskKind {
     RecordName,
     /// A [`DecodedBody`] for each of the payloads that the data consists of.
     Decode { sizes: Vec<usize>, style: JsonStyle },
+    /// A [`RowBatch`] for the payloads that the data consists of. Unlike the other results, it is not JSON.
+    Rows(RowRequest),
     /// For each of the JSON texts that the data consists of, its payload in Base64 or the reason why it does not fit.
     EncodeEach { id: i32, sizes: Vec<usize> },
     /// The payload in Base64 for the JSON in the data.
@@ -105,6 +108,29 @@ impl SchemaSource {
         }
         let sizes = bodies.iter().map(|body| body.len()).collect();
         self.run(runner, TaskKind::Decode { sizes, style }, &bodies.concat())
+    }
+
+    /// Converts payloads without their schema ids to rows. Unless `is_framed`, Protobuf payloads also lack message indexes.
+    ///
+    /// The batch has the first payload, and as many of the next ones as fit into `result_bytes`.
+    pub fn rows(
+        &self,
+        runner: &dyn TaskRunner,
+        bodies: &[&[u8]],
+        is_framed: bool,
+        result_bytes: usize,
+    ) -> Result<RowBatch, RegistryError> {
+        for body in bodies {
+            check_payload_size(body).map_err(|reason| RegistryErrorCode::TooLarge.error(reason))?;
+        }
+        let task = SchemaTask(TaskKind::Rows(RowRequest {
+            sizes: bodies.iter().map(|body| body.len()).collect(),
+            is_framed,
+            result_bytes,
+        }));
+        RowBatch::parse(runner.run(self, &task, &bodies.concat())?)
+            .filter(|batch| (bodies.len().min(1)..=bodies.len()).contains(&batch.count()))
+            .ok_or_else(|| RegistryErrorCode::StoreFailure.error("The schema worker's rows are invalid."))
     }
 
     /// Converts JSON texts to payloads with the schema id `id`. They are in the [standard form](JsonStyle::Standard).

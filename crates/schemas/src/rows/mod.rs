@@ -1,0 +1,26 @@
+//! Payloads as typed rows, for tables. A worker converts them, so that the broker needs no parsed schema.
+//!
+//! The mapping from a schema's types to [`Shape`]s decides the columns of existing tables, and must never change.
+//!
+//! A row is a struct with the fields of its tree. Each value starts with a byte: 0 for null, or 1 followed by:
+//!
+//! | Shape | Bytes, with little-endian numbers |
+//! |---|---|
+//! | `Boolean` | 1 |
+//! | `Int`, `Date`, `Float` | 4 |
+//! | `Long`, `Double`, and the times in microseconds | 8 |
+//! | `Decimal` | 16, the unscaled value |
+//! | `String`, `Json`, `Binary` | A length of 4 bytes, and the contents |
+//! | `Struct` | A value per child |
+//! | `List`, `Map` | A count of 4 bytes, and that many times a value per child |
+
+mod batch;
+mod tree;
+mod writer;
+
+pub use batch::{Row, RowBatch};
+pub(crate) use batch::{RowFormat, RowRequest};
+pub(crate) use tree::TreeBuilder;
+pub use tree::{FieldTag, MAX_COLUMNS, MAX_NAME_BYTES, Primitive, RowField, Shape};
+pub(crate) use writer::RowWriter;
+pub use writer::max_row_bytes;

@@ -1,0 +1,243 @@
+//! Finds a column for each field of a row, and changes the table's schema where none fits.
+//!
+//! Records of old and new schemas alternate for ever, so every change goes one way: a type gets wider, a column learns a name
+//! or a number, or a column is added. Older columns choose their field first, so a new column takes no field from them.
+
+use std::collections::HashSet;
+
+use schemas::rows::{MAX_COLUMNS, MAX_NAME_BYTES, Primitive, RowField, Shape};
+
+use super::schema::{Column, KAFKA_LEAVES, Origin, TableSchema, part_names};
+
+/// Spark cannot read a table in which a top-level column has the name of one of Iceberg's metadata columns.
+const RESERVED_NAMES: [&str; 7] = [
+    "_file",
+    "_pos",
+    "_deleted",
+    "_spec_id",
+    "_partition",
+    "_row_id",
+    "_last_updated_sequence_number",
+];
+/// The most characters of a column's name, without its suffix.
+const NAME_CHARS: usize = 200;
+
+/// The column of one source field.
+#[derive(Debug)]
+pub(super) struct Placement {
+    /// Its position among its siblings.
+    pub(super) column: usize,
+    /// The placements of the field's children.
+    pub(super) children: Vec<Self>,
+}
+
+/// Says whether a field belongs to a column. Of several such fields, the one with the highest result wins.
+type MatchRule = fn(&Origin, &RowField) -> Option<usize>;
+
+fn by_number(origin: &Origin, field: &RowField) -> Option<usize> {
+    origin.tags.contains(field.tag.as_ref()?).then_some(0)
+}
+
+/// Within one Protobuf message, only the number counts. Another message knows nothing of a column's earlier names.
+fn by_name(origin: &Origin, field: &RowField) -> Option<usize> {
+    let position = origin.names.iter().position(|name| *name == field.name)?;
+    let is_allowed = field.tag.as_ref().is_none_or(|tag| {
+        position + 1 == origin.names.len() && origin.tags.iter().all(|known| known.message != tag.message)
+    });
+    is_allowed.then_some(position)
+}
+
+fn by_alias(origin: &Origin, field: &RowField) -> Option<usize> {
+    origin.names.iter().rposition(|name| field.aliases.contains(name))
+}
+
+/// The shape that holds the values of both, if Iceberg can promote `column` to it.
+fn common_shape(column: Shape, field: Shape) -> Option<Shape> {
+    use Primitive::{Decimal, Double, Float, Int, Long};
+    let (Shape::Primitive(column), Shape::Primitive(field)) = (column, field) else {
+        return (column == field).then_some(column);
+    };
+    Some(Shape::Primitive(match (column, field) {
+        (Int, Long) | (Long, Int) => Long,
+        (Float, Double) | (Double, Float) => Double,
+        (
+            Decimal { precision, scale },
+            Decimal {
+                precision: other,
+                scale: other_scale,
+            },
+        ) if scale == other_scale => Decimal {
+            precision: precision.max(other),
+            scale,
+        },
+        _ => (column == field).then_some(column)?,
+    }))
+}
+
+/// Any struct fits a struct, because members can be added. Iceberg never changes the key of a map.
+fn fits(column: &Column, field: &RowField) -> bool {
+    common_shape(column.shape, field.shape).is_some()
+        && match column.shape {
+            Shape::List => fits(&column.children[0], &field.children[0]),
+            Shape::Map => {
+                column.children[0].shape == field.children[0].shape
+                    && fits(&column.children[1], &field.children[1])
+            }
+            Shape::Struct | Shape::Primitive(_) => true,
+        }
+}
+
+/// The existing column of each field. No two fields get the same one.
+fn match_columns(columns: &[Column], fields: &[RowField]) -> Vec<Option<usize>> {
+    let (mut matches, mut is_taken) = (vec![None; fields.len()], vec![false; columns.len()]);
+    for rule in [by_number as MatchRule, by_name, by_alias] {
+        for (position, column) in columns.iter().enumerate() {
+            if is_taken[position] {
+                continue;
+            }
+            let free = fields
+                .iter()
+                .zip(&mut matches)
+                .filter(|(_, found)| found.is_none());
+            let ranked = free.filter_map(|(field, found)| {
+                Some((
+                    rule(&column.origin, field).filter(|_| fits(column, field))?,
+                    found,
+                ))
+            });
+            if let Some((_, found)) = ranked.max_by_key(|(rank, _)| *rank) {
+                (*found, is_taken[position]) = (Some(position), true);
+            }
+        }
+    }
+    matches
+}
+
+/// Names the columns that have no name, after the newest name of their source.
+fn assign_names(columns: &mut [Column], reserved: &[&str]) {
+    let names = columns.iter().map(|column| column.name.as_str());
+    let mut taken: HashSet<String> = names
+        .chain(reserved.iter().copied())
+        .map(str::to_lowercase)
+        .collect();
+    for column in columns.iter_mut().filter(|column| column.name.is_empty()) {
+        // A dot would be ambiguous in the path of a nested column, and engines differ in what else they allow.
+        let source = column.origin.names.last().filter(|name| !name.is_empty());
+        let characters = source.map_or("_", String::as_str).chars().take(NAME_CHARS);
+        let base: String = characters
+            .map(|next| if next.is_alphanumeric() { next } else { '_' })
+            .collect();
+        column.name.clone_from(&base);
+        let mut suffix = 1;
+        while !taken.insert(column.name.to_lowercase()) {
+            suffix += 1;
+            column.name = format!("{base}_{suffix}");
+        }
+    }
+}
+
+struct Evolution {
+    last_column_id: i32,
+    /// The registry's id of the fields' schema, if the records name it.
+    source_id: Option<i32>,
+}
+
+impl Evolution {
+    /// A column whose structs have no members yet.
+    fn new_column(&mut self, name: &str, field: &RowField) -> Column {
+        self.last_column_id += 1;
+        let id = self.last_column_id;
+        let parts = part_names(field.shape).iter().zip(&field.children);
+        let children = parts.map(|(name, part)| self.new_column(name, part)).collect();
+        Column::new(id, name, field.shape, children)
+    }
+
+    fn place_members(
+        &mut self,
+        columns: &mut Vec<Column>,
+        fields: &[RowField],
+        reserved: &[&str],
+    ) -> Vec<Placement> {
+        let mut placements = Vec::new();
+        for (field, found) in fields.iter().zip(match_columns(columns, fields)) {
+            let column = found.unwrap_or_else(|| {
+                columns.push(self.new_column("", field));
+                columns.len() - 1
+            });
+            self.learn_origin(columns, column, field);
+            let children = self.place_children(&mut columns[column], field);
+            placements.push(Placement { column, children });
+        }
+        assign_names(columns, reserved);
+        placements
+    }
+
+    fn place_children(&mut self, column: &mut Column, field: &RowField) -> Vec<Placement> {
+        column.shape = common_shape(column.shape, field.shape).expect("the field fits its column");
+        if column.shape == Shape::Struct {
+            return self.place_members(&mut column.children, &field.children, &[]);
+        }
+        let parts = column.children.iter_mut().zip(&field.children).enumerate();
+        let placements = parts.map(|(position, (part, field))| Placement {
+            column: position,
+            children: self.place_children(part, field),
+        });
+        placements.collect()
+    }
+
+    /// Records a field's number and name. A new name clears the column's, so that two fields can swap theirs.
+    fn learn_origin(&self, columns: &mut [Column], position: usize, field: &RowField) {
+        let origin = &mut columns[position].origin;
+        if let Some(tag) = field.tag.as_ref().filter(|tag| !origin.tags.contains(tag)) {
+            origin.tags.push(tag.clone());
+        }
+        // A backfill can meet the newer schema first. Protobuf has no aliases that would tell which name is the older one.
+        let source_id = self.source_id.filter(|_| field.tag.is_some());
+        let is_older = source_id
+            .zip(origin.named_by)
+            .is_some_and(|(source, named_by)| source < named_by);
+        if is_older || origin.names.contains(&field.name) {
+            return;
+        }
+        let is_known = |name: &String| columns.iter().any(|column| column.origin.names.contains(name));
+        let aliases = field
+            .aliases
+            .iter()
+            .filter(|&alias| *alias != field.name && !is_known(alias));
+        let mut names: Vec<String> = aliases.cloned().collect();
+        let column = &mut columns[position];
+        names.append(&mut column.origin.names);
+        names.push(field.name.clone());
+        (column.origin.names, column.origin.named_by) = (names, source_id);
+        column.name.clear();
+    }
+}
+
+impl TableSchema {
+    /// A schema with a column for each of `fields`, and their placements. It has the same id if nothing had to change.
+    /// An error is the text for `kafka_error`.
+    pub(super) fn evolve(
+        &self,
+        fields: &[RowField],
+        source_id: Option<i32>,
+    ) -> Result<(Self, Vec<Placement>), String> {
+        let mut evolution = Evolution {
+            last_column_id: self.last_column_id,
+            source_id,
+        };
+        let mut evolved = self.clone();
+        let placements = evolution.place_members(&mut evolved.columns, fields, &RESERVED_NAMES);
+        if evolved != *self {
+            (evolved.id, evolved.last_column_id) = (self.id + 1, evolution.last_column_id);
+            if evolved.columns.iter().map(Column::leaves).sum::<usize>() > KAFKA_LEAVES + MAX_COLUMNS {
+                return Err(format!("the table would have more than {MAX_COLUMNS} columns"));
+            }
+            if evolved.origins().len() > MAX_NAME_BYTES {
+                return Err(format!(
+                    "the names of the table's fields would exceed {MAX_NAME_BYTES} bytes"
+                ));
+            }
+        }
+        Ok((evolved, placements))
+    }
+}

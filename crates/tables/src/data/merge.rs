@@ -1,0 +1,64 @@
+//! Rewrites small files as one. It copies values and levels column by column, and never assembles a row.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use bytes::Bytes;
+use parquet::file::reader::{FileReader, SerializedFileReader};
+
+use super::file::{FileWriter, ROW_GROUP_BYTES, RowGroup};
+use super::{DataError, DataFile, checksum};
+
+/// Rewrites files of one schema id as one, with the same rows in the same order and with large row groups.
+///
+/// It fails if a file differs from what this module wrote. Besides the result, it holds at most two row groups in memory.
+pub fn merge(files: &[Bytes], schema_id: i32) -> Result<DataFile, DataError> {
+    let mut merged = None;
+    for (index, file) in files.iter().enumerate() {
+        // The reader can panic on a file that is invalid although its checksum matches.
+        catch_unwind(AssertUnwindSafe(|| copy_file(file, &mut merged)))
+            .unwrap_or_else(|_| Err(DataError("it crashes the Parquet reader".to_owned())))
+            .map_err(|error| {
+                DataError(format!(
+                    "cannot merge file {} of {}: {error}",
+                    index + 1,
+                    files.len()
+                ))
+            })?;
+    }
+    let merged = merged.ok_or_else(|| DataError("there are no files to merge".to_owned()))?;
+    Ok(merged.finish(schema_id)?)
+}
+
+fn copy_file(file: &Bytes, merged: &mut Option<FileWriter>) -> Result<(), DataError> {
+    if !checksum::is_intact(file) {
+        return Err(DataError("it is damaged: its checksum does not match".to_owned()));
+    }
+    let reader = SerializedFileReader::new(file.clone())?;
+    let schema = reader.metadata().file_metadata().schema_descr();
+    let merged = match merged {
+        Some(merged) => merged,
+        None => merged.insert(FileWriter::new(schema.root_schema_ptr())?),
+    };
+    if merged.schema().root_schema() != schema.root_schema() {
+        return Err(DataError(
+            "its columns differ from those of the first file".to_owned(),
+        ));
+    }
+    for index in 0..reader.num_row_groups() {
+        let (source, mut group) = (reader.get_row_group(index)?, RowGroup::new(schema));
+        group.rows = source.metadata().num_rows() as usize;
+        for (column, leaf) in group.leaves.iter_mut().enumerate() {
+            if leaf.fill_from(source.get_column_reader(column)?)? != group.rows {
+                return Err(DataError("its columns have different numbers of rows".to_owned()));
+            }
+        }
+        if merged.buffered.bytes() + group.bytes() > ROW_GROUP_BYTES {
+            merged.end_row_group()?;
+        }
+        merged.buffered.rows += group.rows;
+        for (leaf, added) in merged.buffered.leaves.iter_mut().zip(group.leaves) {
+            leaf.append(added);
+        }
+    }
+    Ok(())
+}
