@@ -174,7 +174,10 @@ fn lag(table: &TableStatus) -> String {
 }
 
 fn duration(ms: u64) -> String {
-    units::duration(ms as f64 / 1000.0)
+    match ms {
+        1..1000 => format!("{ms} ms"),
+        _ => units::duration(ms as f64 / 1000.0),
+    }
 }
 
 fn counted(count: u64, noun: &str) -> String {

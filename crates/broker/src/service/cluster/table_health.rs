@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::extract::ConnectInfo;
 use protocol::grpc::v1::{DescribeTablesRequest, TableStatus};
 
 use crate::clients::caller::Caller;
@@ -10,7 +11,10 @@ use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPo
 impl CallerScopedBrokerService {
     /// Describes the tables of all topics. `grant` is for describing the cluster.
     pub async fn tables_for_health(&self, grant: AuthorizationGrant) -> Vec<TableStatus> {
-        let caller = Caller::broker(self.broker_id(), &tonic::Request::new(()));
+        let mut request = tonic::Request::new(());
+        let address = ConnectInfo(self.caller().connection.address);
+        request.extensions_mut().insert(address);
+        let caller = Caller::broker(self.broker_id(), &request);
         let own = Self::new(Arc::clone(self.broker(grant)), caller);
         let described = own.describe_tables(DescribeTablesRequest::default(), ForwardingPolicy::Cluster);
         described.await.unwrap_or_default().tables
