@@ -216,6 +216,9 @@ suite_tiering() {
   tests/system/run.sh --isolated
 }
 
+suite tables full "weed curl java javac mvn $python_tools" "Iceberg tables in four engines, on a folder and on SeaweedFS, also after kills"
+suite_tables() { slow_tests tables; }
+
 suite storage full "strace $python_tools" "elections, copies and removed directories after damage"
 suite_storage() { slow_tests storage; }
 

@@ -19,16 +19,19 @@ HEADINGS = {
     "controller": "Controllers",
     "coordinator": "Group and transaction coordinators",
     "server": "Listeners and processes",
+    "tables": "Iceberg tables",
     "tiering": "Tiered storage",
 }
 CONSTANT = re.compile(r'((?:^///.*\n)*)^(?:pub\S* )?const (\w+): &str =\s+"(ottla_\w+)";', re.MULTILINE)
 DESCRIPTION = re.compile(r'describe_(\w+)!\(\s*(\w+),\s*(?:[\w:]+,\s*)?"([^"]+)"')
 PROCESS_METRIC = re.compile(r'"(ottla_\w+)",\s*"(gauge|counter)",\s*"([^"]+)"')
+TABLE_GAUGE = re.compile(r'"(ottla_table_\w+)",\s*"([^"]+)",\s*\|table\|')
 
 
 def declared_metrics(source: str) -> Iterator[tuple[str, str, str]]:
     """Yields each name, type and meaning. A doc comment is preferred to the help text, because it names the labels."""
     yield from PROCESS_METRIC.findall(source)
+    yield from ((name, "gauge", f"{text.removesuffix('.')}, by `topic`") for name, text in TABLE_GAUGE.findall(source))
     described = {constant: (kind, text) for kind, constant, text in DESCRIPTION.findall(source)}
     for comment, constant, name in CONSTANT.findall(source):
         kind, help_text = described.get(constant, ("counter" if name.endswith("_total") else "gauge", ""))

@@ -2,7 +2,7 @@
 
 use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
 
-/// Completed Kafka, gRPC Records and REST Proxy requests, by `request`.
+/// Completed Kafka, gRPC Records, REST Proxy and Iceberg catalog requests, by `request`.
 pub const REQUESTS: &str = "ottla_requests_total";
 /// The time from a Kafka request to its response, by `request`, including long polls.
 pub const REQUEST_SECONDS: &str = "ottla_request_seconds";

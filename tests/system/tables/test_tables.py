@@ -1,0 +1,104 @@
+"""DuckDB and pyiceberg return a consumer's rows, and the catalog and the commands respect ACLs. The tests share a cluster."""
+
+import json
+
+import pytest
+from confluent_kafka import Producer
+
+from support.waiting import TIMEOUT, wait_for
+from tables.engines import FAST, Engine
+from tables.lake import TYPED, Lake, transact
+from tables.orders import FORMATS
+
+SHORT_LAG = "ottla.iceberg.target.lag.ms=200"
+
+
+class TestTables:
+    @pytest.fixture(scope="class")
+    @staticmethod
+    def lake():
+        with Lake() as lake:
+            yield lake
+
+    @staticmethod
+    def create_with_rows(lake, topic):
+        orders, producer = lake.create_orders(topic, "avro", TYPED, SHORT_LAG), Producer(lake.client)
+        orders.write(producer, 1, 6)
+        assert producer.flush(TIMEOUT) == 0
+        return orders, producer, lake.wait_for_table(topic, 6)
+
+    def test_engines_return_the_rows_of_a_consumer(self, lake):
+        with Engine(FAST[0]) as duckdb, Engine(FAST[1]) as pyiceberg:
+            topics = [lake.create_orders(f"shop.{name}", name, SHORT_LAG) for name in FORMATS]
+            producer = lake.transactional("shop")
+
+            def write(version, commits=True):
+                transact(producer, lambda: [orders.write(producer, version, 20) for orders in topics], commits)
+
+            write(1)
+            write(1, commits=False)
+            for orders in topics:
+                lake.alter(orders.topic, TYPED)
+            for orders in topics:
+                lake.wait_for_table(orders.topic, 20)
+            for version, commits in [(2, True), (2, False), (1, True)]:
+                write(version, commits)
+            for orders in topics:
+                assert lake.compare(orders, [duckdb, pyiceberg], orders.topic, has_filters=orders is topics[0])["rows"] == 60
+
+    def test_the_catalog_has_its_callers_permissions(self, lake):
+        self.create_with_rows(lake, "private")
+        tables, table = "namespaces/ottla/tables", "namespaces/ottla/tables/private"
+
+        def error(*request, **options):
+            response = lake.catalog(*request, **options)
+            body = response.json()["error"]
+            assert body["code"] == response.status_code
+            return body["code"], body["type"], body["message"]
+
+        assert lake.catalog("config", user=None).status_code == 401
+        assert lake.catalog(tables, "guest").json() == {"identifiers": []}
+        hidden, missing = error(table, "guest"), error(f"{tables}/missing", "guest")
+        assert hidden == (404, "NoSuchTableException", missing[2].replace("missing", "private"))
+        assert [lake.catalog(table, user, "HEAD").status_code for user in ("guest", "admin")] == [404, 204]
+
+        lake.ottla("acls", "add", "--principal", "User:guest", "--operation", "describe", "--topic", "private")
+        wait_for("the ACL", lambda: lake.catalog(tables, "guest").json() == {"identifiers": [{"namespace": ["ottla"], "name": "private"}]})
+        assert error(table, "guest")[:2] == (403, "ForbiddenException")
+        guest = lake.root / "guest.properties"
+        guest.write_text(lake.login.read_text().replace("admin", "guest"))
+        assert [row["topic"] for row in json.loads(lake.run_as(guest, "tables", "list", "--json").stdout)] == ["private"]
+        assert lake.run_as(guest, "tables", "delete", "private", "--yes").returncode == 1
+
+        assert error(table, method="DELETE")[:2] == error(tables, method="POST", json={"name": "new"})[:2] == (405, "UnsupportedOperationException")
+        assert error("namespaces/other/tables")[:2] == (404, "NoSuchNamespaceException")
+        assert error("namespaces/ottla/views")[:2] == (404, "NotFoundException")
+        assert error(table, headers={"Origin": "http://pages.example"})[:2] == (403, "ForbiddenException")
+        assert lake.catalog("namespaces").json() == {"namespaces": [["ottla"]]}
+        assert lake.catalog("namespaces?parent=ottla").json() == {"namespaces": []}
+
+    def test_missed_records_are_named_and_a_deleted_table_is_rebuilt(self, lake):
+        orders, producer, first = self.create_with_rows(lake, "gaps")
+
+        def reported(kind):
+            report = json.loads(lake.ottla("doctor", "--json", "--interval=1", check=False).stdout)
+            assert report["unchecked"] == []
+            return [found["problem"] for found in report[kind] if (found["check"], found["subject"]) == ("table", "topic gaps")]
+
+        assert reported("findings") == []
+        lake.alter("gaps", "ottla.iceberg.mode=disabled")
+        wait_for("the writer to stop", lambda: lake.table("gaps")["lag_offsets"] is None)
+        orders.write(producer, 1, 6)
+        assert producer.flush(TIMEOUT) == 0
+        lake.ottla("topics", "delete-records", "gaps", "--partition", 1, "--before-offset", 4, "--yes")
+        lake.alter("gaps", TYPED)
+        (missed,) = lake.wait_for_table("gaps", 10)["differences"]
+        assert [missed[key] for key in ("kind", "partition", "start_offset", "end_offset")] == ["missed", 1, 2, 4]
+        assert "offsets 2 to 3 of partition 1" in wait_for("the warning", lambda: reported("findings"))[0]
+        assert "could not be converted, 2 so far" in reported("notes")[0]
+
+        assert "pass --yes" in lake.fails("tables", "delete", "gaps")
+        lake.ottla("tables", "delete", "gaps", "--yes")
+        wait_for("a new table", lambda: lake.table("gaps").get("location") not in (None, first["location"]))
+        rebuilt = lake.wait_for_table("gaps", 8)
+        assert (rebuilt["rows"], rebuilt["differences"]) == (8, [])
