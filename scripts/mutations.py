@@ -24,7 +24,7 @@ PATCHES = ROOT / "tests/sim/mutations"
 TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
 STOP_SIGNALS = {signal.SIGHUP, signal.SIGINT, signal.SIGTERM}
 # Each crate comes after those that it depends on.
-CRATES = ["protocol", "metadata", "storage", "controller", "replication", "coordinator", "broker"]
+CRATES = ["protocol", "metadata", "storage", "controller", "replication", "coordinator", "tables", "broker"]
 
 
 @dataclass(frozen=True)

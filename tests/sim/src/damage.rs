@@ -19,7 +19,7 @@ use crate::{
     faults::random_duration,
     operator,
     os::{Outage, kernel},
-    report,
+    recovery, report,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -64,7 +64,7 @@ pub(crate) async fn inject(cluster: &Cluster, rng: &mut StdRng) {
     drop(hold);
     for _ in 0..CHECKS {
         sleep(Duration::from_secs(4)).await;
-        if cluster.command("partitions verify").await.is_ok() && cluster.command("doctor").await.is_ok() {
+        if cluster.command("partitions verify").await.is_ok() && recovery::doctor(cluster).await.is_ok() {
             return;
         }
     }
@@ -75,7 +75,7 @@ pub(crate) async fn inject(cluster: &Cluster, rng: &mut StdRng) {
             format_args!("{} has not repaired a segment from its peers", node.name),
         );
     }
-    if cluster.command("doctor").await.is_ok() {
+    if recovery::doctor(cluster).await.is_ok() {
         report::fail(
             "damage-not-reported",
             format_args!(

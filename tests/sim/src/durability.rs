@@ -94,7 +94,8 @@ pub(crate) fn watch(cluster: &Cluster) {
 }
 
 /// Counts a record in the object store as durable.
-pub(crate) fn watch_store(machine: MachineId, disk: DiskId) {
+pub(crate) fn watch_store(disk: DiskId) {
+    let machine = kernel(|kernel| kernel.disk(disk).machine);
     state().store = Some((machine, disk));
 }
 
@@ -220,6 +221,10 @@ impl State {
         for &(machine, disk) in self.disks.iter().chain(&self.store) {
             self.check_truncations(machine, disk);
             let update = |inode, bytes: &[u8], changed: Range<usize>| {
+                // Consumers cannot read a table's Parquet and Avro files, so a record there is no copy.
+                if bytes.starts_with(b"PAR1") || bytes.starts_with(b"Obj\x01") {
+                    return;
+                }
                 let marks = self.files.entry((disk, inode)).or_default();
                 let start = changed.start.saturating_sub(MARK_LEN - 1);
                 let end = bytes.len().min(changed.end + MARK_LEN - 1);

@@ -19,6 +19,7 @@ mod recovery;
 mod report;
 mod runner;
 mod scenario;
+mod tables;
 mod tiering;
 
 use std::process::ExitCode;

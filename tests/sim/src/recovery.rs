@@ -16,10 +16,33 @@ use crate::{
 /// How long a cluster may take to become whole.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
+/// Runs `ottla doctor`. It warns for a day of a table's differences from its topic, which [`crate::tables`] checks instead.
+pub(crate) async fn doctor(cluster: &Cluster) -> Result<(), String> {
+    let Err(output) = cluster.command("doctor").await else {
+        return Ok(());
+    };
+    let texts = [
+        " lacks records that were deleted before ",
+        " has rows that the topic has lost ",
+    ];
+    let (differences, rest): (Vec<_>, Vec<_>) = output
+        .lines()
+        .partition(|line| texts.iter().any(|text| line.contains(text)));
+    let is_problem = |line: &&str| {
+        ["warning", "critical", "Could not"]
+            .iter()
+            .any(|start| line.starts_with(start))
+    };
+    if differences.is_empty() || rest.iter().any(is_problem) {
+        return Err(rest.join("\n"));
+    }
+    Ok(())
+}
+
 /// Waits until `ottla doctor` finds no problem.
 pub(crate) async fn expect_healthy(cluster: &Cluster) {
     let deadline = Instant::now() + TIMEOUT;
-    while let Err(output) = cluster.command("doctor").await {
+    while let Err(output) = doctor(cluster).await {
         if Instant::now() > deadline {
             report::fail(
                 "not-whole",

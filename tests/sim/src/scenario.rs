@@ -1,7 +1,7 @@
 //! One run: the seed chooses a cluster, its clients and a subset of the faults and operations. Then the cluster must recover.
 //!
 //! Seeds that end in 7 begin with [`losses`], those that end in 8 add [`tiering`], and those that end in 9 add [`mirroring`].
-//! Those that end in 1 or 4 run the [`episodes`] instead.
+//! Those that end in 3 or 8 have [`tables`], and those that end in 1 or 4 run the [`episodes`] instead.
 
 use std::{fmt::Write, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::{
     faults::Fault,
     losses, mirroring,
     operator::{Operation, Operator},
-    recovery, report, tiering,
+    recovery, report, tables, tiering,
 };
 
 /// The values from which a seed chooses each setting. Short timers bring rare events into a short run.
@@ -47,10 +47,10 @@ pub(crate) fn run(seed: u64) {
             brokers: rng.random_range(3..=4),
             is_combined: rng.random_bool(0.2) && ![1, 4, 7].contains(&(seed % 10)),
         };
-        let store = (seed % 10 == 8).then(tiering::add_store);
+        let store = [3, 8].contains(&(seed % 10)).then(tiering::add_store);
         let further = match seed % 10 {
             1 | 4 => episodes::SETTINGS,
-            8 => tiering::SETTINGS,
+            3 | 8 => tiering::SETTINGS,
             _ => &[],
         };
         let settings = &choose_settings(further, rng);
@@ -61,7 +61,8 @@ pub(crate) fn run(seed: u64) {
         durability::watch(cluster);
         let work = async {
             match store {
-                Some(store) => tiering::exercise(cluster, store, settings, rng).await,
+                Some(store) if seed % 10 == 3 => tables::exercise(cluster, store, rng).await,
+                Some(store) => Box::pin(tiering::exercise(cluster, store, settings, rng)).await,
                 None if seed % 10 == 9 => mirroring::exercise(cluster, settings, rng).await,
                 None if [1, 4].contains(&(seed % 10)) => episodes::exercise(cluster, rng).await,
                 None => {

@@ -1,4 +1,4 @@
-//! A run with tiered topics. The store is a folder on a machine of its own, with its own faults.
+//! A run with tiered topics, which have tables too. The store is a folder on a machine of its own, with its own faults.
 
 use std::{collections::BTreeMap, fs, path::PathBuf, time::Duration};
 
@@ -13,6 +13,7 @@ use crate::{
     faults::random_duration,
     os::{DiskId, Kernel, Outage, kernel},
     recovery, report, scenario,
+    tables::Tables,
 };
 
 const STORE: &str = "/store/tier";
@@ -40,12 +41,13 @@ pub(crate) fn add_store() -> DiskId {
     let disk = kernel(|kernel| kernel.add_disk(machine, "store"));
     fs::create_dir(STORE).expect("the driver's disk operations succeed");
     kernel(|kernel| kernel.disk(disk).sync_all());
-    durability::watch_store(machine, disk);
     disk
 }
 
 pub(crate) async fn exercise(cluster: &Cluster, store: DiskId, settings: &str, rng: &mut StdRng) {
+    durability::watch_store(store);
     let mut workload = Workload::choose(rng);
+    let mut tables = Tables::choose(cluster, &mut workload, rng);
     let topics = workload.topics().to_vec();
     let (restores, loses_cluster) =
         [(false, false), (true, false), (true, true), (true, true)][rng.random_range(0..4)];
@@ -56,7 +58,7 @@ pub(crate) async fn exercise(cluster: &Cluster, store: DiskId, settings: &str, r
         }
     }
     let (mut own, mut snapshot) = (StdRng::seed_from_u64(rng.random()), None);
-    let history = scenario::exercise(cluster, workload, 1, rng, async |period| {
+    let work = scenario::exercise(cluster, workload, 1, rng, async |period| {
         let (end, delay) = (Instant::now() + period, period.mul_f64(own.random()));
         let operate = async {
             sleep(delay).await;
@@ -90,9 +92,10 @@ pub(crate) async fn exercise(cluster: &Cluster, store: DiskId, settings: &str, r
             }
         };
         tokio::join!(operate, disturb);
-    })
-    .await;
+    });
+    let history = tables.watch(work).await;
 
+    tables.check(&history).await;
     expect_uploads(cluster, &topics).await;
     cluster
         .insist("backup-damaged", "tier verify", recovery::TIMEOUT)
@@ -122,7 +125,8 @@ pub(crate) async fn exercise(cluster: &Cluster, store: DiskId, settings: &str, r
             restored
                 .insist("command-fails", "tier adopt --all --yes", recovery::TIMEOUT)
                 .await;
-            history.resume(rng).await;
+            let history = history.resume(rng).await;
+            tables.check_restored(&restored, &topics, &history).await;
             expect_uploads(&restored, &topics).await;
             restored
                 .insist("backup-damaged", "tier verify", recovery::TIMEOUT)
@@ -153,7 +157,8 @@ async fn return_during_store_outage(cluster: &Cluster, store: DiskId, rng: &mut 
     recovery::expect_no_strays(cluster).await;
 }
 
-async fn disturb_store(store: DiskId, topic_ids: &[&str], rng: &mut StdRng) {
+/// Causes one fault of the store. Only the uploads of the topics with these ids may be damaged.
+pub(crate) async fn disturb_store(store: DiskId, topic_ids: &[&str], rng: &mut StdRng) {
     let duration = random_duration(rng);
     let kind = rng
         .random_range(0..if topic_ids.is_empty() { 3 } else { 5 })

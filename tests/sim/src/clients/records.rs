@@ -34,7 +34,7 @@ pub(super) struct Batch {
     pub(super) bytes: Bytes,
 }
 
-fn payload(value: Value, size: usize) -> Vec<u8> {
+pub(super) fn payload(value: Value, size: usize) -> Vec<u8> {
     let mark = mark(value as u64).into_bytes();
     [&mark[..], &vec![value as u8; size - 2 * mark.len()], &mark].concat()
 }

@@ -92,7 +92,7 @@ impl DiskFaults {
 
 pub(crate) struct Disk {
     pub(crate) faults: DiskFaults,
-    pub(super) machine: MachineId,
+    pub(crate) machine: MachineId,
     /// The longest that a sync takes without a fault.
     pub(super) sync_time: Duration,
     /// The files whose durable bytes may have changed.

@@ -1,0 +1,142 @@
+//! Compares the rows of a topic's table with the ledger.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use anyhow::{Context, ensure};
+use bytes::Bytes;
+use protocol::grpc::v1::{TableDifference, TableDifferenceKind};
+
+use super::client::PartitionId;
+use super::final_read::Contents;
+use super::ledger::{Item, Ledger, Value};
+use super::{History, TopicKind, records::payload, retention};
+
+/// A row of a table.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Row {
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) key: Option<Bytes>,
+    pub(crate) value: Option<Bytes>,
+}
+
+impl fmt::Display for Row {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "offset {} of partition {}", self.offset, self.partition)
+    }
+}
+
+impl History {
+    /// Checks that `rows`, in ascending order, are the topic's committed records, except in the `differences`.
+    pub(crate) fn compare_table(
+        &self,
+        topic: &str,
+        rows: &[Row],
+        differences: &[TableDifference],
+    ) -> anyhow::Result<()> {
+        let (ledger, mut rest) = (&mut *self.reader.ledger(), rows);
+        for (index, id) in (0..).zip(self.reader.shared.of_topic(topic)) {
+            let own;
+            (own, rest) = rest.split_at(rest.partition_point(|row| row.partition == index));
+            let differences: Vec<_> = differences
+                .iter()
+                .filter(|found| found.partition == index)
+                .collect();
+            compare(ledger, id, &self.contents[id], own, &differences)
+                .with_context(|| format!("partition {index}"))?;
+        }
+        ensure!(rest.is_empty(), "it has {}", rest[0]);
+        Ok(())
+    }
+}
+
+fn compare(
+    ledger: &mut Ledger,
+    id: PartitionId,
+    contents: &Contents,
+    rows: &[Row],
+    differences: &[&TableDifference],
+) -> anyhow::Result<()> {
+    use TableDifferenceKind::{Missed, Truncated};
+    let kind = ledger.logs[id].kind;
+    let is_in = |kind, offset| {
+        let mut ranges = differences.iter().filter(|found| found.kind() == kind);
+        ranges.any(|found| (found.start_offset..found.end_offset).contains(&offset))
+    };
+    let in_log: BTreeSet<_> = contents.records().iter().copied().collect();
+    let (mut in_table, mut lost) = (BTreeSet::new(), BTreeSet::new());
+    for row in rows {
+        let value = identify(ledger, id, row).with_context(|| {
+            let item = ledger.logs[id].items.get(&row.offset);
+            format!(
+                "the row at offset {} is not a committed record; the log has {item:?}",
+                row.offset
+            )
+        })?;
+        in_table.insert((row.offset, value));
+        if kind == TopicKind::PageCache && !in_log.contains(&(row.offset, value)) {
+            ensure!(
+                is_in(Truncated, row.offset),
+                "the log has lost value {value} at offset {}",
+                row.offset
+            );
+            lost.insert(row.offset);
+        }
+    }
+    for found in differences {
+        let offsets = found.start_offset..found.end_offset;
+        if found.kind() == Missed {
+            retention::accept_log_start(ledger, id, offsets.end, "a table");
+            ensure!(
+                offsets.end <= ledger.logs[id].deletion_requested,
+                "the offsets {offsets:?} were not deleted"
+            );
+        } else {
+            ensure!(
+                lost.range(offsets.clone()).next().is_some(),
+                "the offsets {offsets:?} were not truncated"
+            );
+        }
+    }
+    // A table begins at the log start offset that its writer finds first. From there on, it has deleted records too.
+    let first = rows
+        .first()
+        .map_or(contents.start, |row| row.offset.min(contents.start));
+    let placed = ledger.logs[id]
+        .items
+        .range(first..)
+        .filter_map(|(&offset, item)| match *item {
+            Item::Record(value) if ledger.is_committed(value) == Some(true) => Some((offset, value)),
+            _ => None,
+        });
+    for (offset, value) in placed.chain(in_log) {
+        let may_be_compacted = || kind == TopicKind::Compacted && ledger.may_be_compacted(value);
+        ensure!(
+            in_table.contains(&(offset, value)) || is_in(Missed, offset) || may_be_compacted(),
+            "it lacks value {value} at offset {offset}"
+        );
+    }
+    Ok(())
+}
+
+/// The record that a row holds, if that can have been committed at its offset. No client may have seen a deleted record.
+fn identify(ledger: &Ledger, id: PartitionId, row: &Row) -> Option<Value> {
+    let (log, key) = (&ledger.logs[id], row.key.as_deref()?.try_into().ok()?);
+    let item = log.items.get(&row.offset);
+    log.keys
+        .get(&u32::from_be_bytes(key))?
+        .iter()
+        .copied()
+        .find(|&value| {
+            let write = &ledger.writes[value];
+            item.map_or_else(
+                || write.offset.is_none_or(|offset| offset == row.offset),
+                |&item| item == Item::Record(value),
+            ) && write
+                .transaction
+                .is_none_or(|id| ledger.transactions[id].commit_requested)
+                && ledger.is_committed(value) != Some(false)
+                && write.size.map(|size| payload(value, size)).as_deref() == row.value.as_deref()
+        })
+}
