@@ -19,7 +19,7 @@ use schemas::payload::SchemaIdentifier;
 use schemas::tasks::TaskRunner;
 use tokio::time::Instant;
 
-use crate::data::{DataFile, FileBuilder, SchemaLookup, SourceRecord, ValueFormat};
+use crate::data::{DataFile, FileBuilder, MAX_HEADERS, SchemaLookup, SourceRecord, ValueFormat};
 use crate::directory::TableDirectory;
 use crate::host::{PartitionRead, ReadBatch, compute};
 use crate::plan::COMMIT_BYTES;
@@ -52,8 +52,12 @@ pub(crate) struct Pass {
 struct NoSchemas;
 
 impl SchemaLookup for NoSchemas {
-    fn source(&self, _: Option<SchemaIdentifier>) -> Result<SchemaSource, String> {
+    fn source(&self, _: Option<SchemaIdentifier>) -> Result<(i32, SchemaSource), String> {
         Err("the table's mode uses no schemas".to_owned())
+    }
+
+    fn earlier_avro_ids(&self, _: usize) -> Vec<i32> {
+        Vec::new()
     }
 }
 
@@ -132,7 +136,11 @@ impl BatchConverter {
                 TimestampType::LogAppendTime => header.max_timestamp,
             };
             let part = |bytes: &[u8]| record.slice_ref(bytes);
-            let headers = view.headers(&record).into_iter();
+            let has_too_many_headers = view.header_count() > MAX_HEADERS;
+            let headers = (!has_too_many_headers)
+                .then(|| view.headers(&record))
+                .into_iter()
+                .flatten();
             self.group.push(SourceRecord {
                 partition,
                 offset,
@@ -140,6 +148,7 @@ impl BatchConverter {
                 key: view.key.map(|key| part(key.of(&record))),
                 value: view.value.map(|value| part(value.of(&record))),
                 headers: headers.map(|(key, value)| (part(key), value.map(part))).collect(),
+                has_too_many_headers,
             });
             let bytes = record.len() as u64 + RECORD_OVERHEAD_BYTES * (1 + view.header_count() as u64);
             (self.bytes, self.group_bytes) = (self.bytes + bytes, self.group_bytes + bytes);

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use parquet::file::metadata::RowGroupMetaData;
@@ -15,7 +16,8 @@ use rand::{RngExt, SeedableRng};
 use schemas::payload::SchemaIdentifier;
 use schemas::tasks::{InProcessRunner, SchemaTask, TaskRunner};
 use schemas::{
-    ParsedSchema, RegistryError, RegistryErrorCode, SchemaDefinition, SchemaOrigin, SchemaSource, SchemaType,
+    ParsedSchema, RegistryError, RegistryErrorCode, SchemaDefinition, SchemaOrigin, SchemaReference,
+    SchemaSource, SchemaType,
 };
 use serde_json::{Value, json};
 use tables::data::{
@@ -73,16 +75,29 @@ impl Schemas {
     }
 }
 
+/// A GUID and the version of a reference have the number of the id.
 impl SchemaLookup for Schemas {
-    fn source(&self, id: Option<SchemaIdentifier>) -> Result<SchemaSource, String> {
-        let definition = match id {
-            None => self.0.last(),
-            Some(SchemaIdentifier::Id(id)) => self.0.get((id as usize).wrapping_sub(1)),
-            Some(SchemaIdentifier::Guid(_)) => None,
+    fn source(&self, id: Option<SchemaIdentifier>) -> Result<(i32, SchemaSource), String> {
+        let id = match id {
+            None => self.0.len() as i32,
+            Some(SchemaIdentifier::Id(id)) => id,
+            Some(SchemaIdentifier::Guid(guid)) => guid.as_u128() as i32,
         };
-        let definition = definition.ok_or("the registry has no such schema")?;
-        SchemaSource::collect(definition, ".", SchemaOrigin::Stored, no_references)
-            .map_err(|error| error.message)
+        let definition = self
+            .0
+            .get((id as usize).wrapping_sub(1))
+            .ok_or("the registry has no such schema")?;
+        let source = SchemaSource::collect(definition, ".", SchemaOrigin::Stored, |_, version| {
+            Ok(Arc::new(self.0[version as usize - 1].clone()))
+        });
+        Ok((id, source.map_err(|error| error.message)?))
+    }
+
+    fn earlier_avro_ids(&self, limit: usize) -> Vec<i32> {
+        let earlier = (1..self.0.len())
+            .rev()
+            .filter(|id| self.0[id - 1].schema_type == SchemaType::Avro);
+        earlier.map(|id| id as i32).take(limit).collect()
     }
 }
 
@@ -289,6 +304,7 @@ fn every_row_has_the_kafka_columns() {
             ("a".into(), Some("1".into())),
             (Bytes::from_static(b"b\xFF"), None),
         ],
+        has_too_many_headers: false,
     };
     let records = [full, SourceRecord::default()];
     let table = Table::write(
@@ -476,8 +492,15 @@ fn avro_types_become_columns() {
             "chain",
             avro_record("N", &[("next", json!(["null", "N"]))]),
             json!({"next": {"next": null}}),
-            "{next string}",
-            json!({"next": r#"{"next":null}"#}),
+            "string",
+            json!(r#"{"next":{"next":null}}"#),
+        ),
+        (
+            "debezium",
+            json!({"type": "long", "connect.name": "io.debezium.time.MicroTimestamp"}),
+            json!(7),
+            "timestamp",
+            json!(7),
         ),
     ];
     let schemas = Schemas::avro(&[avro_record("R", &fields.clone().map(|field| (field.0, field.1)))]);
@@ -525,23 +548,30 @@ fn a_root_that_is_no_record_becomes_the_column_value() {
 }
 
 #[test]
-fn a_value_outside_its_column_is_an_error() {
+fn a_value_outside_its_column_is_null_and_keeps_its_bytes() {
     let cases = [
-        (json!("int"), zigzag(1 << 31), "out of range"),
-        (
-            logical("long", "timestamp-millis"),
-            zigzag(i64::MAX / 999),
-            "out of range",
-        ),
-        (logical("int", "time-millis"), zigzag(86_400_000), "out of range"),
-        (decimal(2, 0), avro_bytes(&[100]), "1 to 2 digits"),
-        (decimal(38, 0), avro_bytes(&[1; 17]), "1 to 38 digits"),
-        (json!("string"), avro_bytes(&[0xFF]), "not UTF-8"),
+        (logical("long", "timestamp-millis"), zigzag(i64::MAX)),
+        (logical("int", "time-millis"), zigzag(86_400_000)),
+        (decimal(2, 0), avro_bytes(&[100])),
+        (decimal(38, 0), avro_bytes(&[1; 17])),
         (
             json!({"type": "map", "values": "null"}),
             b"\x04\x02a\x02a\x00".to_vec(),
-            "the key \"a\" twice",
         ),
+    ];
+    for (kind, body) in cases {
+        let value = framed(1, &[body, zigzag(1)].concat());
+        let expected = json!({"kafka_value": latin1(&value), "next": 1});
+        let schemas = Schemas::avro(&[avro_record("R", &[("odd", kind), ("next", json!("int"))])]);
+        assert_eq!(schemas.convert(&[value]).values(), [expected]);
+    }
+}
+
+#[test]
+fn a_malformed_or_huge_value_is_an_error() {
+    let cases = [
+        (json!("int"), zigzag(1 << 31), "out of range"),
+        (json!("string"), avro_bytes(&[0xFF]), "not UTF-8"),
         (array(json!("null")), zigzag(1_000_000_000), "its row exceeds"),
         (json!("bytes"), vec![0; 5 << 20], "the limit is 4194304"),
     ];
@@ -621,11 +651,14 @@ fn json_types_become_columns() {
         r#"{"id": 1, "id": 2}"#,
         r#"{"price": 9007199254740993}"#,
         r#"{"id": 9223372036854775808}"#,
-        r#"{"id": 1.5}"#,
-        r#"{"id": "1"}"#,
-        r#"{"at": "1970-01-01T00:00:00"}"#,
+        r#"{"at": ""}"#,
         r#"{"day": "1970-02-30"}"#,
         r#"{"price": 1e999}"#,
+        r#"{"at": "1970-01-01T00:00:01"}"#,
+        r#"{"at": "1970-01-01T00:01Z"}"#,
+        r#"{"id": 1.5}"#,
+        r#"{"id": "1"}"#,
+        r#"{"at": 1}"#,
         "[",
     ];
     let table = schemas.convert(&texts.map(|text| framed(1, text.as_bytes())));
@@ -635,26 +668,274 @@ fn json_types_become_columns() {
          tags [{id long}]"
     );
     let integer = Some("is not an integer");
-    table.assert_errors(&[
-        None,
-        None,
-        None,
-        None,
-        integer,
-        integer,
-        integer,
-        Some("offset"),
-        Some("a date"),
-        Some("double"),
-        Some("not JSON"),
-    ]);
+    let errors = [integer, integer, Some("is not a string"), Some("not JSON")];
+    table.assert_errors(&[&[None; 10][..], &errors].concat());
     let rows = table.values();
     assert_eq!(
         rows[0],
         json!({"id": 100, "at": 1_500_000, "day": -1, "free": "123456789012345678901234567890", "kind": "a",
             "labels": {"x": true}, "parent": r#"{"id":2}"#, "price": 0.1, "tags": [{"id": 3}, null]})
     );
-    assert!(rows[1..4].iter().all(|row| row["kafka_value"].is_string()));
+    assert!(rows[1..8].iter().all(|row| row["kafka_value"].is_string()));
+    assert!(rows[4..8].iter().all(|row| row.as_object().unwrap().len() == 1));
+    assert_eq!(rows[8..10], [json!({"at": 1_000_000}), json!({"at": 60_000_000})]);
+}
+
+#[test]
+fn json_references_lead_to_other_subjects() {
+    let mut schemas = Schemas::json(json!({"properties": {"city": {"type": "string"}}}));
+    let root = json!({"allOf": [{"$ref": "address.json"}], "properties": {"home": {"$ref": "address.json"}}});
+    schemas.0.extend(Schemas::json(root).0);
+    schemas.0[1].references.push(SchemaReference {
+        name: "address.json".into(),
+        subject: "address".into(),
+        version: 1,
+    });
+    let value = json!({"city": "Oslo", "home": {"city": "Bergen"}});
+    assert_eq!(
+        schemas
+            .convert(&[framed(2, value.to_string().as_bytes())])
+            .values(),
+        [value]
+    );
+}
+
+#[test]
+fn json_unions_become_one_column() {
+    let any_of =
+        |names: &[&str]| json!({"anyOf": names.iter().map(|name| json!({"type": name})).collect::<Value>()});
+    let schemas = Schemas::json(json!({
+        "properties": {"id": {"type": "integer"}},
+        "oneOf": [
+            {"properties": {"kind": {"const": "a"}, "id": {"minimum": 1}, "size": {"type": "integer"},
+                "total": any_of(&["number", "string", "null"]), "tags": array(json!({"type": "string"}))}},
+            {"properties": {"kind": {"const": "b"}, "size": {"type": "number"}, "rest": any_of(&["string", "array"]),
+                "tags": array(json!({"type": "string"}))}},
+        ],
+    }));
+    let texts = [
+        r#"{"kind": "a", "id": 1, "size": 1, "total": "12.50"}"#,
+        r#"{"total": 1.50, "rest": "x"}"#,
+        r#"{"total": []}"#,
+    ];
+    let table = schemas.convert(&texts.map(|text| framed(1, text.as_bytes())));
+    assert_eq!(
+        table.columns(),
+        "id long, kind string, rest string, size double, tags [string], total string"
+    );
+    table.assert_errors(&[None, None, Some("is not a string")]);
+    assert_eq!(
+        table.values()[..2],
+        [
+            json!({"kind": "a", "id": 1, "size": 1.0, "total": "12.50"}),
+            json!({"total": "1.50", "rest": "\"x\""})
+        ]
+    );
+}
+
+#[test]
+fn connect_types_in_json_become_columns() {
+    let connect = |name| format!("org.apache.kafka.connect.data.{name}");
+    let amount =
+        |parameters| json!({"type": "number", "title": connect("Decimal"), "connect.parameters": parameters});
+    let schemas = Schemas::json(json!({"properties": {
+        "amount": amount(json!({"scale": "2"})),
+        "at": {"type": "integer", "title": connect("Timestamp")},
+        "day": {"oneOf": [{"type": "null"}, {"type": "integer", "title": connect("Date")}]},
+        "huge": amount(json!({"scale": "2", "connect.decimal.precision": "50"})),
+        "noon": {"type": "integer", "title": "io.debezium.time.NanoTime"},
+    }}));
+    let texts = [
+        r#"{"amount": -1234567890123456.7, "at": 2, "day": 20454, "huge": 1.25, "noon": 5000}"#,
+        r#"{"amount": "BOI=", "huge": "BOI="}"#,
+    ];
+    let table = schemas.convert(&texts.map(|text| framed(1, text.as_bytes())));
+    assert_eq!(
+        table.columns(),
+        "amount decimal(38, 2), at timestamptz, day date, huge string, noon time"
+    );
+    assert_eq!(
+        table.values(),
+        [
+            json!({"amount": "-123456789012345670", "at": 2000, "day": 20454, "huge": "1.25", "noon": 5}),
+            json!({"amount": "1250", "huge": "12.50"}),
+        ]
+    );
+}
+
+#[test]
+fn protobuf_decimals_dates_and_times_become_columns() {
+    let schemas = Schemas::protobuf(&[
+        "import 'confluent/type/decimal.proto'; import 'confluent/meta.proto'; import 'google/type/date.proto'; \
+        import 'google/type/timeofday.proto'; import 'google/protobuf/struct.proto'; import 'google/protobuf/any.proto'; \
+        message M { confluent.type.Decimal price = 1 [(confluent.field_meta) = \
+        {params: [{key: 'precision', value: '10'}, {key: 'scale', value: '2'}]}]; confluent.type.Decimal free = 2; \
+        google.type.Date day = 3; google.type.TimeOfDay at = 4; google.protobuf.Struct doc = 5; M next = 6; \
+        google.protobuf.Any any = 7; }",
+    ]);
+    let number = |scale| json!({"value": "BOI=", "scale": scale});
+    let valid = json!({"price": number(1), "free": number(2), "day": {"year": 1970, "month": 1, "day": 3},
+        "at": {"minutes": 1, "nanos": 1000}});
+    let odd = [
+        schemas.encode(
+            1,
+            json!({"price": number(4), "day": {"month": 1, "day": 3}, "at": {"hours": 24}}),
+        ),
+        framed(
+            1,
+            &[
+                &b"\x00\x2a\x10\x0a\x0e\x0a\x01k\x12\x09\x11"[..],
+                &f64::NAN.to_le_bytes(),
+            ]
+            .concat(),
+        ),
+        framed(1, b"\x00\x32\x0a\x3a\x08\x0a\x03x/Y\x12\x01\x01"),
+    ];
+    let table = schemas.convert(&[schemas.encode(1, valid)]);
+    assert_eq!(
+        table.columns(),
+        "price decimal(10, 2), free string, day date, at time, doc string, next string, any string"
+    );
+    assert_eq!(
+        table.values(),
+        [json!({"price": "12500", "free": "12.50", "day": 2, "at": 60_000_001})]
+    );
+    assert_eq!(
+        schemas.convert(&odd).values(),
+        odd.map(|value| json!({"kafka_value": latin1(&value)}))
+    );
+}
+
+/// An Avro record of strings. `new<old` is a field with an alias.
+fn avro_strings(name: &str, fields: &[&str]) -> Value {
+    let fields = fields.iter().map(|field| {
+        let names: Vec<_> = field.split('<').collect();
+        json!({"name": names[0], "aliases": names[1..], "type": "string"})
+    });
+    json!({"type": "record", "name": name, "fields": fields.collect::<Value>()})
+}
+
+#[test]
+fn a_column_of_several_types_is_not_renamed() {
+    let avro = Schemas::avro(&[
+        avro_strings("Order", &["id"]),
+        avro_strings("Customer", &["id"]),
+        avro_strings("shop.Order", &["order_id<id"]),
+    ]);
+    let protobuf = Schemas::protobuf(&[
+        "message Order { string id = 1; }",
+        "message Customer { string id = 1; }",
+        "message Order { string order_id = 1; }",
+    ]);
+    for schemas in [avro, protobuf] {
+        let rows = [
+            json!({"id": "old"}),
+            json!({"id": "customer"}),
+            json!({"order_id": "new"}),
+        ];
+        let convert =
+            |ids: [i32; 5]| schemas.convert(&ids.map(|id| schemas.encode(id, rows[id as usize - 1].clone())));
+        assert_eq!(
+            convert([1, 2, 3, 2, 1]).values()[2..],
+            [2, 1, 0].map(|index| rows[index].clone())
+        );
+        assert_eq!(
+            convert([1, 3, 2, 3, 1]).values()[2..],
+            [rows[1].clone(), rows[2].clone(), json!({"order_id": "old"})]
+        );
+    }
+}
+
+#[test]
+fn a_name_that_is_used_again_gets_its_own_column() {
+    let schemas = Schemas::avro(&[
+        avro_strings("R", &["name"]),
+        avro_strings("R", &["full_name<name"]),
+        avro_strings("R", &["full_name", "name"]),
+        avro_strings("Renamed", &["name"]),
+        avro_strings("R", &["name"]),
+    ]);
+    let values =
+        [1, 2, 3, 5, 4, 1].map(|id| framed(id, &avro_bytes(b"x").repeat(if id == 3 { 2 } else { 1 })));
+    let table = schemas.convert(&values);
+    assert_eq!(table.columns(), "full_name string, name string");
+    assert_eq!(
+        table.values()[3..],
+        [
+            json!({"name": "x"}),
+            json!({"name": "x"}),
+            json!({"full_name": "x"})
+        ]
+    );
+}
+
+#[test]
+fn the_highest_schema_id_names_a_column() {
+    let avro = Schemas::avro(&["name", "title<name", "name<title"].map(|field| avro_strings("R", &[field])));
+    let protobuf = Schemas::protobuf(&[
+        "message M { string name = 1; }",
+        "message M { string title = 1; }",
+        "message M { string name = 1; }",
+    ]);
+    for schemas in [avro, protobuf] {
+        for (ids, expected) in [
+            ([1, 2, 3], "name string"),
+            ([1, 3, 2], "name string"),
+            ([2, 1, 2], "title string"),
+        ] {
+            let all = ids.map(|id: u128| {
+                // The zero is an empty Avro string, and Protobuf's index of the first message.
+                let (guid, value) = ([&[1][..], &id.to_be_bytes()].concat(), vec![0]);
+                SourceRecord {
+                    value: Some(value.into()),
+                    headers: vec![("__value_schema_id".into(), Some(guid.into()))],
+                    ..SourceRecord::default()
+                }
+            });
+            let table = Table::write(TableSchema::default(), &all, ValueFormat::SchemaId, &schemas);
+            table.assert_errors(&[None; 3]);
+            assert_eq!(table.columns(), expected, "{ids:?}");
+        }
+    }
+}
+
+#[test]
+fn a_record_with_too_many_headers_keeps_its_key_and_value() {
+    let record = SourceRecord {
+        key: Some("k".into()),
+        value: Some("v".into()),
+        has_too_many_headers: true,
+        ..SourceRecord::default()
+    };
+    let table = Table::write(
+        TableSchema::default(),
+        &[record],
+        ValueFormat::Raw,
+        &Schemas::default(),
+    );
+    assert_eq!(
+        table.values(),
+        [
+            json!({"kafka_key": "k", "kafka_value": "v", "kafka_error": "the record has more than 10000 headers"})
+        ]
+    );
+    assert!(table.rows()[0]["kafka_headers"].is_null());
+}
+
+#[test]
+fn a_value_that_misfits_the_latest_schema_tries_eight_earlier_ones() {
+    let versions: Vec<_> = (1..=10)
+        .map(|count| wide_record("a", count, json!("int")))
+        .collect();
+    let all = records(&[9, 10, 2, 1, 9].map(|count| vec![2; count]));
+    let table = Table::write(
+        TableSchema::default(),
+        &all,
+        ValueFormat::LatestSchema,
+        &Schemas::avro(&versions),
+    );
+    table.assert_errors(&[None, None, None, Some("latest schema"), None]);
+    assert_eq!(table.values()[2], json!({"a0": 1, "a1": 1}));
 }
 
 #[test]
@@ -782,36 +1063,72 @@ fn wide_record(prefix: &str, count: usize, kind: Value) -> Value {
 }
 
 #[test]
-fn a_schema_beyond_a_limit_leaves_the_table_unchanged() {
-    let doubling = (1..30).fold(avro_record("R0", &[("a", json!("null"))]), |inner, level| {
-        avro_record(
-            &format!("R{level}"),
-            &[("a", inner), ("b", json!(format!("R{}", level - 1)))],
-        )
-    });
-    let nested = |depth| (0..depth).fold(json!("int"), |inner, _| array(inner));
-    let schemas = Schemas::avro(&[
-        wide_record("a", 999, json!("null")),
-        wide_record("b", 2, json!("null")),
-        doubling,
-        nested(33),
-        nested(32),
-    ]);
-    let table = schemas.convert(&[
-        framed(1, &[]),
-        framed(2, &[]),
-        framed(3, &[]),
-        framed(4, &[0]),
-        framed(5, &[0]),
-    ]);
+fn too_many_fields_leave_the_table_unchanged() {
+    let wide =
+        [("a", 999), ("b", 2), ("c", 1001)].map(|(prefix, count)| wide_record(prefix, count, json!("null")));
+    let table = Schemas::avro(&wide).convert(&[1, 2, 3].map(|id| framed(id, &[])));
     table.assert_errors(&[
         None,
         Some("the table would have more than 1000 columns"),
         Some("needs more than 1000 columns"),
-        Some("more than 32 levels"),
-        None,
     ]);
-    assert_eq!((table.schema.id(), table.files[0].columns.len()), (2, 100));
+    assert_eq!((table.schema.id(), table.files[0].columns.len()), (1, 100));
+}
+
+#[test]
+fn the_deep_types_of_a_schema_beyond_a_limit_become_json() {
+    let fields = [
+        ("before", json!(["null", wide_record("c", 500, json!("int"))])),
+        ("after", json!(["null", "Wide"])),
+        ("either", json!(["null", "int", "string"])),
+        ("list", array(json!("int"))),
+    ];
+    let body = [vec![0, 2], vec![0; 500], vec![0, 2, 2, 0]].concat();
+    let table = Schemas::avro(&[avro_record("Envelope", &fields)]).convert(&[framed(1, &body)]);
+    assert_eq!(
+        table.columns(),
+        "before string, after string, either string, list string"
+    );
+    let mut row = table.values().remove(0);
+    let after = row.as_object_mut().unwrap().remove("after").unwrap();
+    assert!(after.as_str().unwrap().starts_with(r#"{"c0":0,"c1":0,"#));
+    assert_eq!(row, json!({"list": "[1]"}));
+
+    let nested = (0..33).fold(json!("int"), |inner, _| array(inner));
+    let table = Schemas::avro(&[nested]).convert(&[framed(1, &[0])]);
+    assert_eq!(
+        table.columns(),
+        format!("value {}string{}", "[".repeat(32), "]".repeat(32))
+    );
+
+    let fields: Vec<_> = (1..=600)
+        .map(|number| format!("optional bool c{number} = {number};"))
+        .collect();
+    let text = format!(
+        "message M {{ repeated W list = 1; map<int32, W> by_id = 2; W a = 3; W b = 4; }} message W {{ {} }}",
+        fields.concat()
+    );
+    let schemas = Schemas::protobuf(&[&text]);
+    let table = schemas.convert(&[schemas.encode(1, json!({"list": [{"c1": true}]}))]);
+    assert_eq!(
+        table.values(),
+        [json!({"list": r#"[{"c1":true}]"#, "by_id": "{}"})]
+    );
+}
+
+#[test]
+fn types_that_refer_to_each_other_become_json() {
+    let fields: Vec<_> = (1..=6)
+        .map(|number| format!("T{number} t{number} = {number};"))
+        .collect();
+    let messages: Vec<_> = (1..=6)
+        .map(|number| format!("message T{number} {{ {} Plain plain = 7; }}", fields.concat()))
+        .collect();
+    let schemas = Schemas::protobuf(&[&format!("{} message Plain {{ int32 a = 1; }}", messages.concat())]);
+    assert_eq!(
+        schemas.convert(&[framed(1, &[0])]).columns(),
+        "t1 string, t2 string, t3 string, t4 string, t5 string, t6 string, plain {a int}"
+    );
 }
 
 #[test]
@@ -925,7 +1242,7 @@ fn a_file_ends_at_about_32_mib() {
 }
 
 #[test]
-fn a_merge_refuses_damaged_and_different_files() {
+fn a_merge_refuses_truncated_and_different_files() {
     let schemas = Schemas::avro(&[json!("int"), json!("long")]);
     let table = schemas.convert(&[framed(1, &[2]), framed(2, &[2])]);
     let [first, second] = [0, 1].map(|index| table.files[index].bytes.clone());
@@ -936,16 +1253,7 @@ fn a_merge_refuses_damaged_and_different_files() {
             .contains("columns differ")
     );
     assert!(merge(&[], 1).is_err());
-    for position in 0..first.len() {
-        let mut flipped = first.to_vec();
-        flipped[position] ^= 1 << (position % 8);
-        for damaged in [flipped.into(), first.slice(..position)] {
-            assert!(
-                merge(&[damaged], 1).unwrap_err().0.contains("damaged"),
-                "at {position}"
-            );
-        }
-    }
+    assert!(merge(&[first.slice(..first.len() - 1)], 1).is_err());
 }
 
 fn nullable<T: Into<Value> + std::fmt::Debug>(

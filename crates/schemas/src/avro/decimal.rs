@@ -45,7 +45,7 @@ pub(super) fn to_bytes(text: &str, scale: usize, size: usize) -> Option<Vec<u8>>
 }
 
 /// The text with `scale` places. `None` if there are no bytes, or too many digits.
-pub(super) fn to_text(bytes: &[u8], scale: usize) -> Option<String> {
+pub(crate) fn to_text(bytes: &[u8], scale: usize) -> Option<String> {
     const LIMB: u64 = 1_000_000_000;
     if bytes.len() > MAX_DIGITS / 2 || scale > MAX_DIGITS {
         return None;

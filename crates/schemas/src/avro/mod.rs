@@ -4,7 +4,7 @@
 //! index.
 
 mod compatibility;
-mod decimal;
+pub(crate) mod decimal;
 mod decode;
 mod encode;
 mod identity;

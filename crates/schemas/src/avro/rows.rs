@@ -5,13 +5,12 @@ use std::collections::HashSet;
 use uuid::Uuid;
 
 use super::decode::AvroDecoder;
-use super::{AvroSchema, AvroType, LogicalUnit, TypeIndex, decimal};
+use super::{AvroSchema, AvroType, LogicalUnit, TypeIndex};
 use crate::JsonStyle;
-use crate::rows::{Primitive, RowField, RowFormat, RowWriter, Shape, TreeBuilder};
-
-/// Iceberg's largest precision. A longer decimal becomes text.
-const MAX_PRECISION: u64 = 38;
-const MICROS_PER_DAY: i64 = 86_400_000_000;
+use crate::rows::{
+    DAY, Encoding, FieldTag, MICROSECOND, MILLISECOND, Primitive, RowField, RowFormat, RowWriter, Shape,
+    TreeBuilder, connect_time, decimal_type,
+};
 
 impl AvroSchema {
     fn is_null(&self, index: TypeIndex) -> bool {
@@ -30,39 +29,48 @@ impl AvroSchema {
     }
 
     /// The column for a type's logical type. As the specification demands, an invalid one is ignored.
-    fn logical_type(&self, index: TypeIndex) -> Option<Primitive> {
-        Some(match (&self.types[index], self.units.get(&index)) {
-            (_, Some(&LogicalUnit::Decimal { precision, scale })) => match precision {
-                _ if precision == 0 || scale as u64 > precision => return None,
-                ..=MAX_PRECISION => Primitive::Decimal {
-                    precision: precision as u8,
-                    scale: scale as u8,
-                },
-                _ => Primitive::String,
-            },
-            (kind, Some(LogicalUnit::Time(name))) => match (kind, name.as_str()) {
-                (AvroType::Int, "date") => Primitive::Date,
-                (AvroType::Int, "time-millis") | (AvroType::Long, "time-micros") => Primitive::Time,
-                (AvroType::Long, name) if name.starts_with("timestamp") => Primitive::TimestampTz,
-                (AvroType::Long, name) if name.starts_with("local") => Primitive::Timestamp,
-                _ => return None,
-            },
-            (AvroType::Fixed { size: 16, .. }, None) => {
-                let attributes: serde_json::Value = self.attributes.get(&index)?.parse().ok()?;
-                (attributes["logicalType"] == "uuid").then_some(Primitive::String)?
+    fn logical_type(&self, index: TypeIndex) -> Option<(Primitive, Encoding)> {
+        let attributes = || self.attributes.get(&index)?.parse::<serde_json::Value>().ok();
+        match (&self.types[index], self.units.get(&index)) {
+            (_, Some(&LogicalUnit::Decimal { precision, scale })) => {
+                Some((decimal_type(precision, scale as u64)?, Encoding::Plain))
             }
-            _ => return None,
-        })
+            (kind, Some(LogicalUnit::Time(name))) => {
+                let primitive = match (kind, name.as_str()) {
+                    (AvroType::Int, "date") => Primitive::Date,
+                    (AvroType::Int, "time-millis") | (AvroType::Long, "time-micros") => Primitive::Time,
+                    (AvroType::Long, name) if name.starts_with("timestamp") => Primitive::TimestampTz,
+                    (AvroType::Long, name) if name.starts_with("local") => Primitive::Timestamp,
+                    _ => return None,
+                };
+                let unit = match name.rsplit('-').next()? {
+                    "date" => DAY,
+                    "millis" => MILLISECOND,
+                    "micros" => MICROSECOND,
+                    _ => 1,
+                };
+                Some((primitive, Encoding::Count(unit)))
+            }
+            (AvroType::Int | AvroType::Long, None) => connect_time(attributes()?["connect.name"].as_str()?),
+            (AvroType::Fixed { size: 16, .. }, None) => {
+                (attributes()?["logicalType"] == "uuid").then_some((Primitive::String, Encoding::Plain))
+            }
+            _ => None,
+        }
     }
 
     fn row_type(&self, index: TypeIndex, tree: &mut TreeBuilder<TypeIndex>) -> Result<RowField, String> {
         let index = self.without_null(index);
         let primitive = match &self.types[index] {
-            AvroType::Record { fields, .. } => {
+            AvroType::Record { name, fields } => {
                 return tree.nested(Shape::Struct, Some(index), |tree| {
                     let members = fields.iter().map(|field| {
                         let member = self.row_type(field.type_index, tree)?;
-                        tree.member(member, &field.name, &field.aliases, None)
+                        let tag = FieldTag {
+                            message: name.unqualified().to_owned(),
+                            number: None,
+                        };
+                        tree.member(member, &field.name, &field.aliases, tag)
                     });
                     members.collect()
                 });
@@ -91,7 +99,7 @@ impl AvroSchema {
                 Primitive::String
             }
         };
-        tree.primitive(self.logical_type(index).unwrap_or(primitive))
+        tree.encoded(self.logical_type(index).unwrap_or((primitive, Encoding::Plain)))
     }
 
     /// A member per branch other than null. It has the branch's name, with a namespace only if that is needed.
@@ -122,7 +130,7 @@ impl AvroSchema {
                     _ => Vec::new(),
                 };
                 let member = self.row_type(branch, tree)?;
-                tree.member(member, name, &aliases, None)
+                tree.member(member, name, &aliases, FieldTag::default())
             });
         members.collect()
     }
@@ -137,7 +145,10 @@ impl RowFormat for AvroSchema {
 
     fn tree(&self, (): &()) -> Result<(RowField, bool), String> {
         let is_record = matches!(self.types[self.without_null(self.root)], AvroType::Record { .. });
-        Ok((self.row_type(self.root, &mut TreeBuilder::new())?, is_record))
+        Ok((
+            TreeBuilder::build(|tree| self.row_type(self.root, tree))?,
+            is_record,
+        ))
     }
 
     fn write(&self, (): &(), tree: &RowField, body: &[u8], row: &mut RowWriter) -> Result<(), String> {
@@ -171,12 +182,20 @@ impl<'a> Transcoder<'a> {
     fn value(&mut self, index: TypeIndex, field: &RowField) -> Result<(), String> {
         let schema = self.decoder.schema;
         match &schema.types[index] {
+            _ if field.shape == Shape::Primitive(Primitive::Json) => {
+                self.decoder.json.clear();
+                self.decoder.value(index, 0)?;
+                match &self.decoder.json[..] {
+                    b"null" => self.row.null(),
+                    json => self.row.binary(json),
+                }
+            }
             AvroType::Null => self.row.null(),
             AvroType::Boolean => match self.decoder.array()? {
                 [byte @ (0 | 1)] => self.row.fixed([byte]),
                 [other] => return Err(format!("{other} is not a boolean")),
             },
-            AvroType::Int | AvroType::Long => self.integer(index, field.shape)?,
+            AvroType::Int | AvroType::Long => self.integer(index, field)?,
             AvroType::Float => self.row.fixed::<4>(self.decoder.array()?),
             AvroType::Double => self.row.fixed::<8>(self.decoder.array()?),
             AvroType::String => self.string().map(drop)?,
@@ -192,17 +211,12 @@ impl<'a> Transcoder<'a> {
             }
             AvroType::Enum { symbols, .. } => self.row.binary(self.decoder.choice(symbols)?.as_bytes()),
             AvroType::Array(element) | AvroType::Map(element) => self.blocks(*element, field)?,
-            AvroType::Record { fields, .. } if field.shape == Shape::Struct => {
+            AvroType::Record { fields, .. } => {
                 self.row.begin_struct();
                 for (source, member) in fields.iter().zip(&field.children) {
                     self.value(source.type_index, member)
                         .map_err(|reason| format!("{}: {reason}", member.name))?;
                 }
-            }
-            AvroType::Record { .. } => {
-                self.decoder.json.clear();
-                self.decoder.value(index, 0)?;
-                self.row.binary(&self.decoder.json);
             }
             AvroType::Union(branches) => {
                 let chosen = *self.decoder.choice(branches)?;
@@ -229,42 +243,27 @@ impl<'a> Transcoder<'a> {
         Ok(text)
     }
 
-    fn integer(&mut self, index: TypeIndex, shape: Shape) -> Result<(), String> {
-        let number = self.decoder.long()?;
-        let out_of_range = || format!("{number} is out of range");
-        match shape {
-            Shape::Primitive(Primitive::Long) => self.row.fixed(number.to_le_bytes()),
-            Shape::Primitive(Primitive::Int | Primitive::Date) => {
-                self.row
-                    .fixed(i32::try_from(number).map_err(|_| out_of_range())?.to_le_bytes());
-            }
-            _ => {
-                let micros = match self.decoder.schema.units.get(&index) {
-                    Some(LogicalUnit::Time(name)) if name.ends_with("millis") => number.checked_mul(1000),
-                    Some(LogicalUnit::Time(name)) if name.ends_with("nanos") => Some(number.div_euclid(1000)),
-                    _ => Some(number),
-                };
-                let is_time = shape == Shape::Primitive(Primitive::Time);
-                let micros = micros.filter(|micros| !is_time || (0..MICROS_PER_DAY).contains(micros));
-                self.row.fixed(micros.ok_or_else(out_of_range)?.to_le_bytes());
-            }
+    fn integer(&mut self, index: TypeIndex, field: &RowField) -> Result<(), String> {
+        let (number, is_int) = (
+            self.decoder.long()?,
+            matches!(self.decoder.schema.types[index], AvroType::Int),
+        );
+        match field.encoding {
+            _ if is_int && i32::try_from(number).is_err() => return Err(format!("{number} is out of range")),
+            Encoding::Count(unit) => self.row.time(Some(i128::from(number) * unit), field.shape),
+            _ if is_int => self.row.fixed((number as i32).to_le_bytes()),
+            _ => self.row.fixed(number.to_le_bytes()),
         }
         Ok(())
     }
 
     fn bytes(&mut self, bytes: &[u8], decimal_scale: Option<usize>, shape: Shape) -> Result<(), String> {
         match (shape, decimal_scale) {
-            (Shape::Primitive(Primitive::Decimal { precision, .. }), _) => {
-                let unscaled =
-                    unscaled(bytes).filter(|number| number.unsigned_abs() < 10_u128.pow(precision.into()));
-                let unscaled =
-                    unscaled.ok_or_else(|| format!("a decimal does not have 1 to {precision} digits"))?;
-                self.row.fixed(unscaled.to_le_bytes());
+            (Shape::Primitive(Primitive::Decimal { scale, .. }), _) => {
+                self.row.decimal(bytes, scale.into(), shape);
             }
             (Shape::Primitive(Primitive::String), Some(scale)) => {
-                let text = decimal::to_text(bytes, scale)
-                    .ok_or_else(|| format!("a decimal does not have 1 to {} digits", decimal::MAX_DIGITS))?;
-                self.row.binary(text.as_bytes());
+                self.row.decimal(bytes, scale as i64, shape);
             }
             (Shape::Primitive(Primitive::String), None) => {
                 let uuid = Uuid::from_slice(bytes).map_err(|error| error.to_string())?;
@@ -282,6 +281,10 @@ impl<'a> Transcoder<'a> {
             let count = self.decoder.long()?;
             if count == 0 {
                 self.row.set_count(position, total);
+                // Some engines fail the whole query on a repeated key.
+                if field.shape == Shape::Map && keys.len() < total {
+                    self.row.discard_entries(position);
+                }
                 return Ok(());
             }
             if count < 0 {
@@ -289,23 +292,12 @@ impl<'a> Transcoder<'a> {
                 self.decoder.long()?;
             }
             for _ in 0..count.unsigned_abs() {
-                // Some engines fail the whole query on a repeated key.
-                if field.shape == Shape::Map
-                    && let Some(key) = keys.replace(self.string()?)
-                {
-                    return Err(format!("a map has the key \"{key:.60}\" twice"));
+                if field.shape == Shape::Map {
+                    keys.insert(self.string()?);
                 }
                 self.value(element, element_field)?;
                 total += 1;
             }
         }
     }
-}
-
-/// Reads big-endian two's complement. `None` if it is empty or exceeds 128 bits.
-fn unscaled(bytes: &[u8]) -> Option<i128> {
-    let (&first, rest) = bytes.split_first()?;
-    rest.iter().try_fold(i128::from(first as i8), |number, &byte| {
-        Some(number.checked_mul(256)? | i128::from(byte))
-    })
 }

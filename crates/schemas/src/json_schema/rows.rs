@@ -1,8 +1,10 @@
 //! Converts JSON payloads to [rows](crate::rows). A value must have the type of its column, and is not validated further.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fmt;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use prost_reflect::prost_types::Timestamp;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::Value;
@@ -10,44 +12,99 @@ use serde_json::value::RawValue;
 
 use super::{JsonSchema, address, numbers};
 use crate::json;
-use crate::rows::{Primitive, RowField, RowFormat, RowWriter, Shape, TreeBuilder};
+use crate::rows::{
+    Encoding, FieldTag, Primitive, RowField, RowFormat, RowWriter, SECOND, Shape, TreeBuilder, connect_time,
+    decimal_type, shifted,
+};
 
 /// A type is identified by the addresses of the subschemas that describe its parts.
-type JsonTree = TreeBuilder<Vec<usize>>;
+type JsonTree = TreeBuilder<BTreeSet<usize>>;
 
-const SECONDS_PER_DAY: i64 = 86_400;
+/// Subschemas that all apply to a value. A type consists of one or more such alternatives.
+type Alternative<'a> = Vec<&'a Value>;
+
+/// The precision of a Kafka Connect decimal that states none.
+const DEFAULT_PRECISION: u64 = 38;
 
 fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// The only type other than null that a subschema allows, if it says so.
-fn declared_type(schema: &Value) -> Option<&str> {
-    let names = items(&schema["type"]).iter().chain([&schema["type"]]);
-    let names: Vec<&str> = names
-        .filter_map(Value::as_str)
-        .filter(|&name| name != "null")
-        .collect();
-    match names[..] {
-        [] => None,
-        [name] => Some(name),
-        ["integer", "number"] | ["number", "integer"] => Some("number"),
-        _ => Some("several"),
+/// The branches other than null of a subschema's `oneOf`, and those of its `anyOf`.
+fn unions(schema: &Value) -> [Vec<&Value>; 2] {
+    ["oneOf", "anyOf"].map(|keyword| {
+        items(&schema[keyword])
+            .iter()
+            .filter(|branch| branch["type"] != "null")
+            .collect()
+    })
+}
+
+/// The values of a keyword that are objects.
+fn objects<'a>(parts: &[&'a Value], keyword: &str) -> Vec<&'a Value> {
+    let values = parts.iter().filter_map(|part| part.get(keyword));
+    values.filter(|value| value.is_object()).collect()
+}
+
+/// The types that subschemas declare, or else that they are meant to have. It is empty if they allow any value.
+fn type_names<'a>(parts: &[&'a Value]) -> Vec<&'a str> {
+    let declared = parts.iter().map(|&part| {
+        let names = items(&part["type"]).iter().chain([&part["type"]]);
+        names.filter_map(Value::as_str).collect::<Vec<_>>()
+    });
+    let implied = parts.iter().map(|part| {
+        let constants = items(&part["enum"]).iter().chain(part.get("const"));
+        let names = constants.map(|constant| match constant {
+            Value::Null => "null",
+            Value::Bool(_) => "boolean",
+            Value::Number(number) if number.is_i64() => "integer",
+            Value::Number(_) => "number",
+            Value::String(_) => "string",
+            Value::Array(_) => "array",
+            Value::Object(_) => "object",
+        });
+        names
+            .chain(part["properties"].is_object().then_some("object"))
+            .collect::<Vec<&'a str>>()
+    });
+    declared
+        .chain(implied)
+        .find(|names| !names.is_empty())
+        .unwrap_or_default()
+}
+
+/// The column for a logical type of Kafka Connect or Debezium.
+fn connect_type(type_name: &str, schema: &Value) -> Option<(Primitive, Encoding)> {
+    match schema["connect.name"]
+        .as_str()
+        .or_else(|| schema["title"].as_str())?
+    {
+        "org.apache.kafka.connect.data.Decimal" => {
+            let parameter = |name: &str| schema["connect.parameters"][name].as_str()?.parse::<u16>().ok();
+            let precision = parameter("connect.decimal.precision").map_or(DEFAULT_PRECISION, u64::from);
+            let scale = parameter("scale")?;
+            Some((
+                decimal_type(precision, scale.into()).unwrap_or(Primitive::String),
+                Encoding::ConnectDecimal(scale),
+            ))
+        }
+        name => connect_time(name).filter(|_| type_name == "integer"),
     }
 }
 
-/// The type that a subschema without `type` is meant to have.
-fn implied_type(schema: &Value) -> Option<&'static str> {
-    let mut constants = items(&schema["enum"]).iter().chain(schema.get("const"));
-    if schema["properties"].is_object() {
-        Some("object")
-    } else if constants.clone().any(Value::is_string)
-        && constants.all(|value| value.is_string() || value.is_null())
-    {
-        Some("string")
-    } else {
-        None
-    }
+/// The column for one alternative, unless it is no scalar.
+fn scalar_type(type_name: &str, parts: &[&Value]) -> Option<(Primitive, Encoding)> {
+    let primitive = match (type_name, parts.iter().find_map(|part| part["format"].as_str())) {
+        ("boolean", _) => Primitive::Boolean,
+        ("integer", _) => Primitive::Long,
+        ("number", _) => Primitive::Double,
+        ("string", Some("date-time")) => Primitive::TimestampTz,
+        ("string", Some("date")) => Primitive::Date,
+        ("string", _) => Primitive::String,
+        _ => return None,
+    };
+    let logical = parts.iter().find_map(|part| connect_type(type_name, part));
+    Some(logical.unwrap_or((primitive, Encoding::Plain)))
 }
 
 impl JsonSchema {
@@ -60,71 +117,122 @@ impl JsonSchema {
                 continue;
             }
             found.push(schema);
-            for keyword in ["oneOf", "anyOf"] {
-                let mut branches = items(&schema[keyword])
-                    .iter()
-                    .filter(|branch| branch["type"] != "null");
-                if let (Some(branch), None) = (branches.next(), branches.next()) {
-                    schemas.push(branch);
-                }
-            }
+            schemas.extend(
+                unions(schema)
+                    .into_iter()
+                    .filter(|branches| branches.len() == 1)
+                    .flatten(),
+            );
             schemas.extend(items(&schema["allOf"]).iter().rev());
             schemas.extend(self.target(schema));
         }
         found
     }
 
-    fn row_type(&self, schemas: Vec<&Value>, tree: &mut JsonTree) -> Result<RowField, String> {
-        let parts = self.applicable(schemas);
-        let with = |keyword: &str| -> Vec<&Value> {
-            let values = parts.iter().filter_map(|part| part.get(keyword));
-            values.filter(|value| value.is_object()).collect()
+    /// Splits alternatives at their unions. Each branch is followed once, so the result is no product of the unions.
+    fn split<'a>(&'a self, alternatives: &[Alternative<'a>]) -> Vec<Alternative<'a>> {
+        let (mut distinct, mut seen, mut found) = (HashSet::new(), HashSet::new(), Vec::new());
+        let mut pending: Vec<(Alternative<'a>, Alternative<'a>)> = alternatives
+            .iter()
+            .filter(|schemas| distinct.insert(schemas.iter().copied().map(address).collect::<Vec<_>>()))
+            .map(|schemas| (Vec::new(), schemas.clone()))
+            .collect();
+        while let Some((mut parts, schemas)) = pending.pop() {
+            let own = self.applicable(schemas);
+            let all = own.iter().copied().flat_map(unions);
+            let mut branches: Vec<&Value> = all.filter(|branches| branches.len() > 1).flatten().collect();
+            let is_union = !branches.is_empty();
+            branches.retain(|&branch| seen.insert(address(branch)));
+            parts.extend(own);
+            // A union that is met again adds only what stands beside it.
+            if branches.is_empty() && (!is_union || !type_names(&parts).is_empty()) {
+                found.push(parts);
+            } else {
+                pending.extend(branches.into_iter().map(|branch| (parts.clone(), vec![branch])));
+            }
+        }
+        found
+    }
+
+    fn row_type<'a>(
+        &'a self,
+        alternatives: &[Alternative<'a>],
+        tree: &mut JsonTree,
+    ) -> Result<RowField, String> {
+        let (alternatives, mut typed) = (self.split(alternatives), Vec::new());
+        for parts in &alternatives {
+            let names: BTreeSet<&str> = type_names(parts).into_iter().collect();
+            if names.is_empty() {
+                return tree.primitive(Primitive::Json);
+            }
+            typed.extend(
+                names
+                    .into_iter()
+                    .filter(|&name| name != "null")
+                    .map(|name| (name, parts)),
+            );
+        }
+        let are_all =
+            |names: &[&str]| !typed.is_empty() && typed.iter().all(|(name, _)| names.contains(name));
+        let lacks = |keyword: &str| {
+            typed
+                .iter()
+                .all(|(_, parts)| parts.iter().all(|part| part.get(keyword).is_none()))
         };
-        let key = |values: &[&Value]| Some(values.iter().copied().map(address).collect());
-        let declared = parts.iter().find_map(|part| declared_type(part));
-        let primitive = match declared.or_else(|| parts.iter().find_map(|part| implied_type(part))) {
-            Some("boolean") => Primitive::Boolean,
-            Some("integer") => Primitive::Long,
-            Some("number") => Primitive::Double,
-            Some("string") => match parts.iter().find_map(|part| part["format"].as_str()) {
-                Some("date-time") => Primitive::TimestampTz,
-                Some("date") => Primitive::Date,
-                _ => Primitive::String,
-            },
-            Some("array") if parts.iter().all(|part| part.get("prefixItems").is_none()) => {
-                let elements = with("items");
-                return tree.nested(Shape::List, key(&elements), |tree| {
-                    Ok(vec![self.row_type(elements, tree)?])
+        let with = |keyword: &str| -> Vec<Alternative<'a>> {
+            typed.iter().map(|(_, parts)| objects(parts, keyword)).collect()
+        };
+        let key = |values: &[Alternative<'a>]| Some(values.iter().flatten().copied().map(address).collect());
+        if are_all(&["array"]) && lacks("prefixItems") {
+            let elements = with("items");
+            return tree.nested(Shape::List, key(&elements), |tree| {
+                Ok(vec![self.row_type(&elements, tree)?])
+            });
+        }
+        if are_all(&["object"]) {
+            let (declarations, values) = (with("properties"), with("additionalProperties"));
+            // For each name, its subschemas in each alternative that has it.
+            let mut properties = BTreeMap::<&str, BTreeMap<usize, Alternative<'a>>>::new();
+            for (index, declared) in declarations.iter().enumerate() {
+                for (name, schema) in declared.iter().copied().filter_map(Value::as_object).flatten() {
+                    properties
+                        .entry(name)
+                        .or_default()
+                        .entry(index)
+                        .or_default()
+                        .push(schema);
+                }
+            }
+            if !properties.is_empty() {
+                return tree.nested(Shape::Struct, key(&declarations), |tree| {
+                    let members = properties.iter().map(|(name, schemas)| {
+                        let member = self.row_type(&schemas.values().cloned().collect::<Vec<_>>(), tree)?;
+                        tree.member(member, name, &[""; 0], FieldTag::default())
+                    });
+                    members.collect()
                 });
             }
-            Some("object") => {
-                let (declarations, values) = (with("properties"), with("additionalProperties"));
-                let mut properties = BTreeMap::<&str, Vec<&Value>>::new();
-                for (name, schema) in declarations.iter().filter_map(|all| all.as_object()).flatten() {
-                    properties.entry(name).or_default().push(schema);
-                }
-                if !properties.is_empty() {
-                    return tree.nested(Shape::Struct, key(&declarations), |tree| {
-                        let members = properties.into_iter().map(|(name, schemas)| {
-                            let member = self.row_type(schemas, tree)?;
-                            tree.member(member, name, &[""; 0], None)
-                        });
-                        members.collect()
-                    });
-                }
-                if !values.is_empty() && with("patternProperties").is_empty() {
-                    return tree.nested(Shape::Map, key(&values), |tree| {
-                        Ok(vec![
-                            tree.primitive(Primitive::String)?,
-                            self.row_type(values, tree)?,
-                        ])
-                    });
-                }
-                Primitive::Json
+            if !values.iter().any(Vec::is_empty) && with("patternProperties").iter().all(Vec::is_empty) {
+                return tree.nested(Shape::Map, key(&values), |tree| {
+                    Ok(vec![
+                        tree.primitive(Primitive::String)?,
+                        self.row_type(&values, tree)?,
+                    ])
+                });
             }
-            _ => Primitive::Json,
-        };
-        tree.primitive(primitive)
+        }
+        let scalars: Option<Vec<_>> = typed
+            .iter()
+            .map(|(name, parts)| scalar_type(name, parts))
+            .collect();
+        tree.encoded(match scalars.as_deref() {
+            Some([first, rest @ ..]) if rest.iter().all(|other| other == first) => *first,
+            Some(_) if are_all(&["integer", "number"]) => (Primitive::Double, Encoding::Plain),
+            Some(_) if typed.iter().any(|(name, _)| *name == "string") => {
+                (Primitive::String, Encoding::AnyScalar)
+            }
+            _ => (Primitive::Json, Encoding::Plain),
+        })
     }
 }
 
@@ -136,7 +244,7 @@ impl RowFormat for JsonSchema {
     }
 
     fn tree(&self, (): &()) -> Result<(RowField, bool), String> {
-        let tree = self.row_type(vec![self.root()], &mut TreeBuilder::new())?;
+        let tree = TreeBuilder::build(|tree| self.row_type(&[vec![self.root()]], tree))?;
         let is_record = tree.shape == Shape::Struct;
         Ok((tree, is_record))
     }
@@ -169,7 +277,6 @@ impl<'de> Visitor<'de> for Members {
 /// Writes valid JSON. It is parsed a level at a time, so that numbers and untyped values keep their text.
 fn write_value(text: &str, field: &RowField, row: &mut RowWriter) -> Result<(), String> {
     let expected = |what: &str| format!("{text:.60} is not {what}");
-    let string = || serde_json::from_str::<String>(text).ok();
     match field.shape {
         _ if text == "null" => row.null(),
         Shape::Struct | Shape::Map => {
@@ -186,40 +293,65 @@ fn write_value(text: &str, field: &RowField, row: &mut RowWriter) -> Result<(), 
                 write_value(item.get(), &field.children[0], row)?;
             }
         }
-        Shape::Primitive(Primitive::Boolean) => {
-            row.fixed([u8::from(text.parse::<bool>().map_err(|_| expected("a boolean"))?)]);
+        Shape::Primitive(Primitive::Json) => row.binary(json::minify(text).as_bytes()),
+        Shape::Primitive(primitive) => {
+            write_scalar(text, primitive, field.encoding, row).map_err(expected)?;
         }
-        Shape::Primitive(Primitive::Long) => {
-            row.fixed(
-                integer(text)
-                    .ok_or_else(|| expected("an integer of 64 bits"))?
-                    .to_le_bytes(),
-            );
-        }
-        Shape::Primitive(Primitive::Double) => {
-            let number = text.parse::<f64>().ok().filter(|number| number.is_finite());
-            let number = number.ok_or_else(|| expected("a number in the range of a double"))?;
-            let may_be_rounded = text.len() > f64::DIGITS as usize || !number.is_normal();
-            row.is_partial |=
-                may_be_rounded && numbers::decimal(text) != numbers::decimal(&format!("{number:e}"));
-            row.fixed(number.to_le_bytes());
-        }
-        Shape::Primitive(Primitive::String) => {
-            row.binary(string().ok_or_else(|| expected("a string"))?.as_bytes());
-        }
-        Shape::Primitive(Primitive::Date) => {
-            let midnight = string().and_then(|date| instant(&format!("{date}T00:00:00Z")));
-            let days = midnight.ok_or_else(|| expected("a date"))?.seconds / SECONDS_PER_DAY;
-            row.fixed((days as i32).to_le_bytes());
-        }
-        Shape::Primitive(Primitive::TimestampTz) => {
-            let time = string().and_then(|time| instant(&time));
-            let time = time.ok_or_else(|| expected("a date and time with an offset, as in RFC 3339"))?;
-            row.instant(time.seconds, time.nanos)?;
-        }
-        Shape::Primitive(_) => row.binary(json::minify(text).as_bytes()),
     }
     row.check_size()
+}
+
+/// Fails with the JSON type that the value should have.
+fn write_scalar(
+    text: &str,
+    primitive: Primitive,
+    encoding: Encoding,
+    row: &mut RowWriter,
+) -> Result<(), &'static str> {
+    let shape = Shape::Primitive(primitive);
+    let (is_string, is_number) = (
+        text.starts_with('"'),
+        text.starts_with(|first: char| first == '-' || first.is_ascii_digit()),
+    );
+    // Half of a surrogate pair is valid JSON, but has no UTF-8.
+    let string = || serde_json::from_str::<String>(text).ok();
+    match (primitive, encoding) {
+        (_, Encoding::ConnectDecimal(scale)) if is_string => {
+            let bytes = string().and_then(|text| BASE64.decode(text).ok());
+            row.decimal(&bytes.ok_or("a decimal")?, scale.into(), shape);
+        }
+        (Primitive::Double, _) | (_, Encoding::ConnectDecimal(_)) if !is_number => return Err("a number"),
+        (Primitive::Decimal { precision, scale }, _) => row.unscaled(unscaled(text, scale), precision),
+        (Primitive::Double, _) => {
+            let number = text.parse::<f64>().ok().filter(|number| number.is_finite());
+            row.is_partial |= number.is_some_and(|number| {
+                let may_be_rounded = text.len() > f64::DIGITS as usize || !number.is_normal();
+                may_be_rounded && numbers::decimal(text) != numbers::decimal(&format!("{number:e}"))
+            });
+            row.fixed_or_unfit(number.map(f64::to_le_bytes));
+        }
+        (Primitive::Long, _) | (_, Encoding::Count(_)) => {
+            // JSON Schema also counts `1.0` and `1e3` as integers.
+            let number = match text.parse::<i64>() {
+                Ok(number) => Some(number),
+                Err(_) if !is_number || numbers::decimal(text).1 < 0 => return Err("an integer"),
+                Err(_) => unscaled(text, 0).and_then(|number| number.try_into().ok()),
+            };
+            match encoding {
+                Encoding::Count(unit) => row.time(number.map(|number| i128::from(number) * unit), shape),
+                _ => row.fixed_or_unfit(number.map(i64::to_le_bytes)),
+            }
+        }
+        (Primitive::Boolean, _) => row.fixed([u8::from(text.parse::<bool>().map_err(|_| "a boolean")?)]),
+        (_, Encoding::AnyScalar | Encoding::ConnectDecimal(_)) if !text.starts_with(['"', '[', '{']) => {
+            row.binary(text.as_bytes());
+        }
+        _ if !is_string => return Err("a string"),
+        (Primitive::Date, _) => row.time(string().and_then(|date| instant(date + "T00:00:00Z")), shape),
+        (Primitive::TimestampTz, _) => row.time(string().and_then(instant), shape),
+        _ => row.text_or_unfit(string().as_deref()),
+    }
+    Ok(())
 }
 
 fn write_members(
@@ -244,31 +376,25 @@ fn write_members(
     Ok(())
 }
 
-/// JSON Schema also counts `1.0` and `1e3` as integers.
-fn integer(text: &str) -> Option<i64> {
-    text.parse().ok().or_else(|| {
-        text.parse::<f64>().ok().filter(|number| number.is_finite())?;
-        let (digits, exponent) = numbers::decimal(text);
-        let magnitude = if digits.is_empty() {
-            0
-        } else {
-            digits.parse::<i128>().ok()?
-        };
-        let magnitude = magnitude.checked_mul(10_i128.checked_pow(exponent.try_into().ok()?)?)?;
-        (if text.starts_with('-') {
-            -magnitude
-        } else {
-            magnitude
-        })
-        .try_into()
-        .ok()
-    })
+/// The exact value of a JSON number, times ten to the power of `scale`.
+fn unscaled(text: &str, scale: u8) -> Option<i128> {
+    let (digits, exponent) = numbers::decimal(text);
+    let sign = if text.starts_with('-') { "-" } else { "" };
+    shifted(
+        format!("{sign}0{digits}").parse().ok()?,
+        exponent + i64::from(scale),
+    )
 }
 
-/// The parser would take a time without an offset as UTC, and also accepts years of any length.
-fn instant(text: &str) -> Option<Timestamp> {
-    let text = text.to_ascii_uppercase();
-    let has_offset = text.get("0000-00-00T00:00:00".len()..)?.contains(['Z', '+', '-']);
+/// The nanoseconds since 1970. A time without an offset is in UTC.
+fn instant(mut text: String) -> Option<i128> {
+    const MINUTES_END: usize = "0000-00-00T00:00".len();
+    // Java leaves out seconds that are zero.
+    if text.get(MINUTES_END..).is_some_and(|rest| !rest.starts_with(':')) {
+        text.insert_str(MINUTES_END, ":00");
+    }
+    // The parser also accepts years of any length.
     let has_plain_year = text.bytes().take(4).all(|byte| byte.is_ascii_digit());
-    (has_offset && has_plain_year).then(|| text.parse().ok())?
+    let time = has_plain_year.then(|| text.parse::<Timestamp>().ok())??;
+    Some(i128::from(time.seconds) * SECOND + i128::from(time.nanos))
 }

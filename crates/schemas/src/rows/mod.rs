@@ -15,12 +15,14 @@
 //! | `List`, `Map` | A count of 4 bytes, and that many times a value per child |
 
 mod batch;
+mod encoding;
 mod tree;
 mod writer;
 
 pub use batch::{Row, RowBatch};
 pub(crate) use batch::{RowFormat, RowRequest};
+pub(crate) use encoding::{DAY, Encoding, MICROSECOND, MILLISECOND, SECOND, connect_time, decimal_type};
 pub(crate) use tree::TreeBuilder;
 pub use tree::{FieldTag, MAX_COLUMNS, MAX_NAME_BYTES, Primitive, RowField, Shape};
-pub(crate) use writer::RowWriter;
 pub use writer::max_row_bytes;
+pub(crate) use writer::{RowWriter, shifted};

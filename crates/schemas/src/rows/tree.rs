@@ -1,6 +1,11 @@
 //! The type of a row. A schema is a graph whose expansion can double at each level, so a tree is built within limits.
 
+use std::collections::{HashMap, HashSet};
+use std::hash::Hash;
+
 use serde::{Deserialize, Serialize};
+
+use super::Encoding;
 
 /// The most primitive fields of a tree, at any depth.
 pub const MAX_COLUMNS: usize = 1000;
@@ -60,13 +65,14 @@ pub enum Shape {
     Map,
 }
 
-/// The identity of a Protobuf field.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The type that declares a field. It is empty for JSON, and for the branches of a union.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FieldTag {
-    /// The full name of its message.
+    /// The full name of a Protobuf message, or the name of an Avro record without its namespace, which Avro also ignores.
     pub message: String,
-    /// Its number.
-    pub number: u32,
+    /// The number of a Protobuf field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub number: Option<u32>,
 }
 
 /// A node of a row's type.
@@ -76,12 +82,15 @@ pub struct RowField {
     pub name: String,
     /// Avro's earlier names.
     pub aliases: Vec<String>,
-    /// Protobuf's identity.
-    pub tag: Option<FieldTag>,
+    /// The type that declares it.
+    pub tag: FieldTag,
     /// The kind of its type.
     pub shape: Shape,
     /// The parts of its type.
     pub children: Vec<Self>,
+    /// Only the worker needs it.
+    #[serde(skip)]
+    pub(crate) encoding: Encoding,
 }
 
 /// Builds one tree. `K` identifies a type of the schema that may contain itself.
@@ -89,25 +98,64 @@ pub(crate) struct TreeBuilder<K> {
     ancestors: Vec<Option<K>>,
     columns: usize,
     name_bytes: usize,
+    /// The number of ancestors at which a type with parts becomes JSON.
+    max_depth: usize,
+    /// The most ancestors so far.
+    deepest: usize,
+    /// The results of [`Self::contains_itself`].
+    recursive: HashMap<K, bool>,
+    /// The types so far, if this builder only searches. It then expands each type once.
+    visited: Option<HashSet<K>>,
 }
 
 fn unnamed(shape: Shape, children: Vec<RowField>) -> RowField {
     RowField {
         name: String::new(),
         aliases: Vec::new(),
-        tag: None,
+        tag: FieldTag::default(),
         shape,
         children,
+        encoding: Encoding::Plain,
     }
 }
 
-impl<K: PartialEq> TreeBuilder<K> {
-    pub(crate) fn new() -> Self {
+impl<K: Clone + Eq + Hash> TreeBuilder<K> {
+    fn new(max_depth: usize) -> Self {
         Self {
             ancestors: Vec::new(),
             columns: 0,
             name_bytes: 0,
+            max_depth,
+            deepest: 0,
+            recursive: HashMap::new(),
+            visited: None,
         }
+    }
+
+    /// Builds the deepest tree that is within the limits. It fails only if the root's own fields exceed them.
+    pub(crate) fn build(root: impl Fn(&mut Self) -> Result<RowField, String>) -> Result<RowField, String> {
+        let mut tree = Self::new(MAX_DEPTH);
+        loop {
+            match root(&mut tree) {
+                Err(_) if tree.deepest > 1 => {
+                    tree = Self {
+                        recursive: tree.recursive,
+                        ..Self::new(tree.deepest - 1)
+                    };
+                }
+                result => return result,
+            }
+        }
+    }
+
+    pub(crate) fn encoded(
+        &mut self,
+        (primitive, encoding): (Primitive, Encoding),
+    ) -> Result<RowField, String> {
+        Ok(RowField {
+            encoding,
+            ..self.primitive(primitive)?
+        })
     }
 
     pub(crate) fn primitive(&mut self, primitive: Primitive) -> Result<RowField, String> {
@@ -118,20 +166,44 @@ impl<K: PartialEq> TreeBuilder<K> {
         Ok(unnamed(Shape::Primitive(primitive), Vec::new()))
     }
 
-    /// A type with parts. It becomes JSON where it occurs within itself, and if it is empty, which Parquet cannot store.
+    fn contains_itself(
+        &mut self,
+        key: &K,
+        children: &impl Fn(&mut Self) -> Result<Vec<RowField>, String>,
+    ) -> bool {
+        *self.recursive.entry(key.clone()).or_insert_with(|| {
+            let mut search = Self {
+                visited: Some(HashSet::new()),
+                ..Self::new(MAX_DEPTH)
+            };
+            // A limit only ends the search.
+            let _ = children(&mut search);
+            search.visited.is_some_and(|visited| visited.contains(key))
+        })
+    }
+
+    /// A type with parts. Below the root, it becomes JSON if it is too deep, if it is empty, which Parquet cannot store, or if
+    /// it is recursive. Types that refer to each other would otherwise have a column for every path through them.
     pub(crate) fn nested(
         &mut self,
         shape: Shape,
         key: Option<K>,
-        children: impl FnOnce(&mut Self) -> Result<Vec<RowField>, String>,
+        children: impl Fn(&mut Self) -> Result<Vec<RowField>, String>,
     ) -> Result<RowField, String> {
-        if key.is_some() && self.ancestors.contains(&key) {
+        let is_json = self.ancestors.len() == self.max_depth
+            || match (&key, &mut self.visited) {
+                (None, _) => false,
+                (Some(key), Some(visited)) => !visited.insert(key.clone()),
+                (Some(key), None) if shape == Shape::Struct => {
+                    !self.ancestors.is_empty() && self.contains_itself(key, &children)
+                }
+                (Some(_), None) => self.ancestors.contains(&key),
+            };
+        if is_json {
             return self.primitive(Primitive::Json);
         }
-        if self.ancestors.len() == MAX_DEPTH {
-            return Err(format!("its schema is nested more than {MAX_DEPTH} levels deep"));
-        }
         self.ancestors.push(key);
+        self.deepest = self.deepest.max(self.ancestors.len());
         let children = children(self)?;
         self.ancestors.pop();
         if children.is_empty() && !self.ancestors.is_empty() {
@@ -146,12 +218,10 @@ impl<K: PartialEq> TreeBuilder<K> {
         field: RowField,
         name: &str,
         aliases: &[impl AsRef<str>],
-        tag: Option<FieldTag>,
+        tag: FieldTag,
     ) -> Result<RowField, String> {
         let aliases = aliases.iter().take(MAX_ALIASES).map(AsRef::as_ref);
-        self.name_bytes += name.len()
-            + aliases.clone().map(str::len).sum::<usize>()
-            + tag.as_ref().map_or(0, |tag| tag.message.len());
+        self.name_bytes += name.len() + aliases.clone().map(str::len).sum::<usize>() + tag.message.len();
         if self.name_bytes > MAX_NAME_BYTES {
             return Err(format!("the names of its fields exceed {MAX_NAME_BYTES} bytes"));
         }

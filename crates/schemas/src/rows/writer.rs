@@ -1,7 +1,11 @@
 //! Writes the values of one row.
 //!
 //! Every value adds to the output, so the limit on the output also bounds the time.
+//!
+//! A well-formed value that its column cannot hold becomes null and makes the row partial, so the table keeps the payload.
 
+use super::{DAY, MICROSECOND, Primitive, Shape};
+use crate::avro::decimal::to_text;
 use crate::limits::decoded_bytes;
 
 /// The largest row for a payload of this size.
@@ -59,14 +63,82 @@ impl RowWriter {
         self.bytes[position..position + 4].copy_from_slice(&(count as u32).to_le_bytes());
     }
 
-    /// Writes a point in time, cut to microseconds.
-    pub(crate) fn instant(&mut self, seconds: i64, nanos: i32) -> Result<(), String> {
-        let micros = seconds
-            .checked_mul(1_000_000)
-            .and_then(|micros| micros.checked_add((nanos / 1000).into()))
-            .filter(|_| (0..1_000_000_000).contains(&nanos))
-            .ok_or("a timestamp is out of range")?;
-        self.fixed(micros.to_le_bytes());
-        Ok(())
+    /// Writes null for a value that its column cannot hold.
+    pub(crate) fn unfit(&mut self) {
+        self.is_partial = true;
+        self.null();
+    }
+
+    /// Replaces the list or the map at `position` with [`Self::unfit`]. Its bytes still count, to bound the time.
+    pub(crate) fn discard_entries(&mut self, position: usize) {
+        self.limit = self.limit.saturating_sub(self.bytes.len() - position);
+        self.bytes.truncate(position - 1);
+        self.unfit();
+    }
+
+    pub(crate) fn fixed_or_unfit<const N: usize>(&mut self, value: Option<[u8; N]>) {
+        match value {
+            Some(value) => self.fixed(value),
+            None => self.unfit(),
+        }
+    }
+
+    pub(crate) fn text_or_unfit(&mut self, text: Option<&str>) {
+        match text {
+            Some(text) => self.binary(text.as_bytes()),
+            None => self.unfit(),
+        }
+    }
+
+    /// Writes the nanoseconds since 1970 or since midnight as a date, a time or a timestamp.
+    pub(crate) fn time(&mut self, nanos: Option<i128>, shape: Shape) {
+        if shape == Shape::Primitive(Primitive::Date) {
+            let days = nanos.and_then(|nanos| i32::try_from(nanos.div_euclid(DAY)).ok());
+            return self.fixed_or_unfit(days.map(i32::to_le_bytes));
+        }
+        let nanos =
+            nanos.filter(|nanos| shape != Shape::Primitive(Primitive::Time) || (0..DAY).contains(nanos));
+        let micros = nanos.and_then(|nanos| i64::try_from(nanos.div_euclid(MICROSECOND)).ok());
+        self.fixed_or_unfit(micros.map(i64::to_le_bytes));
+    }
+
+    pub(crate) fn unscaled(&mut self, number: Option<i128>, precision: u8) {
+        let number = number.filter(|number| number.unsigned_abs() < 10_u128.pow(precision.into()));
+        self.fixed_or_unfit(number.map(i128::to_le_bytes));
+    }
+
+    /// Writes an unscaled value in big-endian two's complement as a decimal, or else as text.
+    pub(crate) fn decimal(&mut self, bytes: &[u8], scale: i64, shape: Shape) {
+        if let Shape::Primitive(Primitive::Decimal {
+            precision,
+            scale: places,
+        }) = shape
+        {
+            let number = signed(bytes).and_then(|number| shifted(number, i64::from(places) - scale));
+            return self.unscaled(number, precision);
+        }
+        let text = match usize::try_from(scale) {
+            Ok(scale) => to_text(bytes, scale),
+            Err(_) => to_text(bytes, 0).map(|digits| format!("{digits}E+{}", scale.unsigned_abs())),
+        };
+        self.text_or_unfit(text.as_deref());
+    }
+}
+
+/// Reads big-endian two's complement. `None` if it is empty or exceeds 128 bits.
+fn signed(bytes: &[u8]) -> Option<i128> {
+    let (&first, rest) = bytes.split_first()?;
+    rest.iter().try_fold(i128::from(first as i8), |number, &byte| {
+        Some(number.checked_mul(256)? | i128::from(byte))
+    })
+}
+
+/// Multiplies by a power of ten. `None` if the result is no integer of 128 bits.
+pub(crate) fn shifted(number: i128, exponent: i64) -> Option<i128> {
+    let power = 10_i128.checked_pow(exponent.unsigned_abs().try_into().ok()?)?;
+    if exponent < 0 {
+        (number % power == 0).then_some(number / power)
+    } else {
+        number.checked_mul(power)
     }
 }

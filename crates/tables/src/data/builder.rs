@@ -12,13 +12,15 @@ use super::leaf::Levels;
 use super::parquet_schema::parquet_schema;
 use super::schema::KAFKA_LEAVES;
 use super::shred::{KafkaColumns, Plan};
-use super::{DataError, DataFile, SchemaLookup, SourceRecord, TableSchema, ValueFormat};
+use super::{DataError, DataFile, MAX_HEADERS, SchemaLookup, SourceRecord, TableSchema, ValueFormat};
 
 const FILE_BYTES: usize = 32 << 20;
 /// A file ends when it has less room than this for another row group.
 const MIN_ROW_GROUP_BYTES: usize = 4 << 20;
 /// The most source types whose plans are kept.
 const MAX_PLANS: usize = 64;
+/// The most earlier versions that are tried for a value that does not fit the subject's latest.
+const EARLIER_VERSIONS: usize = 8;
 
 const UNFRAMED: &str =
     "the value names no schema: it has neither a schema id as a prefix nor a valid __value_schema_id header";
@@ -26,7 +28,7 @@ const UNFRAMED: &str =
 /// The plan for a source type under the table's current schema, or why it has none.
 #[derive(Debug)]
 struct KnownPlan {
-    schema: Option<SchemaIdentifier>,
+    source_id: i32,
     fields: Arc<Vec<RowField>>,
     plan: Result<Plan, String>,
 }
@@ -104,15 +106,32 @@ impl FileBuilder {
         schemas: &dyn SchemaLookup,
         runner: &dyn TaskRunner,
     ) -> Result<Vec<DataFile>, DataError> {
-        let (first, second): (Vec<_>, Vec<_>) = records
+        let (first, second): (Vec<Option<Payload<'_>>>, Vec<_>) = records
             .iter()
             .map(|record| payloads(record, format).into())
             .unzip();
-        let mut attempts =
-            [first, second].map(|payloads| Conversion::new(payloads.into_iter(), schemas, runner));
+        let earlier_ids = match format {
+            ValueFormat::LatestSchema => schemas.earlier_avro_ids(EARLIER_VERSIONS),
+            ValueFormat::Raw | ValueFormat::SchemaId => Vec::new(),
+        };
+        let earlier = first.iter().flat_map(|payload| {
+            let whole = payload.as_ref().filter(|payload| payload.schema.is_none());
+            earlier_ids.iter().map(move |&id| {
+                Some(Payload {
+                    schema: Some(SchemaIdentifier::Id(id)),
+                    body: whole?.body.clone(),
+                })
+            })
+        });
+        let earlier: Vec<_> = earlier.collect();
+        let mut attempts = [(first, 1), (second, 1), (earlier, earlier_ids.len())]
+            .map(|(payloads, tries)| (Conversion::new(payloads.into_iter(), schemas, runner), tries));
         for (index, record) in records.iter().enumerate() {
             let timestamp_micros = record.timestamp_ms.and_then(|millis| millis.checked_mul(1000));
             let written = match (record.timestamp_ms, &record.value) {
+                _ if record.has_too_many_headers => {
+                    Some(Err(format!("the record has more than {MAX_HEADERS} headers")))
+                }
                 (Some(millis), _) if timestamp_micros.is_none() => {
                     Some(Err(format!("the record's timestamp {millis} is out of range")))
                 }
@@ -156,38 +175,36 @@ impl FileBuilder {
     }
 
     /// Writes the first row that an attempt gives. If there is none, the first attempt has the reason.
+    /// Each attempt comes with its number of payloads per record.
     fn write_value(
         &mut self,
-        attempts: &mut [Conversion<'_>],
+        attempts: &mut [(Conversion<'_>, usize)],
         record: usize,
         size: usize,
     ) -> Result<Written, DataError> {
         let mut first_reason = None;
-        for attempt in attempts {
-            match attempt.row(record)? {
-                Some((schema, Ok(row))) => {
-                    return Ok(self
-                        .write_row(schema, row, size)?
-                        .map_err(|reason| misfit(schema, &reason)));
+        for (attempt, tries) in attempts {
+            for position in record * *tries..(record + 1) * *tries {
+                match attempt.row(position)? {
+                    Some((schema, Ok((source_id, row)))) => {
+                        return Ok(self
+                            .write_row(source_id, row, size)?
+                            .map_err(|reason| misfit(schema, &reason)));
+                    }
+                    Some((_, Err(reason))) => first_reason = first_reason.or(Some(reason)),
+                    None => {}
                 }
-                Some((_, Err(reason))) => first_reason = first_reason.or(Some(reason)),
-                None => {}
             }
         }
         Ok(Err(first_reason.unwrap_or_else(|| UNFRAMED.to_owned())))
     }
 
-    fn write_row(
-        &mut self,
-        schema: Option<SchemaIdentifier>,
-        row: Row<'_>,
-        size: usize,
-    ) -> Result<Written, DataError> {
+    fn write_row(&mut self, source_id: i32, row: Row<'_>, size: usize) -> Result<Written, DataError> {
         let known = self
             .plans
             .iter()
-            .position(|known| known.schema == schema && known.fields == *row.fields);
-        let index = known.map_or_else(|| self.add_plan(schema, row.fields), Ok)?;
+            .position(|known| known.source_id == source_id && known.fields == *row.fields);
+        let index = known.map_or_else(|| self.add_plan(source_id, row.fields), Ok)?;
         let known = &mut self.plans[index];
         // The batch's other rows then compare by address.
         known.fields = Arc::clone(row.fields);
@@ -204,19 +221,13 @@ impl FileBuilder {
     }
 
     /// Evolves the schema for a source type, and returns the index of its plan.
-    fn add_plan(
-        &mut self,
-        schema: Option<SchemaIdentifier>,
-        fields: &Arc<Vec<RowField>>,
-    ) -> Result<usize, DataError> {
-        let source_id = match schema {
-            Some(SchemaIdentifier::Id(id)) => Some(id),
-            Some(SchemaIdentifier::Guid(_)) | None => None,
-        };
+    fn add_plan(&mut self, source_id: i32, fields: &Arc<Vec<RowField>>) -> Result<usize, DataError> {
         let plan = match self.schema.evolve(fields, source_id) {
             Ok((evolved, placements)) => {
                 if evolved.id != self.schema.id {
                     self.end_file()?;
+                }
+                if evolved != self.schema {
                     self.plans.clear();
                     self.schema = evolved;
                 }
@@ -226,7 +237,7 @@ impl FileBuilder {
         };
         self.plans.truncate(MAX_PLANS - 1);
         self.plans.push(KnownPlan {
-            schema,
+            source_id,
             fields: Arc::clone(fields),
             plan,
         });

@@ -27,12 +27,14 @@ pub(super) struct Payload<'a> {
     pub(super) body: Cow<'a, [u8]>,
 }
 
-/// A row, or the text for `kafka_error`.
-pub(super) type Converted<'a> = Result<Row<'a>, String>;
+/// A row with the id of its schema, or the text for `kafka_error`.
+pub(super) type Converted<'a> = Result<(i32, Row<'a>), String>;
 
 #[derive(Default)]
 struct Group<'a> {
     schema: Option<SchemaIdentifier>,
+    /// The registry's id of the schema, once there is a batch.
+    id: i32,
     bodies: Vec<Cow<'a, [u8]>>,
     /// The results for the bodies from `batch_start` on.
     batch: RowBatch,
@@ -108,7 +110,8 @@ impl<'a> Conversion<'a> {
         };
         let row = outcome.and_then(|()| {
             let row = group.batch.row(position - group.batch_start);
-            row.map_err(|reason| group.misfit(&reason))
+            row.map(|row| (group.id, row))
+                .map_err(|reason| group.misfit(&reason))
         });
         Ok(Some((group.schema, row)))
     }
@@ -159,7 +162,7 @@ impl Group<'_> {
                 "it was skipped after similar records exceeded the schema worker's limits",
             )));
         }
-        let source = match schemas.source(self.schema) {
+        let (id, source) = match schemas.source(self.schema) {
             Ok(source) => source,
             Err(reason) => return Ok(Err(self.failure.insert(reason).clone())),
         };
@@ -167,7 +170,7 @@ impl Group<'_> {
             let end = self.task_end(position, share);
             let reason = match self.run(&source, position..end, share, runner)? {
                 Ok(batch) => {
-                    (self.batch, self.batch_start) = (batch, position);
+                    (self.id, self.batch, self.batch_start) = (id, batch, position);
                     return Ok(Ok(()));
                 }
                 Err(reason) => reason,

@@ -2,6 +2,9 @@
 //!
 //! Records of old and new schemas alternate for ever, so every change goes one way: a type gets wider, a column learns a name
 //! or a number, or a column is added. Older columns choose their field first, so a new column takes no field from them.
+//!
+//! The schema with the highest id names a column. A column that several types feed is never renamed, because the new name
+//! would be wrong for the values of the others.
 
 use std::collections::HashSet;
 
@@ -31,24 +34,45 @@ pub(super) struct Placement {
     pub(super) children: Vec<Self>,
 }
 
-/// Says whether a field belongs to a column. Of several such fields, the one with the highest result wins.
-type MatchRule = fn(&Origin, &RowField) -> Option<usize>;
+/// Says whether a field of the schema with this id belongs to a column. Of several such fields, the highest result wins.
+type MatchRule = fn(&Origin, &RowField, i32) -> Option<usize>;
 
-fn by_number(origin: &Origin, field: &RowField) -> Option<usize> {
-    origin.tags.contains(field.tag.as_ref()?).then_some(0)
+impl Origin {
+    fn is_fed_only_by(&self, field: &RowField) -> bool {
+        self.tags == std::slice::from_ref(&field.tag)
+    }
 }
 
-/// Within one Protobuf message, only the number counts. Another message knows nothing of a column's earlier names.
-fn by_name(origin: &Origin, field: &RowField) -> Option<usize> {
-    let position = origin.names.iter().position(|name| *name == field.name)?;
-    let is_allowed = field.tag.as_ref().is_none_or(|tag| {
-        position + 1 == origin.names.len() && origin.tags.iter().all(|known| known.message != tag.message)
-    });
+fn by_number(origin: &Origin, field: &RowField, _: i32) -> Option<usize> {
+    let is_same = field.tag.number.is_some() && origin.tags.contains(&field.tag);
+    (is_same && (origin.is_fed_only_by(field) || origin.names.contains(&field.name))).then_some(0)
+}
+
+/// Within one Protobuf message, only the number counts. An earlier name counts only in earlier schemas of the same type.
+fn by_name(origin: &Origin, field: &RowField, source_id: i32) -> Option<usize> {
+    let (position, tag) = (
+        origin.names.iter().position(|name| *name == field.name)?,
+        &field.tag,
+    );
+    let is_newest = position + 1 == origin.names.len();
+    let is_allowed = if tag.number.is_some() {
+        is_newest
+            && origin
+                .tags
+                .iter()
+                .all(|known| known.number.is_none() || known.message != tag.message)
+    } else {
+        is_newest || (origin.tags.contains(tag) && Some(source_id) < origin.named_by)
+    };
     is_allowed.then_some(position)
 }
 
-fn by_alias(origin: &Origin, field: &RowField) -> Option<usize> {
-    origin.names.iter().rposition(|name| field.aliases.contains(name))
+fn by_alias(origin: &Origin, field: &RowField, source_id: i32) -> Option<usize> {
+    let position = origin
+        .names
+        .iter()
+        .rposition(|name| field.aliases.contains(name))?;
+    (origin.is_fed_only_by(field) && Some(source_id) > origin.named_by).then_some(position)
 }
 
 /// The shape that holds the values of both, if Iceberg can promote `column` to it.
@@ -88,7 +112,7 @@ fn fits(column: &Column, field: &RowField) -> bool {
 }
 
 /// The existing column of each field. No two fields get the same one.
-fn match_columns(columns: &[Column], fields: &[RowField]) -> Vec<Option<usize>> {
+fn match_columns(columns: &[Column], fields: &[RowField], source_id: i32) -> Vec<Option<usize>> {
     let (mut matches, mut is_taken) = (vec![None; fields.len()], vec![false; columns.len()]);
     for rule in [by_number as MatchRule, by_name, by_alias] {
         for (position, column) in columns.iter().enumerate() {
@@ -101,7 +125,7 @@ fn match_columns(columns: &[Column], fields: &[RowField]) -> Vec<Option<usize>> 
                 .filter(|(_, found)| found.is_none());
             let ranked = free.filter_map(|(field, found)| {
                 Some((
-                    rule(&column.origin, field).filter(|_| fits(column, field))?,
+                    rule(&column.origin, field, source_id).filter(|_| fits(column, field))?,
                     found,
                 ))
             });
@@ -138,8 +162,8 @@ fn assign_names(columns: &mut [Column], reserved: &[&str]) {
 
 struct Evolution {
     last_column_id: i32,
-    /// The registry's id of the fields' schema, if the records name it.
-    source_id: Option<i32>,
+    /// The registry's id of the fields' schema.
+    source_id: i32,
 }
 
 impl Evolution {
@@ -159,7 +183,7 @@ impl Evolution {
         reserved: &[&str],
     ) -> Vec<Placement> {
         let mut placements = Vec::new();
-        for (field, found) in fields.iter().zip(match_columns(columns, fields)) {
+        for (field, found) in fields.iter().zip(match_columns(columns, fields, self.source_id)) {
             let column = found.unwrap_or_else(|| {
                 columns.push(self.new_column("", field));
                 columns.len() - 1
@@ -185,18 +209,17 @@ impl Evolution {
         placements.collect()
     }
 
-    /// Records a field's number and name. A new name clears the column's, so that two fields can swap theirs.
+    /// Records a field's type and name. A new name clears the column's, so that two fields can swap theirs.
     fn learn_origin(&self, columns: &mut [Column], position: usize, field: &RowField) {
         let origin = &mut columns[position].origin;
-        if let Some(tag) = field.tag.as_ref().filter(|tag| !origin.tags.contains(tag)) {
-            origin.tags.push(tag.clone());
+        if !origin.tags.contains(&field.tag) {
+            origin.tags.push(field.tag.clone());
         }
-        // A backfill can meet the newer schema first. Protobuf has no aliases that would tell which name is the older one.
-        let source_id = self.source_id.filter(|_| field.tag.is_some());
-        let is_older = source_id
-            .zip(origin.named_by)
-            .is_some_and(|(source, named_by)| source < named_by);
-        if is_older || origin.names.contains(&field.name) {
+        // A backfill can meet the newer schema first.
+        if !origin.is_fed_only_by(field) || Some(self.source_id) <= origin.named_by {
+            if !origin.names.contains(&field.name) {
+                origin.names.insert(0, field.name.clone());
+            }
             return;
         }
         let is_known = |name: &String| columns.iter().any(|column| column.origin.names.contains(name));
@@ -206,20 +229,22 @@ impl Evolution {
             .filter(|&alias| *alias != field.name && !is_known(alias));
         let mut names: Vec<String> = aliases.cloned().collect();
         let column = &mut columns[position];
-        names.append(&mut column.origin.names);
+        if column.origin.names.last() != Some(&field.name) {
+            column.name.clear();
+        }
+        names.extend(column.origin.names.drain(..).filter(|name| *name != field.name));
         names.push(field.name.clone());
-        (column.origin.names, column.origin.named_by) = (names, source_id);
-        column.name.clear();
+        (column.origin.names, column.origin.named_by) = (names, Some(self.source_id));
     }
 }
 
 impl TableSchema {
-    /// A schema with a column for each of `fields`, and their placements. It has the same id if nothing had to change.
+    /// A schema with a column for each of `fields`, and their placements. It has the same id if no column had to change.
     /// An error is the text for `kafka_error`.
     pub(super) fn evolve(
         &self,
         fields: &[RowField],
-        source_id: Option<i32>,
+        source_id: i32,
     ) -> Result<(Self, Vec<Placement>), String> {
         let mut evolution = Evolution {
             last_column_id: self.last_column_id,
@@ -228,7 +253,8 @@ impl TableSchema {
         let mut evolved = self.clone();
         let placements = evolution.place_members(&mut evolved.columns, fields, &RESERVED_NAMES);
         if evolved != *self {
-            (evolved.id, evolved.last_column_id) = (self.id + 1, evolution.last_column_id);
+            evolved.id += i32::from(evolved.to_iceberg() != self.to_iceberg());
+            evolved.last_column_id = evolution.last_column_id;
             if evolved.columns.iter().map(Column::leaves).sum::<usize>() > KAFKA_LEAVES + MAX_COLUMNS {
                 return Err(format!("the table would have more than {MAX_COLUMNS} columns"));
             }

@@ -8,9 +8,9 @@ use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::{SchemaDescriptor, TypePtr};
 
+use super::DataFile;
 use super::bounds::Bounds;
 use super::leaf::Leaf;
-use super::{DataFile, checksum};
 
 /// The buffered values and levels at which a row group ends.
 pub(super) const ROW_GROUP_BYTES: usize = 16 << 20;
@@ -57,8 +57,7 @@ impl FileWriter {
             .set_compression(Compression::ZSTD(ZstdLevel::default()))
             .set_dictionary_page_size_limit(DICTIONARY_BYTES)
             .set_statistics_enabled(EnabledStatistics::Chunk)
-            .set_offset_index_disabled(true)
-            .set_key_value_metadata(Some(vec![checksum::placeholder()]));
+            .set_offset_index_disabled(true);
         for column in descriptor.columns() {
             // Parquet's bounds leave out NaN, and a reader that ignores its count would skip rows that match.
             if matches!(column.physical_type(), PhysicalType::FLOAT | PhysicalType::DOUBLE) {
@@ -116,7 +115,6 @@ impl FileWriter {
             .map(|(leaf, bounds)| bounds.finish(&schema.column(leaf), self.rows));
         let columns = columns.collect();
         let mut bytes = self.writer.into_inner()?;
-        checksum::seal(&mut bytes);
         bytes.shrink_to_fit();
         Ok(DataFile {
             bytes: bytes.into(),

@@ -6,11 +6,12 @@ use bytes::Bytes;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 
 use super::file::{FileWriter, ROW_GROUP_BYTES, RowGroup};
-use super::{DataError, DataFile, checksum};
+use super::{DataError, DataFile};
 
 /// Rewrites files of one schema id as one, with the same rows in the same order and with large row groups.
 ///
-/// It fails if a file differs from what this module wrote. Besides the result, it holds at most two row groups in memory.
+/// The caller verifies the files' checksums, because damage can pass for other rows. Besides the result, it holds
+/// at most two row groups in memory.
 pub fn merge(files: &[Bytes], schema_id: i32) -> Result<DataFile, DataError> {
     let mut merged = None;
     for (index, file) in files.iter().enumerate() {
@@ -30,9 +31,6 @@ pub fn merge(files: &[Bytes], schema_id: i32) -> Result<DataFile, DataError> {
 }
 
 fn copy_file(file: &Bytes, merged: &mut Option<FileWriter>) -> Result<(), DataError> {
-    if !checksum::is_intact(file) {
-        return Err(DataError("it is damaged: its checksum does not match".to_owned()));
-    }
     let reader = SerializedFileReader::new(file.clone())?;
     let schema = reader.metadata().file_metadata().schema_descr();
     let merged = match merged {

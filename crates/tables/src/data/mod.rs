@@ -5,7 +5,6 @@
 
 mod bounds;
 mod builder;
-mod checksum;
 mod conversion;
 mod evolution;
 mod file;
@@ -24,6 +23,9 @@ pub use builder::FileBuilder;
 pub use merge::merge;
 pub use schema::{TIMESTAMP_COLUMN, TableSchema};
 
+/// The most headers of a row. A header can take two bytes in a batch, and takes fifty times that in memory.
+pub const MAX_HEADERS: usize = 10_000;
+
 /// A record of the topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SourceRecord {
@@ -39,6 +41,8 @@ pub struct SourceRecord {
     pub value: Option<Bytes>,
     /// The keys and values of its headers.
     pub headers: Vec<(Bytes, Option<Bytes>)>,
+    /// Whether `headers` is empty because it has more than [`MAX_HEADERS`].
+    pub has_too_many_headers: bool,
 }
 
 /// How values become columns.
@@ -49,14 +53,20 @@ pub enum ValueFormat {
     /// Each names its schema, in a prefix or a header.
     SchemaId,
     /// They follow the subject's latest schema. A header that names another one takes precedence. So does a prefix, but only
-    /// if the whole value does not fit the latest schema, because Avro data can look like a prefix.
+    /// if the whole value does not fit the latest schema, because Avro data can look like a prefix. After that, the
+    /// subject's earlier Avro versions are tried.
     LatestSchema,
 }
 
 /// Finds the schemas of a topic's values.
 pub trait SchemaLookup {
-    /// The schema with this identifier, or else the subject's latest. An error is the text for `kafka_error`.
-    fn source(&self, id: Option<SchemaIdentifier>) -> Result<SchemaSource, String>;
+    /// The id and the texts of the schema with this identifier, or else of the subject's latest. An error is the text for
+    /// `kafka_error`.
+    fn source(&self, id: Option<SchemaIdentifier>) -> Result<(i32, SchemaSource), String>;
+
+    /// The ids of up to `limit` Avro versions of the subject before its latest, newest first. Unlike the other formats, Avro
+    /// can be read only with the version that wrote it.
+    fn earlier_avro_ids(&self, limit: usize) -> Vec<i32>;
 }
 
 /// What a manifest says about one column of a file.

@@ -54,10 +54,10 @@ pub(super) struct Origin {
     /// Their names, with the newest last.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) names: Vec<String>,
-    /// Their Protobuf numbers, at most one per message.
+    /// The types that declare them. With more than one, the column is shared.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) tags: Vec<FieldTag>,
-    /// The registry's id of the Protobuf schema that gave the newest name.
+    /// The highest id in the registry of a schema with the newest name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) named_by: Option<i32>,
 }
@@ -211,7 +211,7 @@ impl Default for TableSchema {
 }
 
 impl TableSchema {
-    /// Iceberg's schema id. It grows with each change, also of the [origins](Self::origins).
+    /// Iceberg's schema id. It grows with each change of the columns. The [origins](Self::origins) can change without it.
     pub fn id(&self) -> i32 {
         self.id
     }

@@ -199,7 +199,11 @@ impl KafkaColumns<'_> {
         value.push(self.value, top);
         error.push(self.error.map(str::as_bytes), top);
         if record.headers.is_empty() {
-            let in_empty_list = Levels { definition: 1, ..top };
+            // The list is null if the headers were left out.
+            let in_empty_list = Levels {
+                definition: u8::from(!record.has_too_many_headers),
+                ..top
+            };
             header_keys.push_null(in_empty_list);
             header_values.push_null(in_empty_list);
         }

@@ -9,7 +9,7 @@ use schema_worker::{CpuAccount, SchemaWorkers, WorkerQueue};
 use schemas::payload::{RecordPart, SchemaIdentifier};
 use schemas::subject::{acl_resource, split};
 use schemas::tasks::{SchemaTask, TaskRunner};
-use schemas::{Registry, RegistryError, SchemaSource};
+use schemas::{Registry, RegistryError, SchemaSource, SchemaType};
 use security::Principal;
 use security::acl::{AclResource, AclSubject, Authorizer, Operation, ResourceType};
 use tables::data::SchemaLookup;
@@ -69,7 +69,7 @@ impl TopicSchemas {
 }
 
 impl SchemaLookup for TopicSchemas {
-    fn source(&self, id: Option<SchemaIdentifier>) -> Result<SchemaSource, String> {
+    fn source(&self, id: Option<SchemaIdentifier>) -> Result<(i32, SchemaSource), String> {
         let subject = RecordPart::Value.subject(self.topic.as_str());
         let version = match id {
             None => {
@@ -89,9 +89,15 @@ impl SchemaLookup for TopicSchemas {
                 })?
             }
         };
-        self.registry
-            .source_for_reading(version)
-            .map_err(|error| error.message)
+        let source = self.registry.source(version).map_err(|error| error.message)?;
+        Ok((version.id, source))
+    }
+
+    fn earlier_avro_ids(&self, limit: usize) -> Vec<i32> {
+        let subject = RecordPart::Value.subject(self.topic.as_str());
+        let earlier = self.registry.versions_of(&subject, false).rev().skip(1);
+        let avro = earlier.filter(|version| version.definition.schema_type == SchemaType::Avro);
+        avro.map(|version| version.id).take(limit).collect()
     }
 }
 
