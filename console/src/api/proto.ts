@@ -292,6 +292,7 @@ export interface TableStatus {
   topicRetentionMs?: string;
   error: string;
   errorMs: string;
+  outlivesTopic: boolean;
 }
 
 export interface TableContents {
@@ -318,10 +319,13 @@ export type TableDifferenceKind = "TABLE_DIFFERENCE_KIND_UNSPECIFIED" | "TABLE_D
 
 export interface DeleteTableRequest {
   topic: string;
+  onlyLostFiles: boolean;
 }
 
 export interface DeleteTableResponse {
   location: string;
+  lostFiles: string;
+  lostRows: string;
 }
 
 export interface AdminMethods {

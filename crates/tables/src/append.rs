@@ -215,8 +215,10 @@ pub(crate) async fn run(
 ) -> Result<Pass, String> {
     let (host, began, mut progress) = (directory.host, Instant::now(), base.progress.clone());
     let (format, schemas) = match mode {
-        TableMode::ValueSchemaIdPrefix => (ValueFormat::SchemaId, host.schemas(&topic.name).await?),
-        TableMode::ValueSchemaLatest => (ValueFormat::LatestSchema, host.schemas(&topic.name).await?),
+        // An empty topic may get its schema later.
+        _ if logs.iter().all(|(_, log)| log.is_empty()) => (ValueFormat::Raw, Arc::new(NoSchemas) as _),
+        TableMode::ValueSchemaIdPrefix => (ValueFormat::SchemaId, host.schemas(&topic.name, false).await?),
+        TableMode::ValueSchemaLatest => (ValueFormat::LatestSchema, host.schemas(&topic.name, true).await?),
         TableMode::KeyValue | TableMode::Disabled => (ValueFormat::Raw, Arc::new(NoSchemas) as _),
     };
     let mut converter = BatchConverter {

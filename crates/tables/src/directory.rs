@@ -33,8 +33,12 @@ impl From<ReadError> for String {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::Lost(url) => format!(
-                "{url} is missing or damaged. Restore it from an earlier version or a copy, or run `ottla tables delete` \
-                 to build the table again from the records that the topic still has"
+                "{url} is missing or damaged. Restore it from an earlier version or a copy, or {}",
+                if url.ends_with(".parquet") {
+                    "delete what is left of it and run `ottla tables delete --only-lost-files` to give up its rows"
+                } else {
+                    "run `ottla tables delete` to build the table again from the records that the topic still has"
+                }
             ),
             ReadError::Store(error) => error,
         }
@@ -132,7 +136,7 @@ impl TableDirectory<'_> {
     /// Finds the newest usable version in the store, and a sequence number above all files there.
     ///
     /// Every metadata file has the offsets that match its rows, so the table can continue from any of them, committed or
-    /// not. A directory without data files gets an empty table.
+    /// not. Only a new table starts empty.
     pub(crate) async fn find_newest(self) -> Result<(TableVersion, u64), String> {
         let mut names = self.list().await?;
         names.sort_by_key(|name| {
@@ -165,7 +169,7 @@ impl TableDirectory<'_> {
                 Err(error) => return Err(error.into()),
             }
         }
-        if names.iter().any(|name| matches!(name.kind, FileKind::Data(_))) {
+        if self.pointer.sequence > 0 || names.iter().any(|name| matches!(name.kind, FileKind::Data(_))) {
             let current = || self.host.url(&self.pointer.metadata_key().unwrap_or_default());
             return Err(ReadError::Lost(first_loss.unwrap_or_else(current)).into());
         }

@@ -58,6 +58,13 @@ pub trait TableHost: Send + Sync {
     /// For each partition in order, its offsets from the log start to the last stable offset.
     fn offsets<'a>(&'a self, topic: &'a Topic) -> BoxFuture<'a, Vec<Result<Range<i64>, String>>>;
 
+    /// The smallest timestamp of the first records at these partitions and offsets, as far as the leaders respond.
+    fn oldest_timestamp<'a>(
+        &'a self,
+        topic: &'a TopicName,
+        offsets: &'a [(i32, i64)],
+    ) -> BoxFuture<'a, Option<i64>>;
+
     /// Reads from the partition's leader. `epoch` is the leader epoch of the record before `from`.
     fn read(
         &self,
@@ -66,8 +73,13 @@ pub trait TableHost: Send + Sync {
         epoch: Option<LeaderEpoch>,
     ) -> BoxFuture<'_, Result<PartitionRead, ErrorCode>>;
 
-    /// The schemas for a topic's values, including all that were registered before the call.
-    fn schemas<'a>(&'a self, topic: &'a TopicName) -> HostFuture<'a, Arc<dyn SchemaLookup + Send + Sync>>;
+    /// The schemas for a topic's values, including all that were registered before the call. With `needs_subject`, it fails
+    /// while the topic's subject has no version.
+    fn schemas<'a>(
+        &'a self,
+        topic: &'a TopicName,
+        needs_subject: bool,
+    ) -> HostFuture<'a, Arc<dyn SchemaLookup + Send + Sync>>;
 
     /// Starts work on a thread that yields to all others.
     fn compute(&self, work: Computation);

@@ -15,6 +15,7 @@ mod maintenance;
 pub mod metric_names;
 mod plan;
 mod progress;
+mod status;
 mod sweep;
 mod version;
 mod writer;
@@ -22,4 +23,5 @@ mod writers;
 
 pub use directory::read_metadata_file;
 pub use host::{Computation, HostFuture, PartitionRead, ReadBatch, TableHost};
+pub use maintenance::drop_lost_files;
 pub use writers::{TableWriters, has_table};

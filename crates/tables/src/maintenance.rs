@@ -1,11 +1,14 @@
-//! Merges small files, and drops those that have passed the table's retention.
+//! Merges small files, and drops those that have passed the table's retention or that an operator gives up.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+use metadata::tiering::TablePointer;
+use protocol::TopicId;
 
 use crate::data;
 use crate::directory::{ReadError, TableDirectory};
-use crate::format::{DataFileInfo, ManifestEntry};
-use crate::host::compute;
+use crate::format::{DataFileInfo, FileName, ManifestEntry};
+use crate::host::{TableHost, compute};
 use crate::version::{TableChange, TableVersion};
 
 /// Rewrites `files`, which have one schema, as one file.
@@ -35,6 +38,47 @@ pub(crate) async fn merge(
         removed: files.iter().map(|file| file.path.clone()).collect(),
         ..TableChange::default()
     })
+}
+
+/// Removes the data files that the store no longer has from the version that `pointer` names. Returns their number and their
+/// rows. Any broker can do this, but it fails if the table's writer commits meanwhile.
+pub async fn drop_lost_files(
+    host: &dyn TableHost,
+    topic: TopicId,
+    pointer: &TablePointer,
+) -> Result<(u64, u64), String> {
+    let directory = TableDirectory { host, topic, pointer };
+    let version = directory.load(&pointer.metadata_file).await?;
+    let stored: BTreeSet<_> = directory.list().await?.iter().map(FileName::to_string).collect();
+    let (mut change, mut rows) = (TableChange::default(), 0);
+    let mut remove_lost = |entries: &[ManifestEntry]| {
+        let before = change.removed.len();
+        for ManifestEntry { file, .. } in entries {
+            if FileName::parse(&file.path).is_some_and(|name| !stored.contains(&name.to_string())) {
+                change.removed.insert(file.path.clone());
+                rows += file.rows.unsigned_abs();
+            }
+        }
+        change.removed.len() > before
+    };
+    remove_lost(&version.open);
+    for manifest in &version.sealed {
+        let entries = directory.manifest(&manifest.path).await?;
+        if remove_lost(&entries) {
+            change.rewritten.insert(manifest.path.clone(), entries);
+        }
+    }
+    let files = change.removed.len() as u64;
+    if files > 0 {
+        let (pointer, _) = directory.commit(&version, change, pointer.sequence + 1).await?;
+        TableDirectory {
+            pointer: &pointer,
+            ..directory
+        }
+        .update_hint(true)
+        .await?;
+    }
+    Ok((files, rows))
 }
 
 /// Finds the files whose newest row is too old.

@@ -104,6 +104,20 @@ impl Progress {
         })
     }
 
+    /// The partitions that lack some of the offsets in `logs`, each with those offsets.
+    pub(crate) fn lacking<'a>(
+        &'a self,
+        logs: &'a [(i32, Range<i64>)],
+    ) -> impl Iterator<Item = (i32, Range<i64>)> + 'a {
+        let rest = |(partition, log): &(i32, Range<i64>)| {
+            (
+                *partition,
+                self.position(*partition, log.start).next.max(log.start)..log.end,
+            )
+        };
+        logs.iter().map(rest).filter(|(_, offsets)| !offsets.is_empty())
+    }
+
     /// Whether the partition has a position.
     pub(crate) fn has_seen(&self, partition: i32) -> bool {
         self.offsets.partitions.contains_key(&partition)

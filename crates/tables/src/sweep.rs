@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::directory::{ReadError, TableDirectory};
-use crate::format::{FileName, Snapshot};
+use crate::format::{FileKind, FileName, Snapshot};
 use crate::version::TableVersion;
 
 /// The shortest interval between two sweeps.
@@ -63,6 +63,14 @@ impl Sweeper {
         let (pointer, began) = (directory.pointer, Instant::now());
         let mut names = directory.list().await.map_err(ReadError::Store)?;
         names.retain(|name| name.sequence <= pointer.sequence);
+        // The table continues from the version before the current one if that is lost.
+        let earlier = |name: &FileName| name.kind == FileKind::Metadata && name.sequence < pointer.sequence;
+        let previous = names
+            .iter()
+            .filter(|name| earlier(name))
+            .map(|name| name.sequence)
+            .max();
+        names.retain(|name| !earlier(name) || Some(name.sequence) != previous);
         let stored: BTreeSet<_> = names
             .into_iter()
             .map(|name| name.within(&pointer.directory))

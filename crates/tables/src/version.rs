@@ -44,6 +44,8 @@ pub(crate) struct TableChange {
     pub(crate) removed: BTreeSet<String>,
     /// The entries of the sealed manifests to write again, by their URLs.
     pub(crate) rewritten: BTreeMap<String, Vec<ManifestEntry>>,
+    /// Whether to write a snapshot even if no file is added or removed.
+    pub(crate) renews_snapshot: bool,
     pub(crate) schema: Option<TableSchema>,
     pub(crate) progress: Option<Progress>,
 }
@@ -204,7 +206,7 @@ impl TableVersion {
         let has_moved = metadata.location != context.location;
         context.location.clone_into(&mut metadata.location);
         let mut files = Vec::new();
-        if has_moved || !change.added.is_empty() || !change.removed.is_empty() {
+        if has_moved || change.renews_snapshot || !change.added.is_empty() || !change.removed.is_empty() {
             files = next.add_snapshot(change, context);
         }
         // The earlier snapshots of a table that has moved name files at its old location.

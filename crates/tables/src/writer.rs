@@ -10,15 +10,16 @@ use metadata::configs::{BrokerTierSettings, TableMode, TableSettings, TopicTierS
 use metadata::tiering::TablePointer;
 use metadata::{ClusterImage, Topic};
 use parking_lot::Mutex;
-use protocol::grpc::v1::TableContents;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::{Backoff, TopicId, TopicName};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use crate::directory::{ReadError, TableDirectory};
+use crate::format::{FileKind, FileName};
 use crate::host::TableHost;
 use crate::maintenance::{self, Retention};
+use crate::status::{CommittedTable, WriterStatus, topic_offsets};
 use crate::sweep::Sweeper;
 use crate::version::{TableChange, TableVersion};
 use crate::{append, plan};
@@ -31,23 +32,8 @@ const RETRY_DELAY: (Duration, Duration) = (Duration::from_millis(100), Duration:
 const MAINTENANCE_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// How long steps fail before that is logged. They also fail briefly during an election or a restart.
 const WARNING_DELAY: Duration = Duration::from_secs(30);
-
-/// What a writer reports about its table.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct WriterStatus {
-    pub(crate) contents: Option<TableContents>,
-    pub(crate) lag_offsets: Option<u64>,
-    /// When the writer first saw the oldest record that the table lacks.
-    pub(crate) behind_since: Option<Instant>,
-    /// The last error, and since when steps have been failing.
-    pub(crate) failure: Option<(String, Instant)>,
-}
-
-/// A committed version.
-struct CommittedTable {
-    pointer: TablePointer,
-    version: TableVersion,
-}
+/// How far a table may exceed its target lag before the age of its waiting records counts as its lag.
+const LATE_AFTER: Duration = Duration::from_secs(30);
 
 pub(crate) struct TableWriter {
     host: Arc<dyn TableHost>,
@@ -56,7 +42,6 @@ pub(crate) struct TableWriter {
     /// Limits the tables that hold files in memory at one time.
     turns: Arc<Semaphore>,
     status: Arc<Mutex<WriterStatus>>,
-    table: Option<Arc<CommittedTable>>,
     /// When the last pass began that added records and reached the end of the topic.
     caught_up: Option<Instant>,
     /// The average size of a record in the last pass.
@@ -65,6 +50,12 @@ pub(crate) struct TableWriter {
     sweeper: Sweeper,
     /// Why maintenance has failed, and when it is tried again. Records are appended meanwhile.
     maintenance_failure: Option<(String, Instant)>,
+}
+
+/// Whether a [`TableVersion`] has all contents of this file.
+fn is_in_memory(url: &str) -> bool {
+    let kinds = [FileKind::Metadata, FileKind::ManifestList, FileKind::OpenManifest];
+    FileName::parse(url).is_some_and(|name| kinds.contains(&name.kind))
 }
 
 impl TableWriter {
@@ -80,7 +71,6 @@ impl TableWriter {
             name: topic.name.clone(),
             turns,
             status,
-            table: None,
             caught_up: None,
             record_bytes: 0,
             retention: Retention::default(),
@@ -138,7 +128,7 @@ impl TableWriter {
             return Ok((Duration::MAX, None));
         };
         let Some(pointer) = image.tiering.tables.get(&self.topic) else {
-            (self.table, *self.status.lock()) = (None, WriterStatus::default());
+            self.status.lock().forget_table();
             if settings.mode == TableMode::Disabled {
                 return Ok((Duration::MAX, None));
             }
@@ -160,29 +150,38 @@ impl TableWriter {
             .is_none_or(|(_, retry_at)| Instant::now() >= *retry_at)
         {
             let delete_delay = BrokerTierSettings::resolve(&image, host.node()).delete_delay;
-            self.maintenance_failure = match self.maintain(settings, delete_delay).await {
-                Ok(()) => None,
-                Err(error) => {
-                    if let ReadError::Lost(_) = error {
-                        // The next step reads the table again, and finds an intact version if this one is not.
-                        self.table = None;
-                    }
-                    let failing = self
-                        .status
-                        .lock()
-                        .failure
-                        .as_ref()
-                        .map(|(_, since)| since.elapsed());
-                    let delay = failing.unwrap_or_default().min(MAINTENANCE_RETRY_DELAY);
-                    Some((error.into(), Instant::now() + delay))
+            let failing = self
+                .status
+                .lock()
+                .failure
+                .as_ref()
+                .map(|(_, since)| since.elapsed());
+            let delay = failing.unwrap_or_default().min(MAINTENANCE_RETRY_DELAY);
+            let result = match self.maintain(settings, delete_delay).await {
+                Err(ReadError::Lost(url)) if is_in_memory(&url) => {
+                    tracing::warn!(
+                        url,
+                        "a metadata file of an Iceberg table is missing or damaged; writing it again"
+                    );
+                    let change = TableChange {
+                        renews_snapshot: true,
+                        ..TableChange::default()
+                    };
+                    self.change(&self.committed(), change).await
                 }
+                result => result.map_err(String::from),
             };
+            self.maintenance_failure = result.err().map(|error| (error, Instant::now() + delay));
         }
         Ok((pause, error.or_else(|| Some(self.maintenance_failure.clone()?.0))))
     }
 
     fn committed(&self) -> Arc<CommittedTable> {
-        Arc::clone(self.table.as_ref().expect("each step loads the table first"))
+        self.status
+            .lock()
+            .table
+            .clone()
+            .expect("each step loads the table first")
     }
 
     fn directory<'a>(&self, host: &'a Arc<dyn TableHost>, pointer: &'a TablePointer) -> TableDirectory<'a> {
@@ -193,23 +192,25 @@ impl TableWriter {
         }
     }
 
-    fn set_table(&mut self, pointer: TablePointer, version: TableVersion) {
-        self.status.lock().contents = Some(version.describe());
-        self.table = Some(Arc::new(CommittedTable { pointer, version }));
+    fn set_table(&self, pointer: TablePointer, version: TableVersion) {
+        self.status.lock().table = Some(Arc::new(CommittedTable { pointer, version }));
     }
 
     /// Reads the version that `pointer` names. It commits another one if the table is new, if that version is lost or may be
-    /// outdated after a quorum recovery, or if the store has a new URL.
-    async fn load(&mut self, image: &ClusterImage, pointer: &TablePointer) -> Result<(), String> {
-        let is_current = pointer.recovery == image.last_recovery_start();
-        if is_current && self.table.as_ref().is_some_and(|table| table.pointer == *pointer) {
+    /// outdated after a quorum recovery or a claim, or if the store has a new URL.
+    async fn load(&mut self, image: &ClusterImage, committed: &TablePointer) -> Result<(), String> {
+        let (host, pointer) = (Arc::clone(&self.host), committed.caught_up(image));
+        let is_current = pointer == *committed;
+        if is_current
+            && self
+                .status
+                .lock()
+                .table
+                .as_ref()
+                .is_some_and(|table| table.pointer == pointer)
+        {
             return Ok(());
         }
-        let host = Arc::clone(&self.host);
-        let pointer = TablePointer {
-            recovery: image.last_recovery_start(),
-            ..pointer.clone()
-        };
         let (directory, mut found) = (self.directory(&host, &pointer), None);
         if is_current && pointer.sequence > 0 {
             match directory.load(&pointer.metadata_file).await {
@@ -233,15 +234,15 @@ impl TableWriter {
             tracing::warn!(
                 topic = %self.name,
                 location = directory.location(),
-                "the Iceberg table continues from its newest intact version, because the quorum was recovered, the \
-                 store has moved, or a metadata file was lost"
+                "the Iceberg table continues from its newest intact version, after a quorum recovery, a claim, a move of \
+                 the store or the loss of a metadata file"
             );
         }
         Ok(())
     }
 
     async fn commit(
-        &mut self,
+        &self,
         directory: TableDirectory<'_>,
         base: &TableVersion,
         change: TableChange,
@@ -273,25 +274,11 @@ impl TableWriter {
     }
 
     /// Commits `change` on top of `table`.
-    async fn change(&mut self, table: &CommittedTable, change: TableChange) -> Result<(), String> {
+    async fn change(&self, table: &CommittedTable, change: TableChange) -> Result<(), String> {
         let host = Arc::clone(&self.host);
         let directory = self.directory(&host, &table.pointer);
         self.commit(directory, &table.version, change, table.pointer.sequence + 1)
             .await
-    }
-
-    /// Reports the number of offsets in `logs` that the table lacks, and returns it.
-    fn report_lag(&self, logs: &[(i32, Range<i64>)], is_complete: bool) -> u64 {
-        let table = self.committed();
-        let behind = |(partition, log): &(i32, Range<i64>)| {
-            let next = table.version.progress.position(*partition, log.start).next;
-            (log.end - next.max(log.start)).max(0).unsigned_abs()
-        };
-        let (lag, mut status) = (logs.iter().map(behind).sum(), self.status.lock());
-        status.lag_offsets = (is_complete || lag > 0).then_some(lag);
-        status.behind_since =
-            (lag > 0 || !is_complete).then(|| status.behind_since.unwrap_or_else(Instant::now));
-        lag
     }
 
     /// Adds the waiting records if it is time. Returns the pause until it may be, and why a partition cannot be read.
@@ -302,16 +289,19 @@ impl TableWriter {
         settings: TableSettings,
     ) -> Result<(Duration, Option<String>), String> {
         let (host, table, began) = (Arc::clone(&self.host), self.committed(), Instant::now());
-        let (mut logs, mut error) = (Vec::new(), None);
-        for (index, offsets) in topic.partitions.keys().zip(host.offsets(topic).await) {
-            match offsets {
-                Ok(offsets) => logs.push((index.get(), offsets)),
-                Err(why) => error = Some(format!("cannot find the offsets of partition {index}: {why}")),
-            }
-        }
-        let (lag, progress) = (self.report_lag(&logs, error.is_none()), &table.version.progress);
+        let ((mut logs, error), progress) = (topic_offsets(&*host, topic).await, &table.version.progress);
+        let lag = self.status.lock().update_lag(&logs, error.is_none());
         let retention = TopicTierSettings::resolve(image, &topic.name, host.node()).total;
         let (interval, bytes) = plan::commit_limits(settings.target_lag, retention);
+        if self.status.lock().lag() >= interval + LATE_AFTER {
+            let starts: Vec<_> = progress
+                .lacking(&logs)
+                .map(|(partition, rest)| (partition, rest.start))
+                .collect();
+            let oldest_ms = host.oldest_timestamp(&topic.name, &starts).await;
+            let age_ms = oldest_ms.map_or(0, |oldest_ms| host.cluster_ms().saturating_sub(oldest_ms).max(0));
+            self.status.lock().record_age = Duration::from_millis(age_ms.unsigned_abs());
+        }
         let is_unchanged = |(partition, log): &(i32, Range<i64>)| {
             progress.has_seen(*partition) && progress.position(*partition, log.start).next == log.end
         };
@@ -341,7 +331,7 @@ impl TableWriter {
         if let Some(record_bytes) = pass.bytes.checked_div(pass.offsets) {
             (self.record_bytes, self.caught_up) = (record_bytes, (!pass.has_more).then_some(began));
         }
-        self.report_lag(&logs, error.is_none());
+        self.status.lock().update_lag(&logs, error.is_none());
         let pause = if pass.has_more { Duration::ZERO } else { interval };
         Ok((pause, error.or(pass.error)))
     }

@@ -15,7 +15,8 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::host::TableHost;
-use crate::writer::{TableWriter, WriterStatus};
+use crate::status::{WriterStatus, topic_offsets};
+use crate::writer::TableWriter;
 
 /// The fewest and the most tables that convert or merge at one time. Each holds up to about 100 MiB.
 const TURNS: (usize, usize) = (2, 4);
@@ -98,6 +99,17 @@ impl TableWriters {
         self.statuses.lock().keys().copied().collect()
     }
 
+    /// Updates the lag of a table that this broker writes. The writer itself looks only every few seconds.
+    pub async fn update_lag(&self, host: &dyn TableHost, topic: &Topic) {
+        let status = self.statuses.lock().get(&topic.id).cloned();
+        if let Some(status) =
+            status.filter(|_| TableMode::of(&host.image(), &topic.name) != TableMode::Disabled)
+        {
+            let (logs, error) = topic_offsets(host, topic).await;
+            status.lock().update_lag(&logs, error.is_none());
+        }
+    }
+
     /// Describes a topic's table from the metadata, and from its writer if that runs here. `url` gives a key's URL.
     pub fn describe(
         &self,
@@ -123,6 +135,7 @@ impl TableWriters {
             .total;
         let (error, error_ms) = status
             .failure
+            .clone()
             .map(|(error, since)| (error, age_ms(since)))
             .unwrap_or_default();
         TableStatus {
@@ -133,13 +146,14 @@ impl TableWriters {
             metadata_location: pointer
                 .and_then(|pointer| Some(url(&pointer.metadata_key()?)))
                 .unwrap_or_default(),
-            contents: status.contents,
+            contents: status.table.as_ref().map(|table| table.version.describe()),
             lag_offsets: status.lag_offsets,
-            lag_ms: status.behind_since.map_or(0, age_ms),
+            lag_ms: status.lag().as_millis() as u64,
             target_lag_ms: settings.target_lag.as_millis() as u64,
             topic_retention_ms: retention.ms.map(i64::unsigned_abs),
             error,
             error_ms,
+            outlives_topic: settings.outlives_topic,
         }
     }
 }

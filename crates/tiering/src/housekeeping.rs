@@ -24,6 +24,9 @@ use crate::table_files;
 /// The maximum number of unknown objects and directories that a broker reports.
 pub(crate) const MAX_UNKNOWN: usize = 20;
 
+/// The directories below a cluster's that are not those of tiered topics.
+pub(crate) const NON_TOPIC_DIRECTORIES: [&str; 4] = ["store", "backup", "owner", TABLES_DIRECTORY];
+
 /// The number of a partition's objects beyond which those that await a claim are not counted.
 pub(crate) const MAX_COUNTED_OBJECTS: usize = 100_000;
 
@@ -317,7 +320,7 @@ pub(crate) async fn unknown_directories(tier: &TierContext) -> Result<Vec<String
     let (bucket, mut listed, mut known) = (&tier.verified_store(&image)?.bucket, Vec::new(), HashSet::new());
     for cluster in owned_clusters(&image) {
         listed.extend(bucket.list_directories(&cluster).await?);
-        known.extend(["store", "backup", "owner", TABLES_DIRECTORY].map(|name| format!("{cluster}/{name}")));
+        known.extend(NON_TOPIC_DIRECTORIES.map(|name| format!("{cluster}/{name}")));
     }
     listed.sort_unstable();
     // A topic may have been created or purged during the listing.

@@ -88,6 +88,8 @@ pub struct TieredStorage {
     pub(crate) node_id: BrokerId,
     /// `ottla.tier.url`, or empty.
     pub(crate) url: String,
+    /// The same store as query engines name it.
+    pub(crate) engine_url: String,
     pub(crate) context: TierContext,
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) logs: Arc<LogManager>,
@@ -138,6 +140,10 @@ impl TieredStorage {
             .as_ref()
             .map(|settings| settings.url.clone())
             .unwrap_or_default();
+        let engine_url = settings
+            .as_ref()
+            .map(StoreSettings::engine_url)
+            .unwrap_or_default();
         let (mut background, mut store) = (foreground.clone(), None);
         if let Some(settings) = settings {
             let runtime = start_runtime()?;
@@ -163,6 +169,7 @@ impl TieredStorage {
         let storage = Arc::new(Self {
             node_id: parts.node_id,
             url,
+            engine_url,
             context: TierContext {
                 controller: parts.controller,
                 clock: parts.clock,

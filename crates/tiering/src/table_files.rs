@@ -18,12 +18,7 @@ pub struct TableFiles<'a>(pub(crate) &'a TieredStorage);
 impl TableFiles<'_> {
     /// The URL by which a query engine reads the object or directory `key`.
     pub fn url(self, key: &str) -> String {
-        let scheme = if self.0.url.starts_with('/') {
-            "file://"
-        } else {
-            ""
-        };
-        format!("{scheme}{}/{key}", self.0.url)
+        format!("{}/{key}", self.0.engine_url)
     }
 
     /// Reads up to `max_bytes` of an object. Returns `None` if the store works and the object is missing or empty.

@@ -50,6 +50,9 @@ enum TablesCommand {
     Delete {
         /// The table's topic.
         topic: String,
+        /// Keep the table, and give up only the rows of the data files that the store no longer has.
+        #[arg(long)]
+        only_lost_files: bool,
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
@@ -67,7 +70,12 @@ impl TablesArgs {
         self.target.run(async |mut client| match self.action {
             TablesCommand::List => list(&mut client, format).await,
             TablesCommand::Describe { topic } => describe(&mut client, &topic, format).await,
-            TablesCommand::Delete { topic, yes } => delete(&mut client, topic, yes, format).await,
+            TablesCommand::Delete {
+                topic,
+                only_lost_files: true,
+                yes,
+            } => drop_lost_files(&mut client, topic, yes, format).await,
+            TablesCommand::Delete { topic, yes, .. } => delete(&mut client, topic, yes, format).await,
         })
     }
 }
@@ -233,9 +241,14 @@ fn lines(table: &TableStatus, catalog: Option<&str>) -> Vec<(&'static str, Strin
         let errors = match contents.error_rows {
             0 => "none".to_owned(),
             rows => format!(
-                "{}, the last at {}: {}",
+                "{}, the last at {}{}{}",
                 units::count(rows),
                 timestamp::format(contents.last_row_error_ms),
+                if contents.last_row_error.is_empty() {
+                    ""
+                } else {
+                    ": "
+                },
                 contents.last_row_error
             ),
         };
@@ -338,12 +351,60 @@ async fn delete(
         ));
     }
     confirm(yes)?;
-    let request = DeleteTableRequest { topic: topic.clone() };
+    let request = DeleteTableRequest {
+        topic: topic.clone(),
+        only_lost_files: false,
+    };
     let location = response_of(client.delete_table(request).await)?.location;
     format.print_result(format_args!(
         "Deleted the table of topic {topic}. Its files in {location} are removed after ottla.tier.delete.delay.ms."
     ));
     Ok(ExitCode::SUCCESS)
+}
+
+async fn drop_lost_files(
+    client: &mut AuthenticatedAdminClient,
+    topic: String,
+    yes: bool,
+    format: OutputFormat,
+) -> anyhow::Result<ExitCode> {
+    if !yes {
+        format.print_progress(format_args!(
+            "This removes the rows of all missing data files from the table of topic {topic}. Restoring such a file later will \
+             not bring them back."
+        ));
+    }
+    confirm(yes)?;
+    let request = DeleteTableRequest {
+        topic,
+        only_lost_files: true,
+    };
+    let dropped = response_of(client.delete_table(request).await)?;
+    format.print_result(format_args!(
+        "Removed {} with {} from the table.",
+        counted(dropped.lost_files, "lost file"),
+        counted(dropped.lost_rows, "row")
+    ));
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Fails if deleting one of `topics` would leave behind a table that lacks its last records.
+pub(super) async fn check_complete(
+    client: &mut AuthenticatedAdminClient,
+    topics: &[String],
+) -> anyhow::Result<()> {
+    for topic in topics {
+        // The topic may have no table, and the deletion reports any other problem.
+        if let Ok((table, _)) = look_up(client, topic).await {
+            ensure!(
+                !table.outlives_topic || table.mode == DISABLED || table.lag_offsets == Some(0),
+                "nothing was deleted: the table of topic {topic} is kept after the topic, and is not up to date ({}). Repeat \
+                 this once `ottla tables describe` shows that it is, or set ottla.iceberg.mode=disabled to keep it as it is",
+                lag(&table)
+            );
+        }
+    }
+    Ok(())
 }
 
 /// The table's line in `ottla topics describe`.

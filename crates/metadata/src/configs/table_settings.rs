@@ -58,6 +58,8 @@ pub struct TableSettings {
     pub target_lag: Duration,
     /// `ottla.iceberg.retention.ms`, if it is limited.
     pub retention_ms: Option<i64>,
+    /// Whether `ottla.iceberg.delete` is `false`.
+    pub outlives_topic: bool,
 }
 
 impl TableSettings {
@@ -69,6 +71,7 @@ impl TableSettings {
             mode: TableMode::of(image, topic),
             target_lag: Duration::from_millis(lookup.number(OTTLA_ICEBERG_TARGET_LAG_MS).unsigned_abs()),
             retention_ms: Some(lookup.number(OTTLA_ICEBERG_RETENTION_MS)).filter(|&ms| ms >= 0),
+            outlives_topic: !lookup.flag(OTTLA_ICEBERG_DELETE),
         }
     }
 }

@@ -32,12 +32,24 @@ pub struct TablePointer {
     pub metadata_file: String,
     /// The start offset of the last quorum recovery that the writer has accounted for.
     pub recovery: i64,
+    /// The generation of the last claim whose uploads the writer has taken over.
+    pub claim: u64,
 }
 
 impl TablePointer {
     /// The key of the current metadata file, once there is one.
     pub fn metadata_key(&self) -> Option<String> {
         (self.sequence > 0).then(|| format!("{}/metadata/{}", self.directory, self.metadata_file))
+    }
+
+    /// The pointer once the writer has accounted for every quorum recovery and every claim that kept another copy's uploads.
+    /// If that differs from this one, the store may have newer versions.
+    pub fn caught_up(&self, image: &ClusterImage) -> Self {
+        Self {
+            recovery: image.last_recovery_start(),
+            claim: self.claim.max(last_kept_claim(image)),
+            ..self.clone()
+        }
     }
 
     /// The pointer as the record for the table of `topic`.
@@ -48,8 +60,20 @@ impl TablePointer {
             sequence: self.sequence,
             metadata_file: self.metadata_file.clone(),
             recovery: self.recovery,
+            claim: self.claim,
         }
     }
+}
+
+fn last_kept_claim(image: &ClusterImage) -> u64 {
+    let state = &image.tiering.state;
+    let claim = state
+        .owner
+        .as_ref()
+        .and_then(|owner| Some(owner.fork.as_ref()?.generation));
+    claim
+        .filter(|&claim| claim > state.discarded_generation)
+        .unwrap_or(0)
 }
 
 /// Whether `directory` is that of a table, and not of a tiered topic.
@@ -80,10 +104,9 @@ pub fn create_table_records(image: &ClusterImage, topic_id: &[u8]) -> Result<Vec
     let directory = image.unused_directory(&format!("{lineage}/{TABLES_DIRECTORY}/{name:.NAME_BYTES$}-{id}"));
     let pointer = TablePointer {
         directory,
-        recovery: image.last_recovery_start(),
         ..TablePointer::default()
     };
-    Ok(vec![table_record(id, &pointer)])
+    Ok(vec![table_record(id, &pointer.caught_up(image))])
 }
 
 /// Validates a writer's commit, and returns its record. There is none if the commit has been applied already.
@@ -102,6 +125,7 @@ pub fn commit_table_records(
     if commit.previous_metadata_file != current.metadata_file
         || next.sequence <= current.sequence
         || next.recovery != image.last_recovery_start()
+        || next.claim < last_kept_claim(image)
     {
         return Err("another writer has changed the table".to_owned());
     }
@@ -138,6 +162,7 @@ impl ClusterImage {
             sequence: record.sequence,
             metadata_file: record.metadata_file.clone(),
             recovery: record.recovery,
+            claim: record.claim,
         };
         self.tiering.tables.insert(id, Arc::new(pointer));
         Ok(())

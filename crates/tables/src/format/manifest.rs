@@ -99,7 +99,10 @@ impl ManifestFile {
 
 /// An Avro record whose fields have Iceberg's ids.
 fn record(name: &str, fields: &[(i32, &str, Value)]) -> Value {
-    let field = |(id, name, kind): &(i32, &str, Value)| json!({"field-id": id, "name": name, "type": kind});
+    let field = |(id, name, kind): &(i32, &str, Value)| match kind {
+        Value::Array(_) => json!({"field-id": id, "name": name, "type": kind, "default": null}),
+        _ => json!({"field-id": id, "name": name, "type": kind}),
+    };
     json!({"type": "record", "name": name, "fields": fields.iter().map(field).collect::<Vec<_>>()})
 }
 

@@ -85,8 +85,8 @@ async fn a_day_of_one_record_per_second_leaves_few_files_and_an_idle_table_write
         (state.writes, state.files.len())
     };
     println!("three idle hours later: {objects} objects in the store");
-    // The data files, a manifest, its list, the metadata file and the hint.
-    assert_eq!(objects as u64, contents.data_files + 4);
+    // The data files, a manifest, its list, two metadata files and the hint.
+    assert_eq!(objects as u64, contents.data_files + 5);
     advance(86_400).await;
     assert_eq!(world.state.lock().writes, writes);
 }
@@ -194,33 +194,106 @@ async fn an_unavailable_registry_causes_retries_and_no_error_rows() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_or_damaged_metadata_file_is_replaced_from_the_version_before_it() {
-    for (ending, is_removed) in [
-        (".json", true),
-        (".json", false),
-        (".list.avro", true),
-        (".open.avro", false),
-    ] {
-        let world = quick_world(1, 1, "20000");
-        let _broker = world.start_broker();
-        commit_records(&world, 3).await;
-        {
-            let mut state = world.state.lock();
-            let newest = state
-                .files
-                .keys()
-                .rfind(|key| key.ends_with(ending))
-                .unwrap()
-                .clone();
-            let mut bytes = state.files.remove(&newest).unwrap().to_vec();
-            let middle = bytes.len() / 2;
-            bytes[middle] ^= 1;
-            state
-                .files
-                .extend((!is_removed).then_some((newest, bytes.into())));
+async fn an_idle_table_survives_a_lost_or_damaged_metadata_file_with_or_without_a_restart() {
+    for ending in [".json", ".list.avro", ".open.avro"] {
+        for (is_removed, restarts) in [(true, true), (false, true), (true, false), (false, false)] {
+            let world = quick_world(1, 1, "0");
+            let mut broker = world.start_broker();
+            commit_records(&world, 3).await;
+            advance(10).await;
+            {
+                let mut state = world.state.lock();
+                let newest = state
+                    .files
+                    .keys()
+                    .rfind(|key| key.ends_with(ending))
+                    .unwrap()
+                    .clone();
+                let mut bytes = state.files.remove(&newest).unwrap().to_vec();
+                let middle = bytes.len() / 2;
+                bytes[middle] ^= 1;
+                state
+                    .files
+                    .extend((!is_removed).then_some((newest, bytes.into())));
+            }
+            if restarts {
+                broker = world.start_broker();
+            }
+            advance(60).await;
+            let found = (world.rows(), broker.status().error);
+            assert_eq!(
+                found,
+                (world.records(), String::new()),
+                "{ending} {is_removed} {restarts}"
+            );
         }
-        advance(30).await;
-        assert_eq!(world.rows(), world.records(), "{ending}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_operator_can_give_up_a_lost_data_file_and_keep_the_other_rows() {
+    let world = quick_world(1, 1, "0");
+    let broker = world.start_broker();
+    commit_records(&world, 3).await;
+    let key = world
+        .state
+        .lock()
+        .files
+        .keys()
+        .find(|key| key.contains("/data/"))
+        .unwrap()
+        .clone();
+    world.state.lock().files.remove(&key);
+    advance(60).await;
+    assert!(broker.status().error.contains("--only-lost-files"));
+    assert_eq!(
+        tables::drop_lost_files(&world, world.topic, &world.pointer()).await,
+        Ok((1, 1))
+    );
+    // The earlier snapshots still name the file.
+    advance(3700).await;
+    assert_eq!(
+        (&world.rows()[..], broker.status().error.as_str()),
+        (&world.records()[1..], "")
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_lag_of_a_late_table_is_the_age_of_its_oldest_waiting_record() {
+    let world = quick_world(1, 1, "0");
+    world.configure("ottla.iceberg.mode", "value_schema_id_prefix");
+    world.produce(0, false);
+    advance(3000).await;
+    let broker = world.start_broker();
+    advance(60).await;
+    assert!((3_030_000..=3_060_000).contains(&broker.status().lag_ms));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claim_takes_over_the_other_copys_rows_unless_it_discards_them() {
+    for (discarded_generation, rows) in [(0, 5), (9, 2)] {
+        let world = quick_world(1, 1, "3600000");
+        let broker = world.start_broker();
+        commit_records(&world, 2).await;
+        let mut snapshot = (*world.image()).clone();
+        commit_records(&world, 3).await;
+        drop(broker);
+        world.state.lock().logs[0].batches.truncate(2);
+        let state = Arc::make_mut(&mut snapshot.tiering.state);
+        state
+            .owner
+            .get_or_insert_default()
+            .fork
+            .get_or_insert_default()
+            .generation = 9;
+        state.discarded_generation = discarded_generation;
+        world.images.send_replace(Arc::new(snapshot));
+        let broker = world.start_broker();
+        advance(5).await;
+        assert_eq!(
+            (world.rows().len(), differences(&broker).len()),
+            (rows, usize::from(rows > 2))
+        );
     }
 }
 
@@ -252,7 +325,7 @@ async fn a_lost_data_file_is_reported_and_stops_deletions_but_not_appends() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn data_files_without_any_metadata_are_kept_and_an_empty_store_gets_a_new_table() {
+async fn a_table_without_any_metadata_is_reported_and_never_starts_empty() {
     let world = quick_world(1, 1, "0");
     let broker = world.start_broker();
     commit_records(&world, 3).await;
@@ -263,7 +336,8 @@ async fn data_files_without_any_metadata_are_kept_and_an_empty_store_gets_a_new_
     assert!(broker.status().error.contains("ottla tables delete"));
     assert_eq!(std::mem::take(&mut world.state.lock().files).len(), 3);
     advance(60).await;
-    assert_eq!(world.rows(), world.records());
+    assert!(broker.status().error.contains("ottla tables delete"));
+    assert!(world.state.lock().files.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -316,6 +316,21 @@ impl TableHost for World {
         ))
     }
 
+    fn oldest_timestamp<'a>(
+        &'a self,
+        _: &'a TopicName,
+        offsets: &'a [(i32, i64)],
+    ) -> BoxFuture<'a, Option<i64>> {
+        let logs = &self.state.lock().logs;
+        let timestamp = |&(partition, offset): &(i32, i64)| {
+            logs[partition as usize].batches[offset as usize]
+                .0
+                .header
+                .max_timestamp
+        };
+        Box::pin(std::future::ready(offsets.iter().map(timestamp).min()))
+    }
+
     fn read(
         &self,
         tp: TopicPartition,
@@ -345,7 +360,11 @@ impl TableHost for World {
         ))
     }
 
-    fn schemas<'a>(&'a self, _: &'a TopicName) -> HostFuture<'a, Arc<dyn SchemaLookup + Send + Sync>> {
+    fn schemas<'a>(
+        &'a self,
+        _: &'a TopicName,
+        _: bool,
+    ) -> HostFuture<'a, Arc<dyn SchemaLookup + Send + Sync>> {
         Box::pin(std::future::ready(Err("the registry is unavailable".to_owned())))
     }
 

@@ -14,6 +14,7 @@ use super::manifests::{is_isolated, unreadable};
 use super::partition::TopicSource;
 use super::restore::{check_topic, coverage, id_of, limit_problems};
 use super::{Backups, RestoreError, has_objects, metadata_directory, read_first, versions};
+use crate::housekeeping::NON_TOPIC_DIRECTORIES;
 use crate::integrity::check_segment;
 use crate::ownership::last_renewal_ms;
 
@@ -62,7 +63,7 @@ impl Backups<'_> {
             .iter()
             .flat_map(|topic| topic.directories.clone())
             .collect();
-        known.extend(["store", "backup", "owner"].map(|name| format!("{source}/{name}")));
+        known.extend(NON_TOPIC_DIRECTORIES.map(|name| format!("{source}/{name}")));
         for directory in bucket.list_directories(source).await? {
             if !known.contains(&directory) && has_objects(bucket, &directory).await? {
                 problems.push(format!(

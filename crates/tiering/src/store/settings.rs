@@ -89,6 +89,25 @@ fn invalid<T>(why: impl Into<String>) -> Result<T, StoreSettingsError> {
 }
 
 impl StoreSettings {
+    /// The store's URL in the form that query engines know. That of Azure's own service has the account's name.
+    pub(crate) fn engine_url(&self) -> String {
+        match &self.location {
+            StoreLocation::Folder(_) if self.url.starts_with('/') => format!("file://{}", self.url),
+            StoreLocation::Cloud(cloud)
+                if cloud.provider == Provider::Azure
+                    && cloud.endpoint.is_none()
+                    && !cloud.key_id.is_empty() =>
+            {
+                let url = format!(
+                    "abfss://{}@{}.dfs.core.windows.net/{}",
+                    cloud.bucket, cloud.key_id, cloud.prefix
+                );
+                url.trim_end_matches('/').to_owned()
+            }
+            _ => self.url.clone(),
+        }
+    }
+
     /// Reads a node's settings. Returns `None` if it uses no store. `secret` is `ottla.tier.secret.access.key`, which is
     /// redacted in `node`.
     pub fn of(node: &NodeDefaults, secret: Option<&str>) -> Result<Option<Self>, StoreSettingsError> {

@@ -22,7 +22,5 @@ pub(super) async fn delete_table(
     request: Request<DeleteTableRequest>,
 ) -> Result<Response<DeleteTableResponse>, Status> {
     let service = admin.service(&request);
-    Ok(Response::new(
-        service.delete_table(&request.get_ref().topic).await?,
-    ))
+    Ok(Response::new(service.delete_table(request.into_inner()).await?))
 }

@@ -32,6 +32,8 @@ fn of_table(table: &TableStatus, tiering: &DescribeTieringResponse, now_ms: i64)
     if table.mode != "disabled" {
         found.extend(without_store(table, tiering).or_else(|| failing(table, tiering)));
         found.extend(late(table));
+    } else {
+        found.extend(failing(table, tiering));
     }
     if let Some(contents) = &table.contents {
         let since_ms = now_ms.saturating_sub(RECENT_MS);
@@ -76,7 +78,7 @@ fn failing(table: &TableStatus, tiering: &DescribeTieringResponse) -> Option<Fou
     let (fact, remedy) = fact_and_remedy(table.error.trim_end_matches('.'), &describe);
     Some((
         HealthLevel::Warning,
-        format!("The table of topic {name} has not been written for {minutes} min: {fact}."),
+        format!("The table of topic {name} has had a problem for {minutes} min: {fact}."),
         remedy,
     ))
 }
@@ -194,7 +196,7 @@ mod tests {
         assert!(failing_for(5_000).is_empty());
         assert_eq!(
             failing_for(120_000),
-            ["The table of topic orders has not been written for 2 min: the registry does not respond."]
+            ["The table of topic orders has had a problem for 2 min: the registry does not respond."]
         );
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use metadata::configs::NodeDefaults;
+use metadata::configs::{NodeDefaults, SCHEMAS_TOPIC};
 use metadata::{ClusterImage, Topic};
 use protocol::batch::{BatchIterator, verify_crc};
 use protocol::grpc::v1::offset_query::At;
@@ -14,10 +14,11 @@ use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{EarliestOffset, OffsetAnswer, OffsetQuery};
 use protocol::{ErrorCode, LeaderEpoch, Offset, TopicName, TopicPartition};
 use replication::FetchIsolation;
+use schemas::payload::RecordPart;
 use storage::RetentionClock;
 use tables::data::SchemaLookup;
 use tables::{Computation, HostFuture, PartitionRead, ReadBatch, TableHost};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::schemas::{TableWorkers, TopicSchemas};
 use crate::context::BrokerContext;
@@ -28,6 +29,8 @@ use crate::service::{ForwardingPolicy, LeaderOffsetLookup};
 
 /// The timeout for the registry, and for a committed change to reach this broker's image.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a mirror link gets to copy the schemas of the records that it has copied. It fetches the two independently.
+const MIRRORED_SCHEMA_DELAY: Duration = Duration::from_secs(2);
 const READ_LIMITS: FetchLimits = FetchLimits {
     isolation: FetchIsolation::ReadCommitted,
     min_bytes: 1,
@@ -111,6 +114,33 @@ impl TableHost for BrokerTableHost {
         })
     }
 
+    fn oldest_timestamp<'a>(
+        &'a self,
+        topic: &'a TopicName,
+        offsets: &'a [(i32, i64)],
+    ) -> BoxFuture<'a, Option<i64>> {
+        Box::pin(async move {
+            let queries = offsets
+                .iter()
+                .take(QUERIED_PARTITIONS)
+                .map(|&(partition, offset)| OffsetQuery {
+                    topic: topic.to_string(),
+                    partition,
+                    at: Some(At::Earliest(EarliestOffset {})),
+                    first_record_from: Some(offset),
+                    ..OffsetQuery::default()
+                });
+            let answers = LeaderOffsetLookup(&self.0)
+                .find_offsets(queries.collect(), ForwardingPolicy::Cluster)
+                .await;
+            answers
+                .iter()
+                .filter_map(|answer| answer.timestamp_ms)
+                .filter(|&ms| ms >= 0)
+                .min()
+        })
+    }
+
     fn read(
         &self,
         tp: TopicPartition,
@@ -145,12 +175,30 @@ impl TableHost for BrokerTableHost {
         })
     }
 
-    fn schemas<'a>(&'a self, topic: &'a TopicName) -> HostFuture<'a, Arc<dyn SchemaLookup + Send + Sync>> {
+    fn schemas<'a>(
+        &'a self,
+        topic: &'a TopicName,
+        needs_subject: bool,
+    ) -> HostFuture<'a, Arc<dyn SchemaLookup + Send + Sync>> {
         Box::pin(async move {
+            let image = self.image();
+            if image
+                .topic(SCHEMAS_TOPIC)
+                .is_some_and(|schemas| image.mirrors.unpromoted(schemas.id).is_some())
+            {
+                sleep(MIRRORED_SCHEMA_DELAY).await;
+            }
             let snapshot = self.0.schemas.current(Instant::now() + TIMEOUT).await;
+            let registry = snapshot.map_err(|error| error.message)?.registry.clone();
+            let subject = RecordPart::Value.subject(topic.as_str());
+            if needs_subject && registry.versions_of(&subject, false).next().is_none() {
+                return Err(format!(
+                    "the table waits for a schema. Register one under the subject {subject}, or change ottla.iceberg.mode"
+                ));
+            }
             let schemas: Arc<dyn SchemaLookup + Send + Sync> = Arc::new(TopicSchemas {
                 topic: topic.clone(),
-                registry: snapshot.map_err(|error| error.message)?.registry.clone(),
+                registry,
                 image: self.image(),
                 authorizer: self.0.config.authorizer.clone(),
             });

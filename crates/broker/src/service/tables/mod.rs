@@ -8,12 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use metadata::configs::is_protected_from_deletion;
 use protocol::grpc::v1::tiering_change::Change;
-use protocol::grpc::v1::{DeleteTableResponse, DescribeTablesRequest, DescribeTablesResponse};
+use protocol::grpc::v1::{
+    DeleteTableRequest, DeleteTableResponse, DescribeTablesRequest, DescribeTablesResponse,
+};
 use protocol::{BrokerId, ErrorCode, TopicName};
 use security::acl::Operation;
 use server::http::{BoundedSeries, MetricFamily, MetricsCollector, RenderedSeries, SeriesBudget};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use self::host::BrokerTableHost;
 use crate::context::BrokerContext;
@@ -106,6 +109,11 @@ impl CallerScopedBrokerService {
         if topics.is_empty() && !request.topic.is_empty() {
             return Err(no_table(&request.topic));
         }
+        if !request.topic.is_empty() {
+            // After a timeout, the writer's last figure applies.
+            let host = BrokerTableHost(Arc::clone(broker));
+            let _ = timeout(TIMEOUT / 3, broker.tables.update_lag(&host, topics[0])).await;
+        }
         topics.sort_by_key(|topic| &topic.name);
         let (node, files) = (&broker.config.node_defaults, broker.tiering.table_files());
         let tables = topics
@@ -144,21 +152,52 @@ impl CallerScopedBrokerService {
                 Err(error) => described.unavailable.push(format!("broker {id}: {error}")),
             }
         }
+        for table in &mut described.tables {
+            if let Some(contents) = &mut table.contents
+                && !view.may_with_topic(&table.topic, Operation::Read)
+            {
+                contents.last_row_error.clear();
+            }
+        }
         Ok(described)
     }
 
-    /// Deletes a topic's table. Its files follow after the delete delay.
-    pub async fn delete_table(&self, topic: &str) -> Result<DeleteTableResponse, ServiceError> {
-        let view = self.view();
+    /// Deletes a topic's table, whose files follow after the delete delay, or only removes its lost files.
+    pub async fn delete_table(
+        &self,
+        request: DeleteTableRequest,
+    ) -> Result<DeleteTableResponse, ServiceError> {
+        let (view, topic) = (self.view(), request.topic.as_str());
         let found = authorized_topic(&view, topic, Operation::Delete)?;
-        let table = view.whole(found.grant).tiering.tables.get(&found.id);
-        let directory = &table.ok_or_else(|| no_table(topic))?.directory;
-        self.audit_change("DeleteTable", [topic]);
-        let tiering = &self.broker(found.grant).tiering;
-        tiering.alter(Change::DeleteTable(directory.clone())).await?;
-        Ok(DeleteTableResponse {
-            location: tiering.table_files().url(directory),
-        })
+        let (broker, image) = (self.broker(found.grant), view.whole(found.grant));
+        let pointer = image
+            .tiering
+            .tables
+            .get(&found.id)
+            .ok_or_else(|| no_table(topic))?;
+        let mut response = DeleteTableResponse {
+            location: broker.tiering.table_files().url(&pointer.directory),
+            ..DeleteTableResponse::default()
+        };
+        if request.only_lost_files {
+            self.audit_change("DeleteLostTableFiles", [topic]);
+            let dropped =
+                tables::drop_lost_files(&BrokerTableHost(Arc::clone(broker)), found.id, pointer).await;
+            let failed =
+                |why| ServiceError::Unavailable(format!("cannot remove the lost files; try again: {why}"));
+            (response.lost_files, response.lost_rows) = dropped.map_err(failed)?;
+        } else if is_protected_from_deletion(image, &found.name) {
+            return Err(ServiceError::FailedPrecondition(format!(
+                "topic {topic} has ottla.deletion.protection=true, which also protects its table; set it to false first"
+            )));
+        } else {
+            self.audit_change("DeleteTable", [topic]);
+            broker
+                .tiering
+                .alter(Change::DeleteTable(pointer.directory.clone()))
+                .await?;
+        }
+        Ok(response)
     }
 
     /// The names of the committed tables whose topics the caller may describe, in order.

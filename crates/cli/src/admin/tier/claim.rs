@@ -4,7 +4,8 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use protocol::grpc::v1::{
-    ClaimTierStoreRequest, DescribeTieringRequest, DescribeTieringResponse, TierClaimMode,
+    ClaimTierStoreRequest, DescribeTablesRequest, DescribeTieringRequest, DescribeTieringResponse,
+    TierClaimMode,
 };
 
 use crate::admin::{AuthenticatedAdminClient, OutputFormat, confirm, confirm_change, response_of};
@@ -39,10 +40,11 @@ fn of_claim(described: &DescribeTieringResponse, keeps_uploads: bool) -> Consequ
         return found;
     }
     found.notes.push(if keeps_uploads {
-        "The ACLs, quotas, settings and later group offsets in the other copy's backup replace this cluster's. To keep this \
-         cluster's state and records instead, pass --discard-uploads."
+        "The ACLs, quotas, settings and later group offsets in the other copy's backup replace this cluster's. So do its newer \
+         Iceberg tables. To keep this cluster's state and records instead, pass --discard-uploads."
     } else {
-        "This cluster's ACLs, quotas, settings, schemas and group offsets replace those in the other copy's backup."
+        "This cluster's ACLs, quotas, settings, schemas and group offsets replace those in the other copy's backup. The rows \
+         that the other copy has added to Iceberg tables are deleted."
     }.to_owned());
     let silent = brokers.iter().filter(|broker| broker.is_superseded != Some(true));
     let silent = silent.map(|broker| format!("broker {}", broker.broker_id));
@@ -123,6 +125,14 @@ async fn of_replacement(client: &mut AuthenticatedAdminClient) -> anyhow::Result
             }));
         }
     }
+    // A broker of an earlier release has no tables, and does not know the call.
+    let tables = client.describe_tables(DescribeTablesRequest::default()).await;
+    let tables = tables
+        .map(|response| response.into_inner().tables)
+        .unwrap_or_default();
+    found.losses.extend(tables.iter().filter(|table| !table.metadata_location.is_empty()).map(|table| {
+        format!("the Iceberg table of topic {}, which `ottla tables delete` can then build again from the topic", table.topic)
+    }));
     Ok(found)
 }
 
