@@ -217,7 +217,10 @@ suite_tiering() {
 }
 
 suite tables full "weed curl java javac mvn $python_tools" "Iceberg tables in four engines, on a folder and on SeaweedFS, also after kills"
-suite_tables() { slow_tests tables; }
+suite_tables() {
+  cargo test --workspace --locked --test writer -- --ignored --nocapture
+  slow_tests tables
+}
 
 suite storage full "strace $python_tools" "elections, copies and removed directories after damage"
 suite_storage() { slow_tests storage; }

@@ -46,11 +46,21 @@ fn differences(broker: &Broker) -> Vec<(TableDifferenceKind, i64, i64)> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_day_of_one_record_per_second_leaves_few_files_and_an_idle_table_writes_nothing() {
+async fn a_slow_topic_leaves_few_files_and_an_idle_table_writes_nothing() {
+    one_record_per_second(2).await;
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "it takes a minute; the suite `tables` runs it"]
+async fn a_day_of_one_record_per_second_leaves_few_files() {
+    one_record_per_second(24).await;
+}
+
+async fn one_record_per_second(hours: u64) {
     let world = World::new(1, 3);
     let broker = world.start_broker();
     let (mut most_files, mut most_snapshots) = (0, 0);
-    for second in 0..86_400 {
+    for second in 0..hours * 3600 {
         world.produce(second % 3, false);
         advance(1).await;
         if second % 60 == 59 {
@@ -69,7 +79,7 @@ async fn a_day_of_one_record_per_second_leaves_few_files_and_an_idle_table_write
         (state.files.len(), state.written_data_bytes)
     };
     println!(
-        "after a day: {} rows in {} commits, {} data files (at most {most_files}), {} snapshots (at most {most_snapshots}), \
+        "after {hours} hours: {} rows in {} commits, {} data files (at most {most_files}), {} snapshots (at most {most_snapshots}), \
          {objects} objects in the store, {} bytes of data files kept and {written} written",
         contents.rows,
         world.pointer().sequence,
