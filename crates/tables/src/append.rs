@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use crate::data::{DataFile, FileBuilder, MAX_HEADERS, SchemaLookup, SourceRecord, ValueFormat};
 use crate::directory::TableDirectory;
-use crate::host::{PartitionRead, ReadBatch, compute};
+use crate::host::{PartitionRead, ReadBatch, TableHost, compute};
 use crate::plan::COMMIT_BYTES;
 use crate::progress::{Position, Progress};
 use crate::version::{TableChange, TableVersion};
@@ -206,21 +206,33 @@ async fn read(
     Ok(Vec::new())
 }
 
-/// Reads the partitions in turns, up to the ends in `logs`. It lowers an end if the records before it are not visible yet.
-pub(crate) async fn run(
-    directory: TableDirectory<'_>,
-    (topic, mode): (&Topic, TableMode),
-    base: &TableVersion,
-    logs: &mut [(i32, Range<i64>)],
-) -> Result<Pass, String> {
-    let (host, began, mut progress) = (directory.host, Instant::now(), base.progress.clone());
-    let (format, schemas) = match mode {
+/// How a pass reads values, and with which schemas.
+type Values = (ValueFormat, Arc<dyn SchemaLookup + Send + Sync>);
+
+/// Returns how to read the values of the records in `logs`.
+pub(crate) async fn value_format(
+    host: &dyn TableHost,
+    topic: &Topic,
+    mode: TableMode,
+    logs: &[(i32, Range<i64>)],
+) -> Result<Values, String> {
+    Ok(match mode {
         // An empty topic may get its schema later.
         _ if logs.iter().all(|(_, log)| log.is_empty()) => (ValueFormat::Raw, Arc::new(NoSchemas) as _),
         TableMode::ValueSchemaIdPrefix => (ValueFormat::SchemaId, host.schemas(&topic.name, false).await?),
         TableMode::ValueSchemaLatest => (ValueFormat::LatestSchema, host.schemas(&topic.name, true).await?),
         TableMode::KeyValue | TableMode::Disabled => (ValueFormat::Raw, Arc::new(NoSchemas) as _),
-    };
+    })
+}
+
+/// Reads the partitions in turns, up to the ends in `logs`. It lowers an end if the records before it are not visible yet.
+pub(crate) async fn run(
+    directory: TableDirectory<'_>,
+    (format, schemas): Values,
+    base: &TableVersion,
+    logs: &mut [(i32, Range<i64>)],
+) -> Result<Pass, String> {
+    let (host, began, mut progress) = (directory.host, Instant::now(), base.progress.clone());
     let mut converter = BatchConverter {
         builder: FileBuilder::new(base.schema.clone()),
         format,

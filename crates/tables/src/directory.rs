@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use futures::future::try_join_all;
 use metadata::tiering::TablePointer;
 use protocol::TopicId;
 use protocol::grpc::v1::TableCommit;
@@ -11,8 +12,8 @@ use protocol::grpc::v1::tiering_change::Change;
 
 use crate::data::DataFile;
 use crate::format::{
-    DataFileInfo, EntryStatus, FileKind, FileName, ManifestEntry, ManifestFile, TableMetadata, VERSION_HINT,
-    read_manifest, read_manifest_list,
+    COPY_ENDING, DataFileInfo, EntryStatus, FileKind, FileName, ManifestEntry, ManifestFile, TableMetadata,
+    VERSION_HINT, read_manifest, read_manifest_list,
 };
 use crate::host::TableHost;
 use crate::version::{CommitContext, TableChange, TableVersion};
@@ -46,13 +47,32 @@ impl From<ReadError> for String {
 }
 
 /// Reads a file of the table in `directory`, and checks it against its name. Only the last part of `path` counts, so a
-/// table can be read after its store has moved.
+/// table can be read after its store has moved. A lost file is restored from its copy.
 async fn read_file(host: &dyn TableHost, directory: &str, path: &str) -> Result<Bytes, ReadError> {
     let name = FileName::parse(path).ok_or_else(|| ReadError::Lost(path.to_owned()))?;
     let key = name.within(directory);
-    let contents = host.read_file(&key, READ_BYTES).await.map_err(ReadError::Store)?;
-    let contents = contents.filter(|contents| name.matches(contents));
-    contents.ok_or_else(|| ReadError::Lost(host.url(&key)))
+    for source in [Some(key.clone()), name.copy_within(directory)]
+        .into_iter()
+        .flatten()
+    {
+        let contents = host
+            .read_file(&source, READ_BYTES)
+            .await
+            .map_err(ReadError::Store)?;
+        if let Some(contents) = contents.filter(|contents| name.matches(contents)) {
+            if source != key {
+                host.write_file(&key, contents.clone())
+                    .await
+                    .map_err(ReadError::Store)?;
+                tracing::warn!(
+                    file = host.url(&key),
+                    "restored a missing or damaged file of an Iceberg table from its copy"
+                );
+            }
+            return Ok(contents);
+        }
+    }
+    Err(ReadError::Lost(host.url(&key)))
 }
 
 /// Returns the contents of the metadata file that `pointer` names.
@@ -92,11 +112,14 @@ impl TableDirectory<'_> {
         Ok(entries)
     }
 
-    /// The files that have a writer's names and are where it puts them.
+    /// The files that have a writer's names and are where it puts them. A copy counts as its file.
     pub(crate) async fn list(self) -> Result<Vec<FileName>, String> {
         let directory = &self.pointer.directory;
         let keys = self.host.list_files(directory).await?.into_iter();
-        let names = keys.filter_map(|key| FileName::parse(&key).filter(|name| name.within(directory) == key));
+        let names = keys.filter_map(|key| {
+            let key = key.strip_suffix(COPY_ENDING).unwrap_or(&key);
+            FileName::parse(key).filter(|name| name.within(directory) == key)
+        });
         Ok(names.collect())
     }
 
@@ -135,16 +158,11 @@ impl TableDirectory<'_> {
 
     /// Finds the newest usable version in the store, and a sequence number above all files there.
     ///
-    /// Every metadata file has the offsets that match its rows, so the table can continue from any of them, committed or
-    /// not. Only a new table starts empty.
+    /// Every metadata file has the offsets that match its rows, so the table can continue from a newer one, committed or
+    /// not. An older one would give up rows. Only a new table starts empty.
     pub(crate) async fn find_newest(self) -> Result<(TableVersion, u64), String> {
         let mut names = self.list().await?;
-        names.sort_by_key(|name| {
-            (
-                Reverse(name.sequence),
-                name.to_string() != self.pointer.metadata_file,
-            )
-        });
+        names.sort_by_key(|name| Reverse(name.sequence));
         let sequence = names
             .first()
             .map_or(0, |newest| newest.sequence)
@@ -152,9 +170,14 @@ impl TableDirectory<'_> {
             + 1;
         let stored: BTreeSet<_> = names.iter().map(FileName::to_string).collect();
         let mut first_loss = None;
-        for &name in names.iter().filter(|name| name.kind == FileKind::Metadata) {
+        let current = FileName::parse(&self.pointer.metadata_file);
+        let is_candidate = |name: &&FileName| {
+            name.kind == FileKind::Metadata
+                && (name.sequence > self.pointer.sequence || Some(**name) == current)
+        };
+        for &name in names.iter().filter(is_candidate) {
             // A lost data file is no reason to give up the committed version's other rows.
-            let loaded = if name.to_string() == self.pointer.metadata_file {
+            let loaded = if Some(name) == current {
                 self.load(&self.pointer.metadata_file).await
             } else {
                 self.load_whole(name, &stored).await
@@ -170,8 +193,8 @@ impl TableDirectory<'_> {
             }
         }
         if self.pointer.sequence > 0 || names.iter().any(|name| matches!(name.kind, FileKind::Data(_))) {
-            let current = || self.host.url(&self.pointer.metadata_key().unwrap_or_default());
-            return Err(ReadError::Lost(first_loss.unwrap_or_else(current)).into());
+            let url = || self.host.url(&self.pointer.metadata_key().unwrap_or_default());
+            return Err(ReadError::Lost(first_loss.unwrap_or_else(url)).into());
         }
         Ok((TableVersion::empty(self.topic), sequence))
     }
@@ -218,8 +241,16 @@ impl TableDirectory<'_> {
         let ((version, files), mut pointer) = (base.next(change, context), self.pointer.clone());
         // The metadata file is last, so an engine that finds it by listing also finds its manifests.
         for (name, contents) in files {
-            host.write_file(&name.within(&pointer.directory), contents)
-                .await?;
+            let keys = [
+                Some(name.within(&pointer.directory)),
+                name.copy_within(&pointer.directory),
+            ];
+            try_join_all(
+                keys.iter()
+                    .flatten()
+                    .map(|key| host.write_file(key, contents.clone())),
+            )
+            .await?;
             (pointer.sequence, pointer.metadata_file) = (sequence, name.to_string());
         }
         let commit = TableCommit {

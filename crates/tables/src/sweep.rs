@@ -9,13 +9,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::directory::{ReadError, TableDirectory};
-use crate::format::{FileKind, FileName, Snapshot};
+use crate::format::{FileName, Snapshot};
 use crate::version::TableVersion;
 
 /// The shortest interval between two sweeps.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
-/// The number of intervals between the sweeps of a table that has nothing to delete. They only look for lost files.
-const IDLE_INTERVALS: u32 = 48;
+/// The number of intervals between the sweeps of a table that has nothing to delete. They only find and restore lost files.
+const IDLE_INTERVALS: u32 = 8;
 
 /// A table's unused files. Their waits begin again on another broker, which only delays their deletion.
 #[derive(Debug, Default)]
@@ -63,14 +63,6 @@ impl Sweeper {
         let (pointer, began) = (directory.pointer, Instant::now());
         let mut names = directory.list().await.map_err(ReadError::Store)?;
         names.retain(|name| name.sequence <= pointer.sequence);
-        // The table continues from the version before the current one if that is lost.
-        let earlier = |name: &FileName| name.kind == FileKind::Metadata && name.sequence < pointer.sequence;
-        let previous = names
-            .iter()
-            .filter(|name| earlier(name))
-            .map(|name| name.sequence)
-            .max();
-        names.retain(|name| !earlier(name) || Some(name.sequence) != previous);
         let stored: BTreeSet<_> = names
             .into_iter()
             .map(|name| name.within(&pointer.directory))
@@ -95,7 +87,11 @@ impl Sweeper {
         self.unused_since = stored.difference(&used).map(since).collect();
         let is_old = |since: &Instant| began.duration_since(*since) >= delay;
         let old = self.unused_since.iter().filter(|(_, since)| is_old(since));
-        let mut old: Vec<_> = old.map(|(key, _)| key.clone()).collect();
+        let copy = |key: &str| FileName::parse(key)?.copy_within(&pointer.directory);
+        let mut old: Vec<_> = old
+            .flat_map(|(key, _)| [Some(key.clone()), copy(key)])
+            .flatten()
+            .collect();
         // Metadata files go before data files.
         old.reverse();
         directory.update_hint(false).await.map_err(ReadError::Store)?;

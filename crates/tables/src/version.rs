@@ -44,8 +44,6 @@ pub(crate) struct TableChange {
     pub(crate) removed: BTreeSet<String>,
     /// The entries of the sealed manifests to write again, by their URLs.
     pub(crate) rewritten: BTreeMap<String, Vec<ManifestEntry>>,
-    /// Whether to replace all snapshots by a new one, even if no file is added or removed.
-    pub(crate) renews_snapshot: bool,
     pub(crate) schema: Option<TableSchema>,
     pub(crate) progress: Option<Progress>,
 }
@@ -203,15 +201,15 @@ impl TableVersion {
         metadata
             .properties
             .insert("gc.enabled".to_owned(), "false".to_owned());
-        // The earlier snapshots then name files that are lost or at the old location.
-        let starts_over = change.renews_snapshot || metadata.location != context.location;
+        // The earlier snapshots of a table that has moved name files at its old location.
+        let has_moved = metadata.location != context.location;
         context.location.clone_into(&mut metadata.location);
         let mut files = Vec::new();
-        if starts_over || !change.added.is_empty() || !change.removed.is_empty() {
+        if has_moved || !change.added.is_empty() || !change.removed.is_empty() {
             files = next.add_snapshot(change, context);
         }
         let older = next.metadata.snapshots.len().saturating_sub(1);
-        next.drop_snapshots(if starts_over {
+        next.drop_snapshots(if has_moved {
             older
         } else {
             next.expired_snapshots(context.expiry_ms)

@@ -16,7 +16,6 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use crate::directory::{ReadError, TableDirectory};
-use crate::format::{FileKind, FileName};
 use crate::host::TableHost;
 use crate::maintenance::{self, Retention};
 use crate::status::{CommittedTable, WriterStatus, topic_offsets};
@@ -50,12 +49,6 @@ pub(crate) struct TableWriter {
     sweeper: Sweeper,
     /// Why maintenance has failed, and when it is tried again. Records are appended meanwhile.
     maintenance_failure: Option<(String, Instant)>,
-}
-
-/// Whether a [`TableVersion`] has all contents of this file.
-fn is_in_memory(url: &str) -> bool {
-    let kinds = [FileKind::Metadata, FileKind::ManifestList, FileKind::OpenManifest];
-    FileName::parse(url).is_some_and(|name| kinds.contains(&name.kind))
 }
 
 impl TableWriter {
@@ -157,21 +150,8 @@ impl TableWriter {
                 .as_ref()
                 .map(|(_, since)| since.elapsed());
             let delay = failing.unwrap_or_default().min(MAINTENANCE_RETRY_DELAY);
-            let result = match self.maintain(settings, delete_delay).await {
-                Err(ReadError::Lost(url)) if is_in_memory(&url) => {
-                    tracing::warn!(
-                        url,
-                        "a metadata file of an Iceberg table is missing or damaged; writing it again"
-                    );
-                    let change = TableChange {
-                        renews_snapshot: true,
-                        ..TableChange::default()
-                    };
-                    self.change(&self.committed(), change).await
-                }
-                result => result.map_err(String::from),
-            };
-            self.maintenance_failure = result.err().map(|error| (error, Instant::now() + delay));
+            let result = self.maintain(settings, delete_delay).await;
+            self.maintenance_failure = result.err().map(|error| (error.into(), Instant::now() + delay));
         }
         Ok((pause, error.or_else(|| Some(self.maintenance_failure.clone()?.0))))
     }
@@ -196,7 +176,7 @@ impl TableWriter {
         self.status.lock().table = Some(Arc::new(CommittedTable { pointer, version }));
     }
 
-    /// Reads the version that `pointer` names. It commits another one if the table is new, if that version is lost or may be
+    /// Reads the version that `pointer` names. It commits another one if the table is new, if that version may be
     /// outdated after a quorum recovery or a claim, or if the store has a new URL.
     async fn load(&mut self, image: &ClusterImage, committed: &TablePointer) -> Result<(), String> {
         let (host, pointer) = (Arc::clone(&self.host), committed.caught_up(image));
@@ -211,21 +191,17 @@ impl TableWriter {
         {
             return Ok(());
         }
-        let (directory, mut found) = (self.directory(&host, &pointer), None);
-        if is_current && pointer.sequence > 0 {
-            match directory.load(&pointer.metadata_file).await {
-                Ok(version) if version.metadata.location == directory.location() => {
-                    self.set_table(pointer, version);
-                    return Ok(());
-                }
-                Ok(moved) => found = Some((moved, pointer.sequence + 1)),
-                Err(ReadError::Lost(_)) => {}
-                Err(error) => return Err(error.into()),
+        self.maintenance_failure = None;
+        let directory = self.directory(&host, &pointer);
+        let (version, sequence) = if is_current && pointer.sequence > 0 {
+            let version = directory.load(&pointer.metadata_file).await?;
+            if version.metadata.location == directory.location() {
+                self.set_table(pointer, version);
+                return Ok(());
             }
-        }
-        let (version, sequence) = match found {
-            Some(found) => found,
-            None => directory.find_newest().await?,
+            (version, pointer.sequence + 1)
+        } else {
+            directory.find_newest().await?
         };
         self.commit(directory, &version, TableChange::default(), sequence)
             .await?;
@@ -234,8 +210,7 @@ impl TableWriter {
             tracing::warn!(
                 topic = %self.name,
                 location = directory.location(),
-                "the Iceberg table continues from its newest intact version, after a quorum recovery, a claim, a move of \
-                 the store or the loss of a metadata file"
+                "the Iceberg table continues from its newest version, after a quorum recovery, a claim or a move of the store"
             );
         }
         Ok(())
@@ -320,10 +295,11 @@ impl TableWriter {
             host.alter(Change::CreateTable(self.topic.to_vec().into()))
                 .await?;
         }
+        let values = append::value_format(&*host, topic, settings.mode, &logs).await?;
         let pass = {
             let _turn = self.turns.acquire().await;
             let directory = self.directory(&host, &table.pointer);
-            append::run(directory, (topic, settings.mode), &table.version, &mut logs).await?
+            append::run(directory, values, &table.version, &mut logs).await?
         };
         if pass.change.progress.is_some() {
             self.change(&table, pass.change).await?;

@@ -9,7 +9,13 @@ use crate::housekeeping::confirm_store;
 use crate::ownership::delete_owned;
 
 /// The endings of the names that a table's writer uses. A purge keeps any other object.
-const ENDINGS: [&str; 4] = [".parquet", ".avro", ".metadata.json", "/version-hint.text"];
+const ENDINGS: [&str; 5] = [
+    ".parquet",
+    ".copy",
+    ".avro",
+    ".metadata.json",
+    "/version-hint.text",
+];
 
 /// A broker's access to the files of tables. Each error names its remedy.
 #[derive(Clone, Copy, Debug)]

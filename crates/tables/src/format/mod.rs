@@ -12,4 +12,4 @@ pub use manifest::{
 };
 pub(crate) use manifest::{write_manifest, write_manifest_list};
 pub use metadata::{Snapshot, TableMetadata};
-pub(crate) use names::{FileKind, FileName, VERSION_HINT};
+pub(crate) use names::{COPY_ENDING, FileKind, FileName, VERSION_HINT};

@@ -6,6 +6,9 @@
 /// The file from which engines that are given the table's directory learn the current metadata file.
 pub(crate) const VERSION_HINT: &str = "metadata/version-hint.text";
 
+/// Follows the name of a file's second copy. Engines ignore it.
+pub(crate) const COPY_ENDING: &str = ".copy";
+
 /// What a file holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileKind {
@@ -70,6 +73,12 @@ impl FileName {
             FileKind::Data(_) => format!("{directory}/data/{self}"),
             _ => format!("{directory}/metadata/{self}"),
         }
+    }
+
+    /// The key of the file's second copy. Only data files have none: losing one costs its own rows, and losing any other
+    /// file would cost the whole table.
+    pub(crate) fn copy_within(self, directory: &str) -> Option<String> {
+        (!matches!(self.kind, FileKind::Data(_))).then(|| self.within(directory) + COPY_ENDING)
     }
 
     /// Whether `contents` are those that the file was written with.

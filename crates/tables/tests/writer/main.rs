@@ -95,8 +95,8 @@ async fn one_record_per_second(hours: u64) {
         (state.writes, state.files.len())
     };
     println!("three idle hours later: {objects} objects in the store");
-    // The data files, a manifest, its list, two metadata files and the hint.
-    assert_eq!(objects as u64, contents.data_files + 5);
+    // The data files, the hint, and two copies each of a manifest, its list and the metadata file.
+    assert_eq!(objects as u64, contents.data_files + 7);
     advance(86_400).await;
     assert_eq!(world.state.lock().writes, writes);
 }
@@ -213,6 +213,8 @@ async fn an_idle_table_survives_a_lost_or_damaged_metadata_file_with_or_without_
             advance(10).await;
             {
                 let mut state = world.state.lock();
+                // The topic cannot supply the rows again.
+                state.logs[0].start = 3;
                 let newest = state
                     .files
                     .keys()
