@@ -29,11 +29,11 @@ pub(super) fn problems(
 
 fn of_table(table: &TableStatus, tiering: &DescribeTieringResponse, now_ms: i64) -> Vec<HealthProblem> {
     let mut found = Vec::new();
-    if table.mode != "disabled" {
+    if table.mode == "disabled" {
+        found.extend(failing(table, tiering));
+    } else {
         found.extend(without_store(table, tiering).or_else(|| failing(table, tiering)));
         found.extend(late(table));
-    } else {
-        found.extend(failing(table, tiering));
     }
     if let Some(contents) = &table.contents {
         let since_ms = now_ms.saturating_sub(RECENT_MS);
