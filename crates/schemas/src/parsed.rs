@@ -109,6 +109,13 @@ impl ParsedSchema {
         Fingerprint { text, structure }
     }
 
+    pub(crate) fn avro(&self) -> Option<&AvroSchema> {
+        match &self.format {
+            Format::Avro(schema) => Some(schema),
+            Format::Protobuf(_) | Format::Json(_) => None,
+        }
+    }
+
     pub(crate) fn protobuf(&self) -> Option<&ProtobufSchema> {
         match &self.format {
             Format::Protobuf(schema) => Some(schema),

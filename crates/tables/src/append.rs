@@ -56,7 +56,7 @@ impl SchemaLookup for NoSchemas {
         Err("the table's mode uses no schemas".to_owned())
     }
 
-    fn earlier_avro_ids(&self, _: usize) -> Vec<i32> {
+    fn other_avro_ids(&self) -> Vec<i32> {
         Vec::new()
     }
 }

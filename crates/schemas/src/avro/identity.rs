@@ -1,10 +1,11 @@
 //! A form of a schema that is the same whether its types are inline or referenced, and before and after Java prints it.
 
 use std::collections::HashSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use serde_json::{Map, Value};
 
-use super::{AvroSchema, AvroType};
+use super::{AvroSchema, AvroType, TypeIndex};
 
 /// The normalized attributes of a type, without the types within it and without those that Java's parser drops.
 pub(super) fn own_attributes(attributes: &Map<String, Value>, kind: &str) -> Value {
@@ -31,7 +32,28 @@ pub(super) fn own_attributes(attributes: &Map<String, Value>, kind: &str) -> Val
 impl AvroSchema {
     /// Lists the types that the root reaches. A named type is described at its first use.
     pub(crate) fn comparable(&self) -> String {
-        let (mut text, mut described, mut pending) = (String::new(), HashSet::new(), vec![self.root]);
+        self.describe(self.root, &mut HashSet::new())
+    }
+
+    /// For each field of the root record, a hash of it and of the fields before it. Another root counts as one field.
+    pub(crate) fn layout(&self) -> Vec<u64> {
+        let fields = match &self.types[self.root] {
+            AvroType::Record { fields, .. } => fields
+                .iter()
+                .map(|field| (Some(&field.name), field.type_index))
+                .collect(),
+            _ => vec![(None, self.root)],
+        };
+        let (mut hasher, mut described) = (DefaultHasher::new(), HashSet::new());
+        let hashes = fields.into_iter().map(|(name, index)| {
+            (name, self.describe(index, &mut described)).hash(&mut hasher);
+            hasher.finish()
+        });
+        hashes.collect()
+    }
+
+    fn describe<'a>(&'a self, root: TypeIndex, described: &mut HashSet<&'a str>) -> String {
+        let (mut text, mut pending) = (String::new(), vec![root]);
         while let Some(index) = pending.pop() {
             let current = &self.types[index];
             text.extend(["\n", current.name()]);

@@ -14,11 +14,13 @@
 //! | `Struct` | A value per child |
 //! | `List`, `Map` | A count of 4 bytes, and that many times a value per child |
 
+mod agreement;
 mod batch;
 mod encoding;
 mod tree;
 mod writer;
 
+pub use agreement::Layout;
 pub use batch::{Row, RowBatch};
 pub(crate) use batch::{RowFormat, RowRequest};
 pub(crate) use encoding::{DAY, Encoding, MICROSECOND, MILLISECOND, SECOND, connect_time, decimal_type};

@@ -5,9 +5,11 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::to_vec;
 
 use super::{DecodedBody, SchemaAnalysis, SchemaTask, TaskKind};
+use crate::avro::AvroSchema;
 use crate::compatibility::{CompatibilityLevel, MAX_INCOMPATIBILITIES, StepBudget, TooComplexError};
 use crate::limits::{RECORD_BYTES, SUBJECT_BYTES};
 use crate::protobuf::{PrintStyle, ProtobufSchema};
+use crate::rows::Layout;
 use crate::source::check_size;
 use crate::{
     JsonStyle, ParsedSchema, RegistryError, RegistryErrorCode, SchemaOrigin, SchemaSource, SchemaType,
@@ -62,6 +64,7 @@ impl LoadedSchema {
                 to_vec(&decoded.collect::<Vec<_>>())
             }
             TaskKind::Rows(request) => return Ok(parsed.rows(request, data)),
+            TaskKind::Layout => to_vec(&Layout(parsed.avro().map(AvroSchema::layout))),
             TaskKind::EncodeEach { id, sizes } => {
                 let texts = sizes.iter().map_while(|&size| data.split_off(..size));
                 let payloads = texts.map(|text| {

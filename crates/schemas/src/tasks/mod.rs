@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::compatibility::{CompatibilityLevel, StepBudget};
 use crate::parsed::{Fingerprint, check_payload_size};
-use crate::rows::{RowBatch, RowRequest};
+use crate::rows::{Layout, RowBatch, RowRequest};
 use crate::{JsonStyle, RegistryError, RegistryErrorCode, SchemaSource};
 pub use execution::LoadedSchema;
 
@@ -46,6 +46,8 @@ pub(crate) enum TaskKind {
     Decode { sizes: Vec<usize>, style: JsonStyle },
     /// A [`RowBatch`] for the payloads that the data consists of. Unlike the other results, it is not JSON.
     Rows(RowRequest),
+    /// The schema's [`Layout`].
+    Layout,
     /// For each of the JSON texts that the data consists of, its payload in Base64 or the reason why it does not fit.
     EncodeEach { id: i32, sizes: Vec<usize> },
     /// The payload in Base64 for the JSON in the data.
@@ -131,6 +133,11 @@ impl SchemaSource {
         RowBatch::parse(runner.run(self, &task, &bodies.concat())?)
             .filter(|batch| (bodies.len().min(1)..=bodies.len()).contains(&batch.count()))
             .ok_or_else(|| RegistryErrorCode::StoreFailure.error("The schema worker's rows are invalid."))
+    }
+
+    /// Describes the order and the types of the fields in a payload.
+    pub fn layout(&self, runner: &dyn TaskRunner) -> Result<Layout, RegistryError> {
+        self.run(runner, TaskKind::Layout, &[])
     }
 
     /// Converts JSON texts to payloads with the schema id `id`. They are in the [standard form](JsonStyle::Standard).

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use schemas::payload::{FramedPayload, RecordPart, SchemaIdentifier};
 use schemas::rows::{Row, RowField, max_row_bytes};
 use schemas::tasks::TaskRunner;
 
-use super::conversion::{Conversion, Payload, misfit};
+use super::conversion::misfit;
 use super::file::{FileWriter, ROW_GROUP_BYTES};
 use super::leaf::Levels;
 use super::parquet_schema::parquet_schema;
+use super::readings::{History, Readings};
 use super::schema::KAFKA_LEAVES;
 use super::shred::{KafkaColumns, Plan};
 use super::{DataError, DataFile, MAX_HEADERS, SchemaLookup, SourceRecord, TableSchema, ValueFormat};
@@ -19,11 +19,6 @@ const FILE_BYTES: usize = 32 << 20;
 const MIN_ROW_GROUP_BYTES: usize = 4 << 20;
 /// The most source types whose plans are kept.
 const MAX_PLANS: usize = 64;
-/// The most earlier versions that are tried for a value that does not fit the subject's latest.
-const EARLIER_VERSIONS: usize = 8;
-
-const UNFRAMED: &str =
-    "the value names no schema: it has neither a schema id as a prefix nor a valid __value_schema_id header";
 
 /// The plan for a source type under the table's current schema, or why it has none.
 #[derive(Debug)]
@@ -40,46 +35,14 @@ pub struct FileBuilder {
     file: Option<FileWriter>,
     finished: Vec<DataFile>,
     plans: Vec<KnownPlan>,
+    /// The subject's versions, once values without a schema id have needed them.
+    history: Option<Arc<History>>,
     error_rows: u64,
     last_error: Option<String>,
 }
 
 /// The result of writing a value to its columns: whether they lack some of its data, or the text for `kafka_error`.
 type Written = Result<bool, String>;
-
-fn framed<'a>(record: &'a SourceRecord, value: &'a [u8]) -> Option<Payload<'a>> {
-    let headers = record
-        .headers
-        .iter()
-        .map(|(key, value)| (&key[..], value.as_deref()));
-    let header = headers
-        .rev()
-        .find(|(key, _)| *key == RecordPart::Value.header().as_bytes());
-    let FramedPayload { identifier, body } =
-        FramedPayload::parse(RecordPart::Value, value, header.as_slice())?;
-    Some(Payload {
-        schema: Some(identifier),
-        body,
-    })
-}
-
-/// The payloads to try for a record, in order.
-fn payloads(record: &SourceRecord, format: ValueFormat) -> [Option<Payload<'_>>; 2] {
-    match (record.value.as_deref(), format) {
-        (None, _) | (_, ValueFormat::Raw) => [None, None],
-        // An empty value has no prefix, so only a header can frame it.
-        (Some(value), _) if format == ValueFormat::SchemaId || framed(record, &[]).is_some() => {
-            [framed(record, value), None]
-        }
-        (Some(value), _) => {
-            let whole = Payload {
-                schema: None,
-                body: value.into(),
-            };
-            [Some(whole), framed(record, value)]
-        }
-    }
-}
 
 impl FileBuilder {
     /// Creates a builder for a table that has these columns.
@@ -89,6 +52,7 @@ impl FileBuilder {
             file: None,
             finished: Vec::new(),
             plans: Vec::new(),
+            history: None,
             error_rows: 0,
             last_error: None,
         }
@@ -98,7 +62,7 @@ impl FileBuilder {
     /// changes.
     ///
     /// A record that cannot be converted becomes a row with `kafka_value` and `kafka_error`. After an error, discard the builder
-    /// and retry later.
+    /// and retry later. Every call must pass the same `schemas`.
     pub fn append(
         &mut self,
         records: &[SourceRecord],
@@ -106,26 +70,11 @@ impl FileBuilder {
         schemas: &dyn SchemaLookup,
         runner: &dyn TaskRunner,
     ) -> Result<Vec<DataFile>, DataError> {
-        let (first, second): (Vec<Option<Payload<'_>>>, Vec<_>) = records
-            .iter()
-            .map(|record| payloads(record, format).into())
-            .unzip();
-        let earlier_ids = match format {
-            ValueFormat::LatestSchema => schemas.earlier_avro_ids(EARLIER_VERSIONS),
-            ValueFormat::Raw | ValueFormat::SchemaId => Vec::new(),
-        };
-        let earlier = first.iter().flat_map(|payload| {
-            let whole = payload.as_ref().filter(|payload| payload.schema.is_none());
-            earlier_ids.iter().map(move |&id| {
-                Some(Payload {
-                    schema: Some(SchemaIdentifier::Id(id)),
-                    body: whole?.body.clone(),
-                })
-            })
-        });
-        let earlier: Vec<_> = earlier.collect();
-        let mut attempts = [(first, 1), (second, 1), (earlier, earlier_ids.len())]
-            .map(|(payloads, tries)| (Conversion::new(payloads.into_iter(), schemas, runner), tries));
+        if format == ValueFormat::LatestSchema && self.history.is_none() {
+            self.history = Some(Arc::new(History::load(schemas, runner)?));
+        }
+        let history = self.history.clone().unwrap_or_default();
+        let mut readings = Readings::new(records, format, &history, schemas, runner);
         for (index, record) in records.iter().enumerate() {
             let timestamp_micros = record.timestamp_ms.and_then(|millis| millis.checked_mul(1000));
             let written = match (record.timestamp_ms, &record.value) {
@@ -136,7 +85,11 @@ impl FileBuilder {
                     Some(Err(format!("the record's timestamp {millis} is out of range")))
                 }
                 (_, Some(value)) if format != ValueFormat::Raw => {
-                    Some(self.write_value(&mut attempts, index, value.len())?)
+                    let written = readings.with_row(index, |schema, source_id, row| {
+                        let written = self.write_row(source_id, row, value.len())?;
+                        Ok(written.map_err(|reason| misfit(schema, &reason)))
+                    });
+                    Some(written?)
                 }
                 _ => None,
             };
@@ -172,31 +125,6 @@ impl FileBuilder {
     pub fn finish(mut self) -> Result<(TableSchema, Option<DataFile>), DataError> {
         self.end_file()?;
         Ok((self.schema, self.finished.pop()))
-    }
-
-    /// Writes the first row that an attempt gives. If there is none, the first attempt has the reason.
-    /// Each attempt comes with its number of payloads per record.
-    fn write_value(
-        &mut self,
-        attempts: &mut [(Conversion<'_>, usize)],
-        record: usize,
-        size: usize,
-    ) -> Result<Written, DataError> {
-        let mut first_reason = None;
-        for (attempt, tries) in attempts {
-            for position in record * *tries..(record + 1) * *tries {
-                match attempt.row(position)? {
-                    Some((schema, Ok((source_id, row)))) => {
-                        return Ok(self
-                            .write_row(source_id, row, size)?
-                            .map_err(|reason| misfit(schema, &reason)));
-                    }
-                    Some((_, Err(reason))) => first_reason = first_reason.or(Some(reason)),
-                    None => {}
-                }
-            }
-        }
-        Ok(Err(first_reason.unwrap_or_else(|| UNFRAMED.to_owned())))
     }
 
     fn write_row(&mut self, source_id: i32, row: Row<'_>, size: usize) -> Result<Written, DataError> {

@@ -11,6 +11,7 @@ mod file;
 mod leaf;
 mod merge;
 mod parquet_schema;
+mod readings;
 mod schema;
 mod shred;
 
@@ -52,9 +53,8 @@ pub enum ValueFormat {
     Raw,
     /// Each names its schema, in a prefix or a header.
     SchemaId,
-    /// They follow the subject's latest schema. A header that names another one takes precedence. So does a prefix, but only
-    /// if the whole value does not fit the latest schema, because Avro data can look like a prefix. After that, the
-    /// subject's earlier Avro versions are tried.
+    /// They follow the subject's latest schema, or else another of its Avro versions, or else the schema in their prefix.
+    /// A value gets no columns if two of those read it differently. A header that names a schema takes precedence.
     LatestSchema,
 }
 
@@ -64,9 +64,9 @@ pub trait SchemaLookup {
     /// `kafka_error`.
     fn source(&self, id: Option<SchemaIdentifier>) -> Result<(i32, SchemaSource), String>;
 
-    /// The ids of up to `limit` Avro versions of the subject before its latest, newest first. Unlike the other formats, Avro
-    /// can be read only with the version that wrote it.
-    fn earlier_avro_ids(&self, limit: usize) -> Vec<i32>;
+    /// The ids of the subject's Avro versions besides its latest, newest first and including the soft-deleted ones. Unlike the
+    /// other formats, Avro can be read only with the version that wrote it.
+    fn other_avro_ids(&self) -> Vec<i32>;
 }
 
 /// What a manifest says about one column of a file.

@@ -93,11 +93,14 @@ impl SchemaLookup for TopicSchemas {
         Ok((version.id, source))
     }
 
-    fn earlier_avro_ids(&self, limit: usize) -> Vec<i32> {
+    fn other_avro_ids(&self) -> Vec<i32> {
         let subject = RecordPart::Value.subject(self.topic.as_str());
-        let earlier = self.registry.versions_of(&subject, false).rev().skip(1);
-        let avro = earlier.filter(|version| version.definition.schema_type == SchemaType::Avro);
-        avro.map(|version| version.id).take(limit).collect()
+        let latest = self.registry.versions_of(&subject, false).next_back();
+        let avro = self.registry.versions_of(&subject, true).rev();
+        let avro = avro.filter(|version| version.definition.schema_type == SchemaType::Avro);
+        avro.map(|version| version.id)
+            .filter(|&id| latest.is_none_or(|latest| latest.id != id))
+            .collect()
     }
 }
 
