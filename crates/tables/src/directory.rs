@@ -46,33 +46,47 @@ impl From<ReadError> for String {
     }
 }
 
+/// Reads the object `key`, which is the file `name` or its copy, and checks it against that name.
+async fn read_intact(host: &dyn TableHost, name: FileName, key: &str) -> Result<Bytes, ReadError> {
+    let contents = host.read_file(key, READ_BYTES).await.map_err(ReadError::Store)?;
+    let contents = contents.filter(|contents| name.matches(contents));
+    contents.ok_or_else(|| ReadError::Lost(host.url(key)))
+}
+
+/// Reads the object `key`, or else restores it from `other`. A store error also counts, because a bad sector causes one.
+async fn read_or_restore(
+    host: &dyn TableHost,
+    name: FileName,
+    key: &str,
+    other: &str,
+) -> Result<Bytes, ReadError> {
+    let error = match read_intact(host, name, key).await {
+        Ok(contents) => return Ok(contents),
+        Err(error) => error,
+    };
+    let contents = match read_intact(host, name, other).await {
+        Err(ReadError::Lost(_)) => return Err(error),
+        read => read?,
+    };
+    host.write_file(key, contents.clone())
+        .await
+        .map_err(ReadError::Store)?;
+    tracing::warn!(
+        file = host.url(key),
+        "restored a missing, damaged or unreadable file of an Iceberg table from its other copy"
+    );
+    Ok(contents)
+}
+
 /// Reads a file of the table in `directory`, and checks it against its name. Only the last part of `path` counts, so a
 /// table can be read after its store has moved. A lost file is restored from its copy.
 async fn read_file(host: &dyn TableHost, directory: &str, path: &str) -> Result<Bytes, ReadError> {
     let name = FileName::parse(path).ok_or_else(|| ReadError::Lost(path.to_owned()))?;
     let key = name.within(directory);
-    for source in [Some(key.clone()), name.copy_within(directory)]
-        .into_iter()
-        .flatten()
-    {
-        let contents = host
-            .read_file(&source, READ_BYTES)
-            .await
-            .map_err(ReadError::Store)?;
-        if let Some(contents) = contents.filter(|contents| name.matches(contents)) {
-            if source != key {
-                host.write_file(&key, contents.clone())
-                    .await
-                    .map_err(ReadError::Store)?;
-                tracing::warn!(
-                    file = host.url(&key),
-                    "restored a missing or damaged file of an Iceberg table from its copy"
-                );
-            }
-            return Ok(contents);
-        }
+    match name.copy_within(directory) {
+        Some(copy) => read_or_restore(host, name, &key, &copy).await,
+        None => read_intact(host, name, &key).await,
     }
-    Err(ReadError::Lost(host.url(&key)))
 }
 
 /// Returns the contents of the metadata file that `pointer` names.
@@ -97,6 +111,16 @@ impl TableDirectory<'_> {
         read_file(self.host, &self.pointer.directory, path).await
     }
 
+    /// Restores the copy of a file, if it should have one. Nothing else reads a copy before it is needed.
+    pub(crate) async fn check_copy(self, key: &str) -> Result<(), ReadError> {
+        if let Some(name) = FileName::parse(key)
+            && let Some(copy) = name.copy_within(&self.pointer.directory)
+        {
+            read_or_restore(self.host, name, &copy, key).await?;
+        }
+        Ok(())
+    }
+
     async fn parse<T>(self, path: &str, parse: fn(&[u8]) -> Option<T>) -> Result<T, ReadError> {
         parse(&self.read(path).await?).ok_or_else(|| ReadError::Lost(path.to_owned()))
     }
@@ -117,8 +141,8 @@ impl TableDirectory<'_> {
         let directory = &self.pointer.directory;
         let keys = self.host.list_files(directory).await?.into_iter();
         let names = keys.filter_map(|key| {
-            let key = key.strip_suffix(COPY_ENDING).unwrap_or(&key);
-            FileName::parse(key).filter(|name| name.within(directory) == key)
+            let name = FileName::parse(key.strip_suffix(COPY_ENDING).unwrap_or(&key))?;
+            (name.within(directory) == key || name.copy_within(directory) == Some(key)).then_some(name)
         });
         Ok(names.collect())
     }

@@ -73,6 +73,9 @@ impl Sweeper {
         if let Some(current) = snapshots.next() {
             add_files(directory, current, &mut used).await?;
         }
+        for key in &used {
+            directory.check_copy(key).await?;
+        }
         if let Some(missing) = used.difference(&stored).next() {
             return Err(ReadError::Lost(directory.host.url(missing)));
         }

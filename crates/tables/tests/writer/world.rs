@@ -50,6 +50,8 @@ pub(crate) struct Log {
 pub(crate) struct State {
     pub(crate) logs: Vec<Log>,
     pub(crate) files: BTreeMap<String, Bytes>,
+    /// The key of a file whose reads fail until it is written again.
+    pub(crate) unreadable: Option<String>,
     pub(crate) url: String,
     pub(crate) writes: usize,
     pub(crate) written_data_bytes: usize,
@@ -91,6 +93,7 @@ impl World {
         let state = State {
             logs: (0..partitions).map(|_| Log::default()).collect(),
             files: BTreeMap::new(),
+            unreadable: None,
             url: "s3://bucket".to_owned(),
             writes: 0,
             written_data_bytes: 0,
@@ -378,7 +381,13 @@ impl TableHost for World {
 
     fn read_file<'a>(&'a self, key: &'a str, _: u64) -> HostFuture<'a, Option<Bytes>> {
         let key = key.to_owned();
-        Box::pin(self.request(move |world| Ok(world.state.lock().files.get(&key).cloned())))
+        Box::pin(self.request(move |world| {
+            let state = world.state.lock();
+            if state.unreadable.as_ref() == Some(&key) {
+                return Err("input/output error".to_owned());
+            }
+            Ok(state.files.get(&key).cloned())
+        }))
     }
 
     fn list_files<'a>(&'a self, directory: &'a str) -> HostFuture<'a, Vec<String>> {
@@ -401,6 +410,7 @@ impl TableHost for World {
             let mut state = world.state.lock();
             state.writes += 1;
             state.written_data_bytes += if key.contains("/data/") { bytes.len() } else { 0 };
+            state.unreadable.take_if(|unreadable| *unreadable == key);
             state.files.insert(key, bytes);
             Ok(())
         }))
