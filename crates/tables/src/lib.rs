@@ -24,4 +24,5 @@ mod writers;
 pub use directory::read_metadata_file;
 pub use host::{Computation, HostFuture, PartitionRead, ReadBatch, TableHost};
 pub use maintenance::drop_lost_files;
+pub use status::check_complete;
 pub use writers::{TableWriters, has_table};

@@ -6,9 +6,12 @@ use std::time::Duration;
 
 use metadata::Topic;
 use metadata::tiering::TablePointer;
+use protocol::TopicId;
 use tokio::time::Instant;
 
+use crate::directory::TableDirectory;
 use crate::host::TableHost;
+use crate::progress::Progress;
 use crate::version::TableVersion;
 
 /// A committed version.
@@ -43,6 +46,41 @@ pub(crate) async fn topic_offsets(
         }
     }
     (logs, error)
+}
+
+/// Fails with the reason unless the topic's committed table has all of `offsets`, which are those of each partition in order.
+/// It reads the store, so it works on any broker, and also while the table has no writer.
+pub async fn check_complete(
+    host: &dyn TableHost,
+    topic: TopicId,
+    offsets: impl Future<Output = Vec<Result<Range<i64>, String>>>,
+) -> Result<(), String> {
+    let pointer = host.image().tiering.tables.get(&topic).cloned();
+    let progress = match pointer.as_deref().filter(|pointer| pointer.sequence > 0) {
+        Some(pointer) => {
+            TableDirectory { host, topic, pointer }
+                .load(&pointer.metadata_file)
+                .await?
+                .progress
+        }
+        None => Progress::new(topic),
+    };
+    // The offsets are looked up last, so that a producer has the least time to add more.
+    let mut logs = Vec::new();
+    for (index, offsets) in (0..).zip(offsets.await) {
+        logs.push((
+            index,
+            offsets.map_err(|why| format!("cannot find the offsets of partition {index}: {why}"))?,
+        ));
+    }
+    let lacking = progress.lacking(&logs).next();
+    lacking.map_or(Ok(()), |(partition, offsets)| {
+        Err(format!(
+            "it lacks offsets {} to {} of partition {partition}",
+            offsets.start,
+            offsets.end - 1
+        ))
+    })
 }
 
 impl WriterStatus {

@@ -3,7 +3,8 @@
 import json
 
 import pytest
-from confluent_kafka import Producer
+from confluent_kafka import KafkaError, KafkaException, Producer
+from confluent_kafka.admin import AdminClient
 
 from support.waiting import TIMEOUT, wait_for
 from tables.engines import FAST, Engine
@@ -82,7 +83,8 @@ class TestTables:
 
         def reported(kind):
             report = json.loads(lake.ottla("doctor", "--json", "--interval=1", check=False).stdout)
-            assert report["unchecked"] == []
+            # A problem can appear between the doctor's two looks.
+            assert [found for found in report["unchecked"] if "seen only once" not in found["reason"]] == []
             return [found["problem"] for found in report[kind] if (found["check"], found["subject"]) == ("table", "topic gaps")]
 
         assert reported("findings") == []
@@ -102,3 +104,18 @@ class TestTables:
         wait_for("a new table", lambda: lake.table("gaps").get("location") not in (None, first["location"]))
         rebuilt = lake.wait_for_table("gaps", 8)
         assert (rebuilt["rows"], rebuilt["differences"]) == (8, [])
+
+    def test_no_client_deletes_a_topic_whose_kept_table_is_incomplete(self, lake):
+        # The table waits for a schema, so it stays behind.
+        lake.ottla("topics", "create", "kept", "--config=ottla.iceberg.mode=value_schema_latest", "--config=ottla.iceberg.delete=false")
+        producer, admin = Producer(lake.client), AdminClient(lake.client)
+        producer.produce("kept", b"last", partition=0)
+        assert producer.flush(TIMEOUT) == 0
+        wait_for("the writer to see the record", lambda: lake.table("kept").get("lag_offsets") == 1)
+        with pytest.raises(KafkaException) as refusal:
+            admin.delete_topics(["kept"])["kept"].result(TIMEOUT)
+        assert refusal.value.args[0].code() == KafkaError.POLICY_VIOLATION
+        assert "lacks offsets 0 to 0 of partition 0" in lake.fails("topics", "delete", "kept")
+        lake.alter("kept", "ottla.iceberg.mode=key_value")
+        lake.wait_for_table("kept", 1)
+        admin.delete_topics(["kept"])["kept"].result(TIMEOUT)

@@ -388,25 +388,6 @@ async fn drop_lost_files(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Fails if deleting one of `topics` would leave behind a table that lacks its last records.
-pub(super) async fn check_complete(
-    client: &mut AuthenticatedAdminClient,
-    topics: &[String],
-) -> anyhow::Result<()> {
-    for topic in topics {
-        // The topic may have no table, and the deletion reports any other problem.
-        if let Ok((table, _)) = look_up(client, topic).await {
-            ensure!(
-                !table.outlives_topic || table.mode == DISABLED || table.lag_offsets == Some(0),
-                "nothing was deleted: the table of topic {topic} is kept after the topic, and is not up to date ({}). Repeat \
-                 this once `ottla tables describe` shows that it is, or set ottla.iceberg.mode=disabled to keep it as it is",
-                lag(&table)
-            );
-        }
-    }
-    Ok(())
-}
-
 /// The table's line in `ottla topics describe`.
 pub(super) fn summary(table: &TableStatus) -> String {
     let contents = table.contents.as_ref();

@@ -236,7 +236,6 @@ impl TopicsArgs {
                 Ok(code)
             })?,
             TopicsCommand::Delete { names, purge } => self.target.run(async |mut client| {
-                super::tables::check_complete(&mut client, &names).await?;
                 let request = AdminDeleteTopicsRequest {
                     names,
                     timeout_ms: None,

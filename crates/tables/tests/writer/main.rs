@@ -243,6 +243,67 @@ async fn an_idle_table_survives_a_lost_or_damaged_metadata_file_with_or_without_
 }
 
 #[tokio::test(start_paused = true)]
+async fn either_copy_of_a_metadata_file_restores_the_other() {
+    for ending in [
+        ".json",
+        ".json.copy",
+        ".list.avro.copy",
+        ".open.avro",
+        ".open.avro.copy",
+    ] {
+        for fault in ["missing", "damaged", "unreadable"] {
+            let world = quick_world(1, 1, "0");
+            let broker = world.start_broker();
+            commit_records(&world, 2).await;
+            advance(10).await;
+            drop(broker);
+            let files = world.state.lock().files.clone();
+            let key = files.keys().rfind(|key| key.ends_with(ending)).unwrap().clone();
+            match fault {
+                "missing" => drop(world.state.lock().files.remove(&key)),
+                "damaged" => drop(world.state.lock().files.insert(key.clone(), "other".into())),
+                _ => world.state.lock().unreadable = Some(key.clone()),
+            }
+            let broker = world.start_broker();
+            advance(10).await;
+            assert_eq!(broker.status().error, "", "{ending} {fault}");
+            let state = world.state.lock();
+            assert_eq!(
+                (state.files.get(&key), &state.unreadable),
+                (files.get(&key), &None),
+                "{ending} {fault}"
+            );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_table_is_complete_only_with_the_last_record_of_every_partition() {
+    let world = quick_world(1, 2, "0");
+    let topic = Arc::clone(&world.image().topics[&world.topic]);
+    let check = || tables::check_complete(&world, topic.id, world.offsets(&topic));
+    assert_eq!(check().await, Ok(()));
+    world.produce(1, false);
+    assert_eq!(
+        check().await.unwrap_err(),
+        "it lacks offsets 0 to 0 of partition 1"
+    );
+    let broker = world.start_broker();
+    advance(5).await;
+    drop(broker);
+    assert_eq!(check().await, Ok(()));
+    world.state.lock().logs[0].is_offline = true;
+    assert!(check().await.unwrap_err().contains("partition 0"));
+    world.state.lock().logs[0].is_offline = false;
+    world.produce(1, false);
+    world.produce(1, false);
+    assert_eq!(
+        check().await.unwrap_err(),
+        "it lacks offsets 1 to 2 of partition 1"
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_operator_can_give_up_a_lost_data_file_and_keep_the_other_rows() {
     let world = quick_world(1, 1, "0");
     let broker = world.start_broker();
@@ -255,7 +316,9 @@ async fn an_operator_can_give_up_a_lost_data_file_and_keep_the_other_rows() {
         .find(|key| key.contains("/data/"))
         .unwrap()
         .clone();
-    world.state.lock().files.remove(&key);
+    let renamed = world.state.lock().files.remove(&key).unwrap();
+    // No engine would find the file under this name.
+    world.state.lock().files.insert(key + ".copy", renamed);
     advance(60).await;
     assert!(broker.status().error.contains("--only-lost-files"));
     assert_eq!(

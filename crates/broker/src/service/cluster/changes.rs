@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::future::join_all;
 use metadata::configs::{node_keys, node_setting};
 use metadata::{ConfigResource, records};
 use protocol::ApiKey;
@@ -185,6 +186,7 @@ impl CallerScopedBrokerService {
             topic_id: topic.topic_id,
             error: Some(over_quota()),
         }));
+        rejected.extend(self.remove_incomplete_tables(&mut request.topics).await);
         let mut reply = if request.topics.is_empty() && !rejected.is_empty() {
             DeleteTopicsReply::default()
         } else {
@@ -201,6 +203,31 @@ impl CallerScopedBrokerService {
         self.charge_changes(partitions.sum());
         reply.topics.extend(rejected);
         Ok(reply)
+    }
+
+    /// Removes the topics whose deletion would leave an incomplete table behind, and returns their error results.
+    async fn remove_incomplete_tables(&self, topics: &mut Vec<WireTopicRef>) -> Vec<DeletedTopic> {
+        let image = &*self.image();
+        let find = |topic: &WireTopicRef| reference_to(topic).look_up(image).ok();
+        let found: BTreeMap<_, _> = topics
+            .iter()
+            .filter_map(find)
+            .map(|topic| (topic.id, topic))
+            .collect();
+        let checks: Vec<_> = found
+            .values()
+            .map(|topic| self.check_kept_table(image, topic))
+            .collect();
+        let results: BTreeMap<_, _> = found.keys().copied().zip(join_all(checks).await).collect();
+        remove_rejected_items(topics, |topic| {
+            let topic = find(topic)?;
+            let error = results[&topic.id].as_ref().err()?;
+            Some(DeletedTopic {
+                name: topic.name.to_string(),
+                topic_id: topic.id.to_vec().into(),
+                error: Some(kafka_error(error.code(), error.to_string())),
+            })
+        })
     }
 
     pub async fn create_partitions(

@@ -55,6 +55,39 @@ fn offset_of(answer: &OffsetAnswer) -> Result<i64, String> {
     answer.offset.ok_or_else(why)
 }
 
+impl BrokerTableHost {
+    /// For each partition in order, the offsets that a consumer with this isolation level can read.
+    pub(super) async fn log_offsets(
+        &self,
+        topic: &Topic,
+        isolation: FetchIsolation,
+    ) -> Vec<Result<Range<i64>, String>> {
+        let queries = topic.partitions.keys().flat_map(|index| {
+            [Some(At::Earliest(EarliestOffset {})), None].map(|at| OffsetQuery {
+                topic: topic.name.to_string(),
+                partition: index.get(),
+                at,
+                read_committed: isolation == FetchIsolation::ReadCommitted,
+                ..OffsetQuery::default()
+            })
+        });
+        let (queries, mut answers): (Vec<_>, _) = (queries.collect(), Vec::new());
+        for queries in queries.chunks(2 * QUERIED_PARTITIONS) {
+            let lookup = LeaderOffsetLookup(&self.0);
+            answers.extend(
+                lookup
+                    .find_offsets(queries.to_vec(), ForwardingPolicy::Cluster)
+                    .await,
+            );
+        }
+        let offsets = answers.chunks_exact(2).map(|pair| {
+            let (start, end) = (offset_of(&pair[0])?, offset_of(&pair[1])?);
+            Ok(start..end.max(start))
+        });
+        offsets.collect()
+    }
+}
+
 impl TableHost for BrokerTableHost {
     fn image(&self) -> Arc<ClusterImage> {
         self.0.images.current()
@@ -87,31 +120,7 @@ impl TableHost for BrokerTableHost {
     }
 
     fn offsets<'a>(&'a self, topic: &'a Topic) -> BoxFuture<'a, Vec<Result<Range<i64>, String>>> {
-        Box::pin(async move {
-            let queries = topic.partitions.keys().flat_map(|index| {
-                [Some(At::Earliest(EarliestOffset {})), None].map(|at| OffsetQuery {
-                    topic: topic.name.to_string(),
-                    partition: index.get(),
-                    at,
-                    read_committed: true,
-                    ..OffsetQuery::default()
-                })
-            });
-            let (queries, mut answers): (Vec<_>, _) = (queries.collect(), Vec::new());
-            for queries in queries.chunks(2 * QUERIED_PARTITIONS) {
-                let lookup = LeaderOffsetLookup(&self.0);
-                answers.extend(
-                    lookup
-                        .find_offsets(queries.to_vec(), ForwardingPolicy::Cluster)
-                        .await,
-                );
-            }
-            let offsets = answers.chunks_exact(2).map(|pair| {
-                let (start, end) = (offset_of(&pair[0])?, offset_of(&pair[1])?);
-                Ok(start..end.max(start))
-            });
-            offsets.collect()
-        })
+        Box::pin(self.log_offsets(topic, FetchIsolation::ReadCommitted))
     }
 
     fn oldest_timestamp<'a>(

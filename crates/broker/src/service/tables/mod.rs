@@ -8,12 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use metadata::configs::is_protected_from_deletion;
+use metadata::configs::{TableMode, TableSettings, is_protected_from_deletion};
+use metadata::{ClusterImage, Topic};
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{
     DeleteTableRequest, DeleteTableResponse, DescribeTablesRequest, DescribeTablesResponse,
 };
 use protocol::{BrokerId, ErrorCode, TopicName};
+use replication::FetchIsolation;
 use security::acl::Operation;
 use server::http::{BoundedSeries, MetricFamily, MetricsCollector, RenderedSeries, SeriesBudget};
 use tokio::time::{Instant, timeout};
@@ -24,9 +26,12 @@ use crate::service::{
     AuthorizationGrant, AuthorizedMetadataView, AuthorizedTopic, CallerScopedBrokerService, ForwardingPolicy,
     ServiceError, ServiceResult, fan_out,
 };
+use crate::serving_node::ServingNode;
 
 /// The timeout for another broker's part.
 const TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout for comparing a table with its topic before that is deleted.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The current version of a table.
 #[derive(Clone, Debug)]
@@ -93,6 +98,44 @@ fn authorized_topic<'a>(
 }
 
 impl CallerScopedBrokerService {
+    /// Fails if deleting `topic` would leave behind a table that lacks its last records. The caller may delete the topic.
+    pub(in crate::service) async fn check_kept_table(
+        &self,
+        image: &ClusterImage,
+        topic: &Topic,
+    ) -> ServiceResult<()> {
+        let settings = TableSettings::resolve(image, &topic.name);
+        if !settings.outlives_topic || settings.mode == TableMode::Disabled {
+            return Ok(());
+        }
+        let compared = match self.node(AuthorizationGrant::FREE) {
+            ServingNode::Broker(broker) => {
+                let host = BrokerTableHost(Arc::clone(broker));
+                // An open transaction hides the acknowledged records after it, which the table must also get.
+                let offsets = host.log_offsets(topic, FetchIsolation::ReadUncommitted);
+                let compared = timeout(
+                    COMPARISON_TIMEOUT,
+                    tables::check_complete(&host, topic.id, offsets),
+                );
+                compared
+                    .await
+                    .unwrap_or_else(|_| Err("the store or a leader does not respond".to_owned()))
+            }
+            ServingNode::Controller(_) => {
+                Err("a controller cannot check it, so send the request to a broker".to_owned())
+            }
+        };
+        compared.map_err(|why| {
+            let message = format!(
+                "topic {} has ottla.iceberg.delete=false, and its table may be incomplete: {why}. Stop the producers and \
+                 repeat this once `ottla tables describe` shows that the table is up to date, or set \
+                 ottla.iceberg.mode=disabled to keep it as it is",
+                topic.name
+            );
+            ServiceError::Rejected(ErrorCode::PolicyViolation, message)
+        })
+    }
+
     /// Describes the tables of the topics that the caller may describe, and asks their writers for their state.
     pub async fn describe_tables(
         &self,

@@ -173,6 +173,9 @@ impl CallerScopedBrokerService {
                 }
             }
         }
+        if let Some(holder) = image.topic(name.as_str()).filter(|_| request.replace) {
+            self.check_kept_table(&image, holder).await?;
+        }
         // The ACLs may have changed while the replicas were checked.
         let image = self.committed_image().await?;
         self.check_readers(grant, &image, find(&image, id)?, request.accept_new_readers)?;
