@@ -46,6 +46,15 @@ class Restore(TieringTest):
         new.ottla("tier", "restore", "--topic", "balances", "--as", "latest", "--latest")
         self.assertEqual(new.values("latest")[-1], b"held back")
 
+    def test_a_restore_starts_no_table_and_names_those_that_the_cluster_had(self):
+        old = self.cluster()
+        old.create("orders", [1], TIERED | {"ottla.iceberg.mode": "key_value", "ottla.iceberg.delete": "false"})
+        old.wait_for_backup("orders")
+        new = self.cluster()
+        self.assertIn("set ottla.iceberg.mode for orders: key_value", new.ottla("tier", "restore").stderr)
+        self.assertEqual(new.rows("tables", "list"), [])
+        self.assertEqual(len(old.rows("tables", "list")), 1)
+
     def test_schemas_settings_and_users_come_back_and_no_step_is_repeated(self):
         old = self.cluster(SECURED | {"ottla.tier.backup.users": "true"})
         old.register("orders-value", "cents")

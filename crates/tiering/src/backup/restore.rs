@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use futures::future::try_join_all;
-use metadata::configs::{SCHEMAS_TOPIC, is_tiering_key};
+use metadata::configs::{SCHEMAS_TOPIC, is_tiering_key, topic_keys};
 use metadata::tiering::{READ_ONLY_STORE, TieredTopic, is_inside};
 use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::tier_state_change::Kind;
@@ -363,6 +363,9 @@ impl Backups<'_> {
         if !request.ignore_newer_uploads && existing.is_none() {
             self.check_no_newer_uploads(&topic, &manifests, 0).await?;
         }
+        // A new table would download the whole topic and store it again, also in a rehearsal. It would have the name of the
+        // source's table, but not the rows that the topic no longer has.
+        topic.configs.remove(topic_keys::OTTLA_ICEBERG_MODE.name);
         // Throttles name the source's brokers.
         let configs = topic
             .configs

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use futures::future::join_all;
-use metadata::configs::SCHEMAS_TOPIC;
+use metadata::configs::{SCHEMAS_TOPIC, TableMode, topic_keys};
 use protocol::grpc::v1::{
     ClusterBackup, TierVerifyPosition, VerifyTierBackupRequest, VerifyTierBackupResponse,
 };
@@ -22,6 +22,26 @@ use crate::ownership::last_renewal_ms;
 const REQUEST_TIME: Duration = Duration::from_secs(10);
 /// The number of segments that are read at a time.
 const SEGMENTS_AT_A_TIME: usize = 4;
+
+/// Names the topics that had an Iceberg table, which a restore does not start again.
+fn omitted_tables(backup: &ClusterBackup) -> Option<String> {
+    let key = topic_keys::OTTLA_ICEBERG_MODE.name;
+    let tables = backup
+        .topics
+        .iter()
+        .filter(|topic| !topic.deleted)
+        .filter_map(|topic| {
+            let mode = topic.configs.get(key)?.trim();
+            (mode != TableMode::Disabled.name()).then(|| format!("{}: {mode}", topic.name))
+        });
+    let tables: Vec<_> = tables.collect();
+    (!tables.is_empty()).then(|| {
+        format!(
+            "Iceberg tables (to build new ones after a restore, set {key} for {})",
+            tables.join(", ")
+        )
+    })
+}
 
 impl Backups<'_> {
     /// Checks a part of a backup. It only reads.
@@ -89,7 +109,12 @@ impl Backups<'_> {
             cut,
             cut_ms,
             alive_ms,
-            omitted: backup.omitted.clone(),
+            omitted: backup
+                .omitted
+                .iter()
+                .cloned()
+                .chain(omitted_tables(backup))
+                .collect(),
             ..VerifyTierBackupResponse::default()
         })
     }
