@@ -88,22 +88,29 @@ fn invalid<T>(why: impl Into<String>) -> Result<T, StoreSettingsError> {
     Err(StoreSettingsError(why.into()))
 }
 
+/// The host of an Azure account's Data Lake endpoint, if the settings name the account and it is not on an emulator.
+fn data_lake_host(cloud: &CloudBucket) -> Option<String> {
+    let Some(endpoint) = &cloud.endpoint else {
+        return (!cloud.key_id.is_empty()).then(|| format!("{}.dfs.core.windows.net", cloud.key_id));
+    };
+    let endpoint = reqwest::Url::parse(endpoint).ok()?;
+    let (account, domain) = endpoint.host_str()?.split_once(".blob.core.")?;
+    Some(format!("{account}.dfs.core.{domain}"))
+}
+
 impl StoreSettings {
-    /// The store's URL in the form that query engines know. That of Azure's own service has the account's name.
+    /// The store's URL in the form that query engines know. Iceberg's Java library has no `az://`, and needs the host of an
+    /// Azure account.
     pub(crate) fn engine_url(&self) -> String {
         match &self.location {
             StoreLocation::Folder(_) if self.url.starts_with('/') => format!("file://{}", self.url),
-            StoreLocation::Cloud(cloud)
-                if cloud.provider == Provider::Azure
-                    && cloud.endpoint.is_none()
-                    && !cloud.key_id.is_empty() =>
-            {
-                let url = format!(
-                    "abfss://{}@{}.dfs.core.windows.net/{}",
-                    cloud.bucket, cloud.key_id, cloud.prefix
-                );
-                url.trim_end_matches('/').to_owned()
-            }
+            StoreLocation::Cloud(cloud) if cloud.provider == Provider::Azure => match data_lake_host(cloud) {
+                Some(host) => {
+                    let url = format!("abfss://{}@{host}/{}", cloud.bucket, cloud.prefix);
+                    url.trim_end_matches('/').to_owned()
+                }
+                None => self.url.clone(),
+            },
             _ => self.url.clone(),
         }
     }
@@ -324,6 +331,43 @@ mod tests {
         assert_eq!(parse(&[(URL, " ")]), Ok(None));
         let off = ("remote.log.storage.system.enable", "FALSE");
         assert_eq!(parse(&[(URL, "/mnt/tier"), off]), Ok(None));
+    }
+
+    #[test]
+    fn engines_get_an_azure_store_as_container_at_account() {
+        let engine_url = |url, keys: &[_]| {
+            parse(&[&[(URL, url)], keys].concat())
+                .unwrap()
+                .unwrap()
+                .engine_url()
+        };
+        let (key, file) = (
+            [(KEY_ID, "acme"), (SECRET, "secret")],
+            (CREDENTIALS_FILE, "/credentials"),
+        );
+        assert_eq!(
+            engine_url("az://lake/a/b/", &key),
+            "abfss://lake@acme.dfs.core.windows.net/a/b"
+        );
+        assert_eq!(
+            engine_url("az://lake", &[key[0], (INSTANCE, "true")]),
+            "abfss://lake@acme.dfs.core.windows.net"
+        );
+        assert_eq!(
+            engine_url(
+                "az://lake/a",
+                &[file, (ENDPOINT, "https://acme.blob.core.usgovcloudapi.net/")]
+            ),
+            "abfss://lake@acme.dfs.core.usgovcloudapi.net/a"
+        );
+        assert_eq!(engine_url("az://lake/a", &[file]), "az://lake/a");
+        let emulator = (ENDPOINT, "http://127.0.0.1:1/acme");
+        assert_eq!(
+            engine_url("az://lake/a", &[key[0], key[1], emulator]),
+            "az://lake/a"
+        );
+        assert_eq!(engine_url("s3://lake/a/", &key), "s3://lake/a");
+        assert_eq!(engine_url("/mnt/tier/", &[]), "file:///mnt/tier");
     }
 
     #[test]
