@@ -3,7 +3,8 @@
 //! Small appends to several logs of a directory share a [group commit](group_commit) to its [journal](crate::journal).
 //! All other requests get a direct flush of the log's own files, on one of a few threads. Requests that arrive while a
 //! log is being flushed are collected, and the next flush completes all of them. A log has at most one direct flush
-//! running and one queued, regardless of the number of requests.
+//! running and one queued, regardless of the number of requests. The same threads write the buffers for which a commit
+//! thread has no time.
 
 mod group_commit;
 mod pacing;
@@ -93,6 +94,7 @@ struct FlusherInner {
 struct FlusherState {
     /// Logs with a flush to begin, in the order of their requests.
     queue: VecDeque<FlushQueueLogId>,
+    /// The logs that are in `queue` or are being flushed.
     logs: HashMap<FlushQueueLogId, FlushRequests>,
     shut_down: bool,
 }
@@ -104,10 +106,9 @@ struct FlushQueueLogId(usize);
 struct FlushRequests {
     log: Arc<Log>,
     listeners: Vec<Arc<dyn FlushListener>>,
-    running: bool,
 }
 
-/// A flush to run and its listeners.
+/// A flush to run and its listeners. Without listeners, it only writes the log's buffer.
 struct FlushJob {
     key: FlushQueueLogId,
     log: Arc<Log>,
@@ -208,9 +209,20 @@ impl Drop for Flusher {
 }
 
 impl FlusherState {
+    /// Returns the listeners of the log's next job. A log whose job is running is queued again when that has ended.
+    fn schedule(&mut self, log: Arc<Log>, wake: &Condvar) -> &mut Vec<Arc<dyn FlushListener>> {
+        let key = FlushQueueLogId(log.serial);
+        let requests = self.logs.entry(key).or_insert_with(|| {
+            self.queue.push_back(key);
+            wake.notify_one();
+            let listeners = Vec::new();
+            FlushRequests { log, listeners }
+        });
+        &mut requests.listeners
+    }
+
     fn begin(&mut self, key: FlushQueueLogId) -> FlushJob {
         let requests = self.logs.get_mut(&key).expect("a queued log has requests");
-        requests.running = true;
         FlushJob {
             key,
             log: Arc::clone(&requests.log),
@@ -235,26 +247,16 @@ impl FlusherInner {
             return;
         }
         for FlushRequest { log, listener } in requests {
-            let key = FlushQueueLogId(log.serial);
-            let waiting = state.logs.entry(key).or_insert_with(|| FlushRequests {
-                log,
-                listeners: Vec::with_capacity(1),
-                running: false,
-            });
-            let is_first = waiting.listeners.is_empty();
-            if !waiting
-                .listeners
-                .iter()
-                .any(|other| Arc::ptr_eq(other, &listener))
-            {
-                waiting.listeners.push(listener);
-            }
-            // A log whose flush is running is queued again when that has ended.
-            if is_first && !waiting.running {
-                state.queue.push_back(key);
-                self.wake.notify_one();
+            let waiting = state.schedule(log, &self.wake);
+            if !waiting.iter().any(|other| Arc::ptr_eq(other, &listener)) {
+                waiting.push(listener);
             }
         }
+    }
+
+    /// Queues a write of the log's buffer, unless the log already has a job. A flush writes the buffer too.
+    fn enqueue_write(&self, log: Arc<Log>) {
+        self.state.lock().schedule(log, &self.wake);
     }
 
     fn in_group_scope(&self, notify: &mut dyn FnMut()) {
@@ -269,6 +271,10 @@ impl FlusherInner {
     }
 
     fn flush(&self, FlushJob { key, log, listeners }: FlushJob) {
+        if listeners.is_empty() {
+            log.write_buffered();
+            return self.ended(key);
+        }
         let began = Instant::now();
         let result = log.flush().map_err(|error| FlushFailed::Storage(Arc::new(error)));
         FLUSH_SECONDS.record(began.elapsed());
@@ -302,8 +308,7 @@ impl FlusherInner {
 
     fn ended(&self, key: FlushQueueLogId) {
         let mut state = self.state.lock();
-        let requests = state.logs.get_mut(&key).expect("a running log has requests");
-        requests.running = false;
+        let requests = state.logs.get(&key).expect("a running log has requests");
         if requests.listeners.is_empty() {
             state.logs.remove(&key);
             if state.shut_down && state.logs.is_empty() {
