@@ -112,6 +112,27 @@ fn after_a_restart_bytes_are_verified_before_a_zero_copy_send() {
 }
 
 #[test]
+fn older_intact_batches_are_sent_from_their_file_and_damaged_ones_are_not() {
+    for damaged in [None, Some(0), Some(1), Some(2)] {
+        let Some(test) = filled() else { return };
+        let stored = read(&test, 0).bytes;
+        test.close(true).expect("closed");
+        let (test, _) = test.reopen(clean(0));
+        let (log, batch_len) = (Arc::new(test.log), stored.len() / 3);
+        if let Some(index) = damaged {
+            let position = (index * batch_len + 50_000) as u64;
+            first_segment(&log)
+                .write_all_at(b"rot", position)
+                .expect("damaged");
+        }
+        let records = cached(&log, ALL).map(|(records, _)| records);
+        assert_eq!(matches!(records, Some(Records::File(_))), damaged.is_none());
+        let intact = &stored[..damaged.unwrap_or(3) * batch_len];
+        assert!(records.map(sent).unwrap_or_default() == intact, "{damaged:?}");
+    }
+}
+
+#[test]
 fn concurrently_truncated_bytes_are_neither_found_nor_sent() {
     let Some(test) = filled() else { return };
     let log = Arc::new(test.log);

@@ -9,7 +9,7 @@ use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
 use protocol::{
     Offset,
-    batch::{BatchHeader, HEADER_LEN},
+    batch::{BatchHeader, HEADER_LEN, verify_crc},
 };
 
 use super::{
@@ -130,8 +130,8 @@ impl PreparedLogRead {
             .filter(|_| self.is_current())
     }
 
-    /// Finds the byte range of the requested batches for a zero-copy send, if their checksums were verified recently.
-    /// It reads only their headers, which also shows that their pages are cached.
+    /// Finds the byte range of the requested batches for a zero-copy send. Of batches whose checksums were verified
+    /// recently, it reads only the headers, which also shows that their pages are cached.
     fn locate(&self, file: &File) -> Option<(Records, Offset)> {
         if self.size() < FILE_BYTES_MIN {
             return None;
@@ -145,6 +145,7 @@ impl PreparedLogRead {
             .end(self.version(), start, Instant::now());
         let (mut bytes, mut next, mut headers) = (start..start, request.from, 0);
         let (mut has_transactions, mut expected, mut ends_after_gap) = (false, self.first, false);
+        let mut unverified: Vec<Range<u64>> = Vec::new();
         let epochs = self.log.epochs.try_read()?;
         let limits = self.limits(&epochs);
         let written = self.segment.written_size().min(self.bytes.end);
@@ -163,7 +164,10 @@ impl PreparedLogRead {
                 break;
             }
             if end > verified {
-                return None;
+                if end - verified > COPY_BYTES_MAX as u64 {
+                    return None;
+                }
+                unverified.push(bytes.end..end);
             }
             ends_after_gap = limits.check(&header, expected).ok()?;
             expected = FirstBatch::Follows(header.next_offset());
@@ -175,6 +179,7 @@ impl PreparedLogRead {
                 bytes.start = end;
             }
         }
+        drop(epochs);
         if bytes.is_empty()
             || !self
                 .log
@@ -183,6 +188,7 @@ impl PreparedLogRead {
         {
             return None;
         }
+        self.verify(file, &unverified)?;
         self.note_end(next, bytes.end);
         *self.no_transactions_until.lock() = (!has_transactions).then_some(next);
         let range = FileRange {
@@ -193,6 +199,23 @@ impl PreparedLogRead {
             bytes,
         };
         Some((Records::File(range), next))
+    }
+
+    /// Verifies the checksums of consecutive batches. They share one buffer, which stays in the CPU's cache.
+    fn verify(&self, file: &File, batches: &[Range<u64>]) -> Option<()> {
+        let (Some(first), Some(last)) = (batches.first(), batches.last()) else {
+            return Some(());
+        };
+        let len = |batch: &Range<u64>| (batch.end - batch.start) as usize;
+        let mut buffer = vec![0; batches.iter().map(len).max()?];
+        for batch in batches {
+            let buffer = &mut buffer[..len(batch)];
+            self.read(file, batch.start, buffer)?;
+            verify_crc(buffer).ok()?;
+        }
+        self.log
+            .note_verified(&self.segment, self.generation, first.start..last.end);
+        Some(())
     }
 
     fn limits<'a>(&'a self, epochs: &'a EpochCache) -> BatchSelectionLimits<'a> {
