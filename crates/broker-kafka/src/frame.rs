@@ -93,6 +93,8 @@ pub(crate) struct FrameDecoder {
     is_announced: bool,
     /// The number of buffer bytes that may be allocated before the data arrives.
     read_ahead: usize,
+    /// The room that an empty buffer needs for the next requests, if they are like the previous one.
+    expected: usize,
 }
 
 impl FrameDecoder {
@@ -102,6 +104,7 @@ impl FrameDecoder {
             bounds: FrameSizeLimits::requests(limit),
             is_announced: false,
             read_ahead: READ_AHEAD,
+            expected: 0,
         }
     }
 
@@ -117,6 +120,8 @@ impl Decoder for FrameDecoder {
 
     fn decode(&mut self, buffer: &mut BytesMut) -> Result<Option<DecodedFrame>, FrameError> {
         let Some(prefix) = buffer.first_chunk::<4>() else {
+            // A frame that reached the buffer's end would need a second read, and a copy of its first part.
+            buffer.reserve(self.expected);
             return Ok(None);
         };
         let length = i32::from_be_bytes(*prefix);
@@ -138,6 +143,11 @@ impl Decoder for FrameDecoder {
         buffer.advance(4);
         let frame = buffer.split_to(size).freeze();
         self.read_ahead = size.clamp(READ_AHEAD, READ_AHEAD_PROVED);
+        self.expected = if size < READ_AHEAD {
+            READ_AHEAD.min(3 * size)
+        } else {
+            0
+        };
         // Move the bytes after a large frame to a new buffer. Otherwise the connection would keep the large allocation
         // for as long as it is open. At most a quarter of the frame's size is copied.
         if size > READ_AHEAD && buffer.len() < size / 4 {
@@ -218,6 +228,19 @@ mod tests {
         assert_eq!(&buffer[..], b"\0\0");
         assert!(buffer.capacity() < 1000, "{}", buffer.capacity());
         assert!(frame.try_into_mut().is_ok(), "nobody else holds its memory");
+    }
+
+    #[test]
+    fn the_next_batch_of_a_java_producer_fits_in_one_read() {
+        const SIZE: usize = (16 << 10) + 100;
+        let (mut decoder, mut buffer) = (FrameDecoder::new(1 << 20), BytesMut::new());
+        for _ in 0..10 {
+            buffer.extend_from_slice(&(SIZE as i32).to_be_bytes());
+            buffer.resize(4 + SIZE, 0);
+            assert!(decoder.decode(&mut buffer).expect("whole").is_some());
+            assert!(decoder.decode(&mut buffer).expect("empty").is_none());
+            assert!((4 + SIZE..=2 * READ_AHEAD).contains(&buffer.capacity()));
+        }
     }
 
     #[test]

@@ -6,8 +6,9 @@
 
 use std::cell::RefCell;
 use std::future::poll_fn;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
 
 use smallvec::SmallVec;
 use storage::FlushRequest;
@@ -24,6 +25,7 @@ thread_local! {
 #[derive(Default)]
 struct DeferredAppendsAndWakeUps {
     wake_ups: SmallVec<[Arc<Notify>; 4]>,
+    tasks: SmallVec<[Waker; 4]>,
     appends: Vec<AppendGroup>,
     flushes: SmallVec<[Arc<Partition>; 16]>,
 }
@@ -39,6 +41,7 @@ impl Drop for DeferredWorkScopeGuard {
         for notify in pending.wake_ups {
             notify.notify_one();
         }
+        pending.tasks.into_iter().for_each(Waker::wake);
         pending.appends.into_iter().for_each(AppendGroup::start);
         request_flushes(&pending.flushes);
     }
@@ -78,6 +81,34 @@ pub fn notify_after_hand_offs(notify: &Arc<Notify>) {
     if !is_deferred {
         notify.notify_one();
     }
+}
+
+/// Wakes a task at the end of the waking thread's scope.
+struct DeferredWaker(Waker);
+
+impl Wake for DeferredWaker {
+    fn wake(self: Arc<Self>) {
+        // A runtime that shuts down may drop a sender after the thread's locals.
+        let is_deferred = PENDING.try_with(|pending| {
+            let mut pending = pending.borrow_mut();
+            pending.as_mut().map(|pending| pending.tasks.push(self.0.clone()))
+        });
+        if !matches!(is_deferred, Ok(Some(()))) {
+            self.0.wake_by_ref();
+        }
+    }
+}
+
+/// Awaits `future`. If a [`merge_hand_offs`] scope completes it, the task is woken only when that scope ends. It then finds
+/// all the partitions and requests that one group commit has completed, instead of being woken for each.
+pub(crate) async fn wake_after_hand_offs<F: Future + Unpin>(mut future: F) -> F::Output {
+    let mut known: Option<Arc<DeferredWaker>> = None;
+    poll_fn(|context| {
+        known.take_if(|known| !known.0.will_wake(context.waker()));
+        let deferred = known.get_or_insert_with(|| Arc::new(DeferredWaker(context.waker().clone())));
+        Pin::new(&mut future).poll(&mut Context::from_waker(&Waker::from(Arc::clone(deferred))))
+    })
+    .await
 }
 
 /// Starts an append, together with the scope's other appends to the same log directory.
@@ -142,6 +173,36 @@ mod tests {
         assert!(is_notified(&notify));
         notify_after_hand_offs(&notify);
         assert!(is_notified(&notify), "there is no scope");
+    }
+
+    #[test]
+    fn a_task_is_woken_after_the_scope_that_completes_its_future() {
+        struct NotifyingWaker(Notify);
+        impl Wake for NotifyingWaker {
+            fn wake(self: Arc<Self>) {
+                self.0.notify_one();
+            }
+        }
+        for is_in_scope in [true, false] {
+            let (sender, receiver) = tokio::sync::oneshot::channel();
+            let mut waiting = pin!(wake_after_hand_offs(receiver));
+            // Only the latest waker counts.
+            assert!(waiting.as_mut().now_or_never().is_none());
+            let task = Arc::new(NotifyingWaker(Notify::new()));
+            let waker = Waker::from(Arc::clone(&task));
+            let polled = waiting.as_mut().poll(&mut Context::from_waker(&waker));
+            assert!(polled.is_pending());
+            if is_in_scope {
+                merge_hand_offs(|| {
+                    sender.send(7).expect("waiting");
+                    assert!(!is_notified(&task.0));
+                });
+            } else {
+                sender.send(7).expect("waiting");
+            }
+            assert!(is_notified(&task.0));
+            assert_eq!(waiting.now_or_never(), Some(Ok(7)));
+        }
     }
 
     #[test]

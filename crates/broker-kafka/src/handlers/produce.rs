@@ -248,13 +248,20 @@ fn arrive(request: &RequestContext, topics: Vec<TopicProduceData>) -> ProduceTop
 }
 
 async fn append(request: &RequestContext, topics: &mut [ProduceTopicEntry], options: ProduceOptions) {
-    let mut turns = CooperativeYieldBudget::default();
+    let (view, mut turns) = (request.service.view(), CooperativeYieldBudget::default());
     for topic in topics {
+        let mut appender = None;
         for entry in &mut topic.entries {
-            if let Some(produced) = entry.produced(&topic.reference) {
-                let validated = request.service.produce(produced, options, &mut turns).await;
-                entry.validated(request, validated);
-            }
+            let Some(produced) = entry.produced(&topic.reference) else {
+                continue;
+            };
+            turns.take(&produced).await;
+            let resolve = || request.service.produce_to(&view, produced.topic, options);
+            let validated = match appender.get_or_insert_with(resolve) {
+                Ok(appender) => appender.append(produced.partition, produced.records).await,
+                Err(rejection) => Err(rejection.clone()),
+            };
+            entry.validated(request, validated);
         }
     }
 }

@@ -152,29 +152,13 @@ impl ProduceAppender {
         }
     }
 
-    /// Validates `batches`, which must be exactly one batch, and queues it. Batches are appended in the order in which
-    /// these calls complete. A transactional batch is rejected; use [`Self::validate`] for it.
-    pub(crate) async fn begin(
-        &self,
+    /// Checks that clients may write to the topic, and resolves its rules for all of a request's batches.
+    pub(crate) fn for_topic<'a>(
+        &'a self,
         image: &ClusterImage,
-        topic: &Topic,
-        partition: PartitionIndex,
-        batches: Option<Bytes>,
+        topic: &'a Topic,
         producing: AppendOptions,
-    ) -> Result<PendingAppendHandle, AppendError> {
-        let validated = self.validate(image, topic, partition, batches, producing).await?;
-        Ok(validated.append(TransactionVerificationStatus::Inside))
-    }
-
-    /// Validates `batches`, of which there must be one.
-    pub(crate) async fn validate(
-        &self,
-        image: &ClusterImage,
-        topic: &Topic,
-        partition: PartitionIndex,
-        batches: Option<Bytes>,
-        producing: AppendOptions,
-    ) -> Result<ValidatedBatch, AppendError> {
+    ) -> Result<TopicAppender<'a>, AppendError> {
         if topic.name.is_internal() && !producing.internal_topics {
             let why = format!("Cannot append to internal topic {}", topic.name);
             return Err(AppendError::new(ErrorCode::InvalidTopicException, why));
@@ -196,17 +180,52 @@ impl ProduceAppender {
             );
             return Err(AppendError::new(ErrorCode::PolicyViolation, why));
         }
-        let replica = self
+        let defaults = &self.config.node_defaults;
+        Ok(TopicAppender {
+            appender: self,
+            topic,
+            settings: self.topic_settings.get(image, &topic.name, defaults),
+            producing,
+        })
+    }
+}
+
+/// Validates and queues one request's batches for one topic.
+#[derive(Debug)]
+pub struct TopicAppender<'a> {
+    appender: &'a ProduceAppender,
+    topic: &'a Topic,
+    settings: TopicSettings,
+    producing: AppendOptions,
+}
+
+impl TopicAppender<'_> {
+    /// Validates `batches`, which must be exactly one batch without a transaction, and queues it. Batches are appended in
+    /// the order in which these calls complete.
+    pub async fn append(
+        &self,
+        partition: PartitionIndex,
+        batches: Option<Bytes>,
+    ) -> Result<PendingAppendHandle, AppendError> {
+        let validated = self.validate(partition, batches).await?;
+        Ok(validated.append(TransactionVerificationStatus::Inside))
+    }
+
+    /// Validates `batches`, of which there must be one.
+    pub(crate) async fn validate(
+        &self,
+        partition: PartitionIndex,
+        batches: Option<Bytes>,
+    ) -> Result<ValidatedBatch, AppendError> {
+        let (appender, topic, acks) = (self.appender, self.topic, self.producing.acks);
+        let replica = appender
             .replicas
             .partition(TopicPartition::new(topic.id, partition))
             .map_err(|error| AppendError::new(error, format!("{error}: {}-{partition}", topic.name)))?;
         // These checks precede record validation: see `check_produce`.
-        replica.check_produce(producing.acks)?;
+        replica.check_produce(acks)?;
         replica.check_room()?;
-        let settings = self
-            .topic_settings
-            .get(image, &topic.name, &self.config.node_defaults);
-        let rules = self.rules(producing, &settings);
+        let rules = self.rules();
         let Some(batches) = batches.filter(|batches| !batches.is_empty()) else {
             return Err(AppendError::new(
                 ErrorCode::InvalidRecord,
@@ -214,20 +233,20 @@ impl ProduceAppender {
             ));
         };
         let bytes = batches.len() as u64;
-        let valid = self.validator.validate(batches, rules).await?;
-        if settings.schema_validation != [None; 2] {
+        let valid = appender.validator.validate(batches, rules).await?;
+        if self.settings.schema_validation != [None; 2] {
             let schemas = SchemaIdValidator {
-                cache: Arc::clone(&self.schemas),
+                cache: Arc::clone(&appender.schemas),
                 topic: topic.name.clone(),
-                strategies: settings.schema_validation,
+                strategies: self.settings.schema_validation,
             };
-            Box::pin(schemas.validate(&self.validator, &valid.batches)).await?;
+            Box::pin(schemas.validate(&appender.validator, &valid.batches)).await?;
         }
         Ok(ValidatedBatch {
             replica,
             append: ProduceAppendRequest {
                 batches: valid.batches,
-                acks: producing.acks,
+                acks,
                 leader_epoch: None,
                 log_append_time: (rules.timestamp_type == TimestampType::LogAppendTime)
                     .then_some(rules.now_ms),
@@ -238,7 +257,8 @@ impl ProduceAppender {
     }
 
     /// The validation rules for the topic's records.
-    fn rules(&self, producing: AppendOptions, settings: &TopicSettings) -> RecordValidationRules {
+    fn rules(&self) -> RecordValidationRules {
+        let (settings, producing) = (&self.settings, self.producing);
         let millis = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
         RecordValidationRules {
             max_message_bytes: settings.max_message_bytes as usize,
@@ -249,10 +269,10 @@ impl ProduceAppender {
             compression: settings.compression,
             compression_level: settings.compression_level,
             max_decompressed_bytes: settings.max_decompressed_bytes.into(),
-            header_only: self.config.batch_validation_header_only,
+            header_only: self.appender.config.batch_validation_header_only,
             zstd: producing.zstd,
             transactional: producing.transactional,
-            now_ms: self.clock.stamp_ms(),
+            now_ms: self.appender.clock.stamp_ms(),
         }
     }
 }

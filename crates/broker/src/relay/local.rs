@@ -39,10 +39,8 @@ pub async fn append(
         internal_topics: false,
         transactional: false,
     };
-    let mut ticket = broker
-        .appender
-        .begin(&image, topic, tp.partition, Some(batch), producing)
-        .await?;
+    let appender = broker.appender.for_topic(&image, topic, producing)?;
+    let mut ticket = appender.append(tp.partition, Some(batch)).await?;
     let result = match acks {
         Acks::None => ticket.appended().await?,
         Acks::Leader | Acks::All => ticket.committed(deadline).await?,

@@ -17,6 +17,7 @@ use super::{ActionsAfterUnlock, Partition, tail::TailCacheEntry};
 use crate::{
     PartitionAppendError, PartitionState, RoleError,
     disk::SerialExecutorClaim,
+    hand_off::wake_after_hand_offs,
     metric_names,
     waiters::{AppendResult, AppendResultSender, CompletedProduceResponse},
 };
@@ -88,7 +89,10 @@ impl PendingAppendHandle {
         self.not_queued().map_or(Ok(()), Err)?;
         // The partitions of a request usually complete together, so only the first needs a timer.
         let response = match self.done.try_recv() {
-            Err(TryRecvError::Empty) => timeout_at(deadline, self.done).await.ok().and_then(Result::ok),
+            Err(TryRecvError::Empty) => {
+                let response = timeout_at(deadline, wake_after_hand_offs(self.done)).await;
+                response.ok().and_then(Result::ok)
+            }
             finished => finished.ok(),
         };
         response.unwrap_or(Err(PartitionAppendError::TimedOut))
@@ -102,15 +106,25 @@ struct AppendJob {
     done: AppendResultSender,
 }
 
+/// The result of an append, or its job if that would block.
+type AppendAttempt = ControlFlow<Result<AppendResult, PartitionAppendError>, AppendJob>;
+
+/// The leadership under which an append was admitted. It holds while the partition's serial executor is claimed.
+#[derive(Clone, Copy)]
+struct Admission {
+    epoch: LeaderEpoch,
+    has_followers: bool,
+}
+
 impl Partition {
-    /// Checks that a request may be appended now, and returns the leader epoch.
+    /// Checks that a request may be appended now.
     fn admit(
         &self,
-        state: &PartitionState,
         origin: AppendOrigin,
         acks: Acks,
         leader_epoch: Option<LeaderEpoch>,
-    ) -> Result<LeaderEpoch, PartitionAppendError> {
+    ) -> Result<Admission, PartitionAppendError> {
+        let state = &self.core.lock().state;
         let epoch = state.check_append(leader_epoch)?;
         state.check_writable(origin)?;
         if self.may_be_behind_store() {
@@ -119,7 +133,8 @@ impl Partition {
         if acks == Acks::All && state.is_under_min_isr() {
             return Err(PartitionAppendError::NotEnoughReplicas);
         }
-        Ok(epoch)
+        let has_followers = state.leader().is_ok_and(|leader| leader.replicas().len() > 1);
+        Ok(Admission { epoch, has_followers })
     }
 
     /// Checks that an append would be admitted now. Call it before validating the records, as Kafka does. A producer
@@ -127,8 +142,7 @@ impl Partition {
     /// epoch, and the retry of the earlier batch would no longer be recognized as a duplicate.
     pub fn check_produce(&self, acks: Acks) -> Result<(), PartitionAppendError> {
         let origin = AppendOrigin::Client(TransactionVerificationStatus::Inside);
-        self.admit(&self.core.lock().state, origin, acks, None)
-            .map(|_| ())
+        self.admit(origin, acks, None).map(|_| ())
     }
 
     /// Starts an append and does not block. Appends run in call order. A transactional batch is accepted only if
@@ -155,16 +169,12 @@ impl Partition {
 
     /// Runs an append on this thread if it needs no disk I/O and no other job is ahead of it. Otherwise queues it.
     fn start_append(&self, mut job: AppendJob) -> Result<AppendProgress, PartitionAppendError> {
-        // Reject early if possible. The job checks again.
-        self.admit(
-            &self.core.lock().state,
-            job.origin,
-            job.request.acks,
-            job.request.leader_epoch,
-        )?;
-        if let Some(claim) = self.claim_to_buffer(job.request.batches.len()) {
+        let (origin, acks, leader_epoch) = (job.origin, job.request.acks, job.request.leader_epoch);
+        let claim = self.claim_to_buffer(job.request.batches.len());
+        let admission = self.admit(origin, acks, leader_epoch)?;
+        if let Some(claim) = claim {
             let mut after = ActionsAfterUnlock::default();
-            match self.append_now(AppendMode::NonBlocking, job, &mut after) {
+            match self.append_now(AppendMode::NonBlocking, admission, job, &mut after) {
                 ControlFlow::Break(result) => {
                     drop(claim);
                     self.run_deferred(after);
@@ -177,7 +187,12 @@ impl Partition {
         let (partition, directory) = (self.this(), self.log.load().directory_key());
         let queued = self.strand.submit_append(directory, move || {
             let mut after = ActionsAfterUnlock::default();
-            if let ControlFlow::Break(result) = partition.append_now(AppendMode::Blocking, job, &mut after) {
+            // An earlier job may have changed the role.
+            let appended = match partition.admit(origin, acks, leader_epoch) {
+                Ok(admission) => partition.append_now(AppendMode::Blocking, admission, job, &mut after),
+                Err(why) => reject(job.done, why),
+            };
+            if let ControlFlow::Break(result) = appended {
                 CompletedProduceResponse::new(sender, result).send();
             }
             partition.run_deferred(after);
@@ -196,30 +211,15 @@ impl Partition {
     fn append_now(
         &self,
         mode: AppendMode,
+        Admission { epoch, has_followers }: Admission,
         job: AppendJob,
         after: &mut ActionsAfterUnlock,
-    ) -> ControlFlow<Result<AppendResult, PartitionAppendError>, AppendJob> {
+    ) -> AppendAttempt {
         let AppendJob {
             origin,
             request,
             done,
         } = job;
-        let reject = |done, why| {
-            CompletedProduceResponse::new(done, Err(why)).send();
-            ControlFlow::Break(Err(why))
-        };
-        let (admitted, has_followers) = {
-            let state = &self.core.lock().state;
-            let has_followers = state.leader().is_ok_and(|leader| leader.replicas().len() > 1);
-            (
-                self.admit(state, origin, request.acks, request.leader_epoch),
-                has_followers,
-            )
-        };
-        let epoch = match admitted {
-            Ok(epoch) => epoch,
-            Err(why) => return reject(done, why),
-        };
         let (acks, log) = (request.acks, self.log.load());
         let append = LeaderAppend {
             batches: request.batches,
@@ -310,6 +310,11 @@ impl Partition {
             }
         }
     }
+}
+
+fn reject(done: AppendResultSender, why: PartitionAppendError) -> AppendAttempt {
+    CompletedProduceResponse::new(done, Err(why)).send();
+    ControlFlow::Break(Err(why))
 }
 
 fn map_transaction_error(error: &TransactionError) -> PartitionAppendError {

@@ -13,7 +13,7 @@ use replication::{Acks, PendingAppendHandle, TransactionVerification, Transactio
 use security::acl::{Operation, ResourceType};
 
 use crate::coordinators::transactions_served;
-use crate::partitions::append::{AppendError, AppendOptions, ValidatedBatch};
+use crate::partitions::append::{AppendError, AppendOptions, TopicAppender, ValidatedBatch};
 use crate::relay::{AddOrVerifyPartitions, join};
 use crate::service::access::AuthorizationGrant;
 use crate::service::{AuthorizedMetadataView, AuthorizedTopic, CallerScopedBrokerService, TopicRef};
@@ -56,7 +56,8 @@ pub struct CooperativeYieldBudget {
 }
 
 impl CooperativeYieldBudget {
-    async fn take(&mut self, produced: &PartitionRecordsToProduce<'_>) {
+    /// Counts the records, after yielding if earlier ones have used up the turn.
+    pub async fn take(&mut self, produced: &PartitionRecordsToProduce<'_>) {
         if self.looked_at > TURN_BYTES {
             self.looked_at = 0;
             tokio::task::yield_now().await;
@@ -76,28 +77,21 @@ struct PendingTransactionalBatch {
 }
 
 impl CallerScopedBrokerService {
-    /// Validates the records and queues the append. Appends happen in the order in which these calls complete.
-    pub async fn produce(
-        &self,
-        produced: PartitionRecordsToProduce<'_>,
+    /// Looks up and authorizes a topic, once for all the batches that a request without a transaction has for it.
+    pub fn produce_to<'a>(
+        &'a self,
+        view: &'a AuthorizedMetadataView,
+        topic: &TopicRef,
         options: ProduceOptions,
-        turns: &mut CooperativeYieldBudget,
-    ) -> Result<PendingAppendHandle, AppendError> {
-        turns.take(&produced).await;
-        let view = self.view();
-        let topic = look_up(produced.topic, &view)?;
-        let producing = self.producing(options);
-        let PartitionRecordsToProduce {
-            partition, records, ..
-        } = produced;
+    ) -> Result<TopicAppender<'a>, AppendError> {
+        let topic = look_up(topic, view)?;
         let (broker, image) = (self.broker(topic.grant), view.whole(topic.grant));
         broker
             .appender
-            .begin(image, &topic, partition, records, producing)
-            .await
+            .for_topic(image, topic.topic(), self.producing(options))
     }
 
-    /// Like [`CallerScopedBrokerService::produce`], for all batches of a transactional request. Returns one result per batch, in order.
+    /// Validates and queues all batches of a transactional request. Returns one result per batch, in order.
     pub async fn produce_in_transaction(
         &self,
         transaction: ProducerTransaction,
@@ -153,10 +147,8 @@ impl CallerScopedBrokerService {
             ..self.producing(options)
         };
         let partition = produced.partition;
-        let validated = broker
-            .appender
-            .validate(image, &topic, partition, produced.records, producing)
-            .await?;
+        let appender = broker.appender.for_topic(image, &topic, producing)?;
+        let validated = appender.validate(partition, produced.records).await?;
         let Some((id, epoch)) = validated.transactional_producer() else {
             return Ok(PendingTransactionalBatch {
                 validated,
