@@ -93,7 +93,7 @@ pub(crate) struct FrameDecoder {
     is_announced: bool,
     /// The number of buffer bytes that may be allocated before the data arrives.
     read_ahead: usize,
-    /// The room that an empty buffer needs for the next requests, if they are like the previous one.
+    /// The size of the previous frame, or 0 if it was large. A producer's next requests are like it.
     expected: usize,
 }
 
@@ -121,7 +121,9 @@ impl Decoder for FrameDecoder {
     fn decode(&mut self, buffer: &mut BytesMut) -> Result<Option<DecodedFrame>, FrameError> {
         let Some(prefix) = buffer.first_chunk::<4>() else {
             // A frame that reached the buffer's end would need a second read, and a copy of its first part.
-            buffer.reserve(self.expected);
+            if buffer.capacity() < self.expected + self.expected / 8 {
+                buffer.reserve(READ_AHEAD.min(3 * self.expected));
+            }
             return Ok(None);
         };
         let length = i32::from_be_bytes(*prefix);
@@ -143,11 +145,7 @@ impl Decoder for FrameDecoder {
         buffer.advance(4);
         let frame = buffer.split_to(size).freeze();
         self.read_ahead = size.clamp(READ_AHEAD, READ_AHEAD_PROVED);
-        self.expected = if size < READ_AHEAD {
-            READ_AHEAD.min(3 * size)
-        } else {
-            0
-        };
+        self.expected = if size < READ_AHEAD { size } else { 0 };
         // Move the bytes after a large frame to a new buffer. Otherwise the connection would keep the large allocation
         // for as long as it is open. At most a quarter of the frame's size is copied.
         if size > READ_AHEAD && buffer.len() < size / 4 {

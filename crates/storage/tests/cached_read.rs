@@ -245,12 +245,17 @@ proptest! {
     fn a_cached_read_agrees_with_the_plain_one(
         batches in prop::collection::vec((0..2_i64, 1..4_usize, prop_oneof![1..200_usize, 5_000..40_000_usize]), 1..30),
         reads in prop::collection::vec((0..60_i64, 1..60_i64, 1..400_000_usize, any::<bool>()), 40),
+        restarts in any::<bool>(),
     ) {
-        let test = TestLog::new(LogConfig { segment_bytes: 500_000, ..LogConfig::default() });
-        let log = Arc::new(test.log);
+        let mut test = TestLog::new(LogConfig { segment_bytes: 500_000, ..LogConfig::default() });
         for (gap, count, len) in batches {
-            log.append_as_follower(placed(log.log_end_offset().0 + gap, 0, count, len))?;
+            test.append_as_follower(placed(test.log_end_offset().0 + gap, 0, count, len))?;
         }
+        if restarts {
+            test.close(true)?;
+            test = test.reopen(clean(0)).0;
+        }
+        let log = Arc::new(test.log);
         for (from, span, max_bytes, min_one_batch) in reads {
             let request = ReadRequest { from: Offset(from), upper: Offset(from + span), max_bytes, min_one_batch };
             let Some((records, next)) = cached(&log, request) else { continue };

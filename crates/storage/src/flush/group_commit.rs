@@ -117,11 +117,13 @@ impl GroupCommitQueue {
             } else {
                 FileWrite::Done
             };
+            let bytes = logs.iter().map(|log| log.unflushed_bytes()).sum();
             let outcomes = self.journal.commit(&logs, write);
             let group = CommittedGroup {
                 submissions,
                 requests: submitted,
                 logs: logs.len(),
+                bytes,
                 duration: began..Instant::now(),
             };
             drop(logs);

@@ -3,9 +3,13 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-/// The time between the starts of two group commits under a load that is spread over many logs. It limits a directory to
-/// 400 writes and 400 cache flushes per second.
+/// The time between the starts of two group commits under a load of small batches that is spread over many logs. It limits a
+/// directory to 400 writes and 400 cache flushes per second.
 const GROUP_INTERVAL: Duration = Duration::from_micros(2500);
+/// The same for full batches, which a longer delay would not enlarge.
+const FULL_BATCH_INTERVAL: Duration = Duration::from_millis(1);
+/// The average size from which batches count as full. It is half of the Java producer's default `batch.size`.
+const FULL_BATCH_BYTES: u64 = 8 << 10;
 /// The longest wait for a producer's next requests. Independent producers may never send the expected number, and then pay it.
 const REFILL_TIMEOUT: Duration = Duration::from_millis(1);
 /// The number of merged submissions that shows that waiting pays off.
@@ -25,6 +29,7 @@ pub(super) struct CommittedGroup {
     pub(super) requests: usize,
     /// The number of different logs.
     pub(super) logs: usize,
+    pub(super) bytes: u64,
     pub(super) duration: Range<Instant>,
 }
 
@@ -33,6 +38,14 @@ impl CommittedGroup {
     /// the same ones.
     fn has_full_requests(&self) -> bool {
         self.requests * 2 > self.submissions * self.logs || self.requests >= BUSY_SUBMISSIONS * self.logs
+    }
+
+    fn interval(&self) -> Duration {
+        if self.bytes >= self.requests as u64 * FULL_BATCH_BYTES {
+            FULL_BATCH_INTERVAL
+        } else {
+            GROUP_INTERVAL
+        }
     }
 }
 
@@ -77,7 +90,7 @@ impl GroupCommitPacer {
                 (in_flight >= BUSY_SUBMISSIONS).then(|| end + REFILL_TIMEOUT.min((end - start) * 2));
         } else {
             self.expected = None;
-            self.not_before = (self.load > 0).then(|| start + GROUP_INTERVAL);
+            self.not_before = (self.load > 0).then(|| start + group.interval());
         }
     }
 }
@@ -139,6 +152,7 @@ mod tests {
             submissions,
             requests: submissions * logs_each,
             logs,
+            bytes: (submissions * logs_each) as u64 * 1000,
             duration,
         }
     }
@@ -154,6 +168,17 @@ mod tests {
         assert!(!waits_after(1) && !waits_after(2));
         assert!(waits_after(3) && waits_after(2) && waits_after(9));
         assert!(!waits_after(1) && waits_after(2) && !waits_after(1) && !waits_after(2));
+    }
+
+    #[test]
+    fn groups_of_full_batches_start_at_a_shorter_interval() {
+        let (mut pacer, now) = (GroupCommitPacer::default(), Instant::now());
+        let full = CommittedGroup {
+            bytes: 10 * 16_000,
+            ..group(5, 2, 10, now..now + SYNC)
+        };
+        pacer.on_group(&full, 0);
+        assert_eq!(pacer.wait_until(5, now), Some(now + FULL_BATCH_INTERVAL));
     }
 
     #[test]

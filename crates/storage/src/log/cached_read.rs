@@ -34,6 +34,22 @@ const BYTES_PER_HEADER: u64 = 4 << 10;
 /// The number of batch headers that are read before the average batch size decides between copying and zero-copy.
 const HEADERS_MIN: u64 = 8;
 const HEADERS_MAX: u64 = 1024;
+/// The size of the reads that verify batches for a zero-copy send. Their buffer stays in the CPU's cache.
+const WINDOW_BYTES: usize = 128 << 10;
+
+/// A copy of a segment's bytes from `position` on.
+#[derive(Default)]
+struct ReadWindow {
+    position: u64,
+    bytes: Vec<u8>,
+}
+
+impl ReadWindow {
+    fn get(&self, position: u64, len: usize) -> Option<&[u8]> {
+        let skip = position.checked_sub(self.position)? as usize;
+        self.bytes.get(skip..skip + len)
+    }
+}
 
 /// How records are transferred to the reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,17 +161,21 @@ impl PreparedLogRead {
             .end(self.version(), start, Instant::now());
         let (mut bytes, mut next, mut headers) = (start..start, request.from, 0);
         let (mut has_transactions, mut expected, mut ends_after_gap) = (false, self.first, false);
-        let mut unverified: Vec<Range<u64>> = Vec::new();
+        let mut window = ReadWindow::default();
         let epochs = self.log.epochs.try_read()?;
         let limits = self.limits(&epochs);
         let written = self.segment.written_size().min(self.bytes.end);
         while bytes.end < written && next < request.upper {
-            let worth_reading = (HEADERS_MIN + (bytes.end - start) / BYTES_PER_HEADER).min(HEADERS_MAX);
-            headers += 1;
-            if headers > worth_reading {
-                return None;
-            }
-            let header = self.header_at(file, bytes.end)?;
+            let header = if let Some(header) = window.get(bytes.end, HEADER_LEN) {
+                BatchHeader::parse_header(header).ok()?
+            } else {
+                let worth_reading = (HEADERS_MIN + (bytes.end - start) / BYTES_PER_HEADER).min(HEADERS_MAX);
+                headers += 1;
+                if headers > worth_reading {
+                    return None;
+                }
+                self.header_at(file, bytes.end)?
+            };
             let end = bytes.end + header.size as u64;
             let is_wanted = header.last_offset() >= request.from;
             let fits =
@@ -164,10 +184,11 @@ impl PreparedLogRead {
                 break;
             }
             if end > verified {
-                if end - verified > COPY_BYTES_MAX as u64 {
+                if end > written || end - verified > COPY_BYTES_MAX as u64 {
                     return None;
                 }
-                unverified.push(bytes.end..end);
+                let limit = written.min(bytes.start.saturating_add(request.max_bytes as u64));
+                self.verify(file, &mut window, bytes.end..end, limit)?;
             }
             ends_after_gap = limits.check(&header, expected).ok()?;
             expected = FirstBatch::Follows(header.next_offset());
@@ -179,7 +200,6 @@ impl PreparedLogRead {
                 bytes.start = end;
             }
         }
-        drop(epochs);
         if bytes.is_empty()
             || !self
                 .log
@@ -188,7 +208,10 @@ impl PreparedLogRead {
         {
             return None;
         }
-        self.verify(file, &unverified)?;
+        if bytes.end > verified {
+            self.log
+                .note_verified(&self.segment, self.generation, verified..bytes.end);
+        }
         self.note_end(next, bytes.end);
         *self.no_transactions_until.lock() = (!has_transactions).then_some(next);
         let range = FileRange {
@@ -201,21 +224,17 @@ impl PreparedLogRead {
         Some((Records::File(range), next))
     }
 
-    /// Verifies the checksums of consecutive batches. They share one buffer, which stays in the CPU's cache.
-    fn verify(&self, file: &File, batches: &[Range<u64>]) -> Option<()> {
-        let (Some(first), Some(last)) = (batches.first(), batches.last()) else {
-            return Some(());
-        };
-        let len = |batch: &Range<u64>| (batch.end - batch.start) as usize;
-        let mut buffer = vec![0; batches.iter().map(len).max()?];
-        for batch in batches {
-            let buffer = &mut buffer[..len(batch)];
-            self.read(file, batch.start, buffer)?;
-            verify_crc(buffer).ok()?;
+    /// Verifies the checksum of the batch at `batch`. If `window` lacks it, that is filled anew, but not beyond `limit`.
+    fn verify(&self, file: &File, window: &mut ReadWindow, batch: Range<u64>, limit: u64) -> Option<()> {
+        let len = (batch.end - batch.start) as usize;
+        if window.get(batch.start, len).is_none() {
+            let wanted = batch.start + WINDOW_BYTES.max(len + HEADER_LEN) as u64;
+            let end = wanted.min(limit).max(batch.end);
+            window.position = batch.start;
+            window.bytes.resize((end - batch.start) as usize, 0);
+            self.read(file, batch.start, &mut window.bytes)?;
         }
-        self.log
-            .note_verified(&self.segment, self.generation, first.start..last.end);
-        Some(())
+        verify_crc(window.get(batch.start, len)?).ok()
     }
 
     fn limits<'a>(&'a self, epochs: &'a EpochCache) -> BatchSelectionLimits<'a> {

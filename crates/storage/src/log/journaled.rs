@@ -126,9 +126,14 @@ impl Log {
         (journal.is_enabled() && self.config.load().syncs_before_ack()).then_some(journal)
     }
 
+    /// The bytes that were appended since a flush or a group commit last began. Not blocking.
+    pub(crate) fn unflushed_bytes(&self) -> u64 {
+        self.journal.unflushed_bytes.load(Ordering::Relaxed)
+    }
+
     /// Whether the log has too many unflushed bytes for the journal. Not blocking.
     pub(crate) fn bypasses_journal(&self) -> bool {
-        self.journal.unflushed_bytes.load(Ordering::Relaxed) > MAX_ENTRY_BYTES as u64
+        self.unflushed_bytes() > MAX_ENTRY_BYTES as u64
     }
 
     /// An estimate of the bytes that are durable only in the journal. Not blocking.
@@ -164,8 +169,7 @@ impl Log {
 
     /// Whether a non-blocking append of `len` bytes is worth trying. Not blocking.
     pub fn may_buffer(&self, len: usize) -> bool {
-        let unflushed = self.journal.unflushed_bytes.load(Ordering::Relaxed);
-        self.is_journaled() && len <= MAX_ENTRY_BYTES && unflushed < MAX_UNFLUSHED_BYTES
+        self.is_journaled() && len <= MAX_ENTRY_BYTES && self.unflushed_bytes() < MAX_UNFLUSHED_BYTES
     }
 
     /// The memory budget for an append of `len` bytes, if it may be buffered. Not blocking.
