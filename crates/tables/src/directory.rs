@@ -68,13 +68,19 @@ async fn read_or_restore(
         Err(ReadError::Lost(_)) => return Err(error),
         read => read?,
     };
-    host.write_file(key, contents.clone())
-        .await
-        .map_err(ReadError::Store)?;
-    tracing::warn!(
-        file = host.url(key),
-        "restored a missing, damaged or unreadable file of an Iceberg table from its other copy"
-    );
+    let file = host.url(key);
+    // A full or read-only store must not fail the read. The next one tries again.
+    match host.write_file(key, contents.clone()).await {
+        Ok(()) => tracing::warn!(
+            file,
+            "restored a missing, damaged or unreadable file of an Iceberg table from its other copy"
+        ),
+        Err(error) => tracing::warn!(
+            file,
+            error,
+            "cannot restore a file of an Iceberg table from its other copy"
+        ),
+    }
     Ok(contents)
 }
 

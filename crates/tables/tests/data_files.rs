@@ -1032,12 +1032,27 @@ fn a_value_that_versions_read_differently_keeps_its_bytes() {
         &[framed(1, &[2]), vec![0; 6]],
     )
     .assert_errors(&[Some("the schemas 2 and 1"), None]);
-    // The version that disagrees is too old to be tried.
-    let mut versions = vec![ints("R", &["b"])];
-    versions.extend((1..=32).map(|count| wide_record("a", count, json!("int"))));
-    without_ids(&versions, &[vec![2]]).assert_errors(&[Some("may have schema 1")]);
     without_ids(&[json!("undefined"), ints("R", &["a"])], &[vec![2]])
         .assert_errors(&[Some("may have schema 1")]);
+}
+
+#[test]
+fn a_long_history_and_the_schemas_of_other_subjects_do_not_stop_the_conversion() {
+    let symbols: Vec<_> = (0..40).map(|number| format!("S{number}")).collect();
+    let symbols: Vec<_> = symbols.iter().map(String::as_str).collect();
+    let versions: Vec<_> = (1..=40)
+        .map(|count| one_field(avro_enum(&symbols[..count])))
+        .collect();
+    assert_eq!(without_ids(&versions, &[vec![0]]).values(), [json!({"a": "S0"})]);
+
+    // The value is also an empty message with the prefix of schema 1.
+    let mut schemas = Schemas::protobuf(&["message M { int32 a = 1; }"]);
+    let own = Schemas::avro(&[wide_record("a", 6, json!("int"))]);
+    schemas.0.extend(own.0);
+    let all = records(&[framed(1, &[0])]);
+    let table = Table::write(TableSchema::default(), &all, ValueFormat::LatestSchema, &schemas);
+    table.assert_errors(&[None]);
+    assert_eq!(table.values()[0]["a4"], json!(-1));
 }
 
 #[test]

@@ -277,6 +277,20 @@ fn a_promotion_raises_epochs_and_ends_every_influence_of_the_source() {
 }
 
 #[test]
+fn deleting_a_link_does_not_end_a_kept_table_unasked() {
+    let mut cluster = mirroring();
+    let resource = ConfigResource::Topic("orders".parse().unwrap());
+    let set = |key, value| vec![metadata::records::config_record(&resource, key, Some(value))];
+    let delete = || Change::DeleteLink(DeleteLinkChange { delete_topics: true });
+    cluster.commit_records(set("ottla.iceberg.delete", "false"));
+    cluster.commit_records(set("ottla.iceberg.mode", "key_value"));
+    assert_eq!(change(&mut cluster, delete()), ErrorCode::PolicyViolation);
+    cluster.commit_records(set("ottla.iceberg.mode", "disabled"));
+    assert_eq!(change(&mut cluster, delete()), ErrorCode::None);
+    assert!(cluster.image.topic("orders").is_none());
+}
+
+#[test]
 fn a_stored_failure_blocks_a_promotion_but_not_a_failover() {
     use protocol::grpc::v1::{MirrorCopyState, MirrorFailure, StoreCopyStateChange};
     let mut cluster = mirroring();

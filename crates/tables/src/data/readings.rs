@@ -13,7 +13,7 @@ use schemas::tasks::TaskRunner;
 use super::conversion::{Conversion, Converted, Payload};
 use super::{DataError, SchemaLookup, SourceRecord, ValueFormat};
 
-/// The most versions that are tried for one value. Those with the same layout count once.
+/// The number of a subject's newest versions that are tried for one value. Those with the same layout count once.
 const MAX_VERSIONS: usize = 32;
 
 const UNFRAMED: &str =
@@ -29,20 +29,23 @@ struct Version {
     schema: Option<SchemaIdentifier>,
     /// The positions of the versions after this one that may disagree with it.
     rivals: Vec<usize>,
-    /// The id of a version that may disagree with it, and is not tried.
-    untried_rival: Option<i32>,
+    /// The id of a version that may disagree with it, but cannot be parsed.
+    unusable_rival: Option<i32>,
 }
 
 /// The versions of a subject, in the order in which they are tried.
 #[derive(Debug)]
 pub(super) struct History {
     versions: Vec<Version>,
+    /// The ids of all versions, if there are several.
+    ids: Vec<i32>,
 }
 
 impl Default for History {
     fn default() -> Self {
         Self {
             versions: vec![Version::default()],
+            ids: Vec::new(),
         }
     }
 }
@@ -72,39 +75,34 @@ impl History {
         let Some(layout) = layout_of(None, schemas, runner)? else {
             return Ok(history);
         };
+        history.ids.extend(schemas.source(None).ok().map(|(id, _)| id));
+        history.ids.extend(&others);
         let mut layouts = vec![layout];
         for id in others {
+            if layouts.len() == MAX_VERSIONS {
+                break;
+            }
             let schema = Some(SchemaIdentifier::Id(id));
-            let layout = layout_of(schema, schemas, runner)?;
-            if layout.as_ref().is_some_and(|layout| layouts.contains(layout)) {
+            let Some(layout) = layout_of(schema, schemas, runner)? else {
+                // Nothing is known about this version, so no value can be shown not to have it.
+                for version in &mut history.versions {
+                    version.unusable_rival = Some(id);
+                }
+                break;
+            };
+            if layouts.contains(&layout) {
                 continue;
             }
-            let (position, is_tried) = (layouts.len(), layout.is_some() && layouts.len() < MAX_VERSIONS);
             for (version, known) in history.versions.iter_mut().zip(&layouts) {
-                if layout
-                    .as_ref()
-                    .is_some_and(|layout| !layout.may_disagree_with(known))
-                {
-                    continue;
-                }
-                if is_tried {
-                    version.rivals.push(position);
-                } else {
-                    version.untried_rival = Some(id);
+                if layout.may_disagree_with(known) {
+                    version.rivals.push(layouts.len());
                 }
             }
-            match layout {
-                // Nothing is known about this version, so no value can be shown not to have it.
-                None => break,
-                Some(layout) if is_tried => {
-                    layouts.push(layout);
-                    history.versions.push(Version {
-                        schema,
-                        ..Version::default()
-                    });
-                }
-                Some(_) => {}
-            }
+            layouts.push(layout);
+            history.versions.push(Version {
+                schema,
+                ..Version::default()
+            });
         }
         Ok(history)
     }
@@ -224,10 +222,9 @@ impl<'a> Readings<'a> {
             let Some(version) = history.versions.get(reading) else {
                 return write(schema, id, row);
             };
-            if let Some(other) = version.untried_rival {
+            if let Some(other) = version.unusable_rival {
                 return Ok(Err(format!(
-                    "the value fits schema {id}, but may have schema {other}, which is unusable or beyond the subject's newest \
-                     {MAX_VERSIONS} versions. {ADVICE}"
+                    "the value fits schema {id}, but may have schema {other}, which is unusable. {ADVICE}"
                 )));
             }
             if version.rivals.is_empty() && !has_prefix {
@@ -241,6 +238,8 @@ impl<'a> Readings<'a> {
             };
             for &rival in version.rivals.iter().chain(has_prefix.then_some(&named)) {
                 if let Some((_, Ok((other, other_row)))) = self.row(index, rival)?
+                    // Four nulls and another byte look like the id of a schema, which any other subject may have.
+                    && (other == id || history.ids.contains(&other))
                     && !row.agrees_with(other_row)
                 {
                     return Ok(Err(format!(

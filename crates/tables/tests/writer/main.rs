@@ -278,6 +278,22 @@ async fn either_copy_of_a_metadata_file_restores_the_other() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_copy_is_read_although_the_store_is_too_full_to_restore_the_other() {
+    let world = quick_world(1, 1, "0");
+    let broker = world.start_broker();
+    commit_records(&world, 2).await;
+    advance(10).await;
+    drop(broker);
+    let files = world.state.lock().files.clone();
+    let key = files.keys().rfind(|key| key.ends_with(".json")).unwrap();
+    world.state.lock().files.remove(key);
+    world.state.lock().is_full = true;
+    let read = tables::read_metadata_file(&world, &world.pointer()).await;
+    assert_eq!(read.as_ref(), Ok(&files[key]));
+    assert!(!world.state.lock().files.contains_key(key));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_table_is_complete_only_with_the_last_record_of_every_partition() {
     let world = quick_world(1, 2, "0");
     let topic = Arc::clone(&world.image().topics[&world.topic]);

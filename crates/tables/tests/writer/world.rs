@@ -52,6 +52,8 @@ pub(crate) struct State {
     pub(crate) files: BTreeMap<String, Bytes>,
     /// The key of a file whose reads fail until it is written again.
     pub(crate) unreadable: Option<String>,
+    /// Whether the store rejects writes.
+    pub(crate) is_full: bool,
     pub(crate) url: String,
     pub(crate) writes: usize,
     pub(crate) written_data_bytes: usize,
@@ -94,6 +96,7 @@ impl World {
             logs: (0..partitions).map(|_| Log::default()).collect(),
             files: BTreeMap::new(),
             unreadable: None,
+            is_full: false,
             url: "s3://bucket".to_owned(),
             writes: 0,
             written_data_bytes: 0,
@@ -408,6 +411,9 @@ impl TableHost for World {
         let key = key.to_owned();
         Box::pin(self.request(move |world| {
             let mut state = world.state.lock();
+            if state.is_full {
+                return Err("no space left on device".to_owned());
+            }
             state.writes += 1;
             state.written_data_bytes += if key.contains("/data/") { bytes.len() } else { 0 };
             state.unreadable.take_if(|unreadable| *unreadable == key);

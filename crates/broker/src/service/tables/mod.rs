@@ -127,9 +127,9 @@ impl CallerScopedBrokerService {
         };
         compared.map_err(|why| {
             let message = format!(
-                "topic {} has ottla.iceberg.delete=false, and its table may be incomplete: {why}. Stop the producers and \
-                 repeat this once `ottla tables describe` shows that the table is up to date, or set \
-                 ottla.iceberg.mode=disabled to keep it as it is",
+                "topic {} has ottla.iceberg.delete=false, and its table may be incomplete: {why}. Stop the producers, let \
+                 open transactions and delivery delays end, and repeat this once `ottla tables describe` shows that the \
+                 table is up to date. To keep the table as it is, set ottla.iceberg.mode=disabled",
                 topic.name
             );
             ServiceError::Rejected(ErrorCode::PolicyViolation, message)

@@ -1,5 +1,6 @@
 //! Creates, changes and deletes mirror links.
 
+use metadata::configs::{TableMode, TableSettings};
 use metadata::mirrors::{self, MirrorTopic};
 use protocol::grpc::v1::{
     AlterLinkChange, CreateLinkChange, DeleteLinkChange, DeleteTopicsRequest, MirrorLinkSettings,
@@ -138,12 +139,12 @@ impl LinkDecision<'_> {
         if self.link().is_err() {
             return Ok(Vec::new());
         }
-        let unpromoted = self
-            .image()
-            .mirrors
-            .topics_of(self.name)
-            .filter(|(_, topic)| !topic.is_promoted());
-        let topics = unpromoted.map(|(id, _)| TopicRef {
+        let image = self.image();
+        let unpromoted = || {
+            let topics = image.mirrors.topics_of(self.name);
+            topics.filter(|(_, topic)| !topic.is_promoted())
+        };
+        let topics = unpromoted().map(|(id, _)| TopicRef {
             name: String::new(),
             topic_id: id.to_vec().into(),
         });
@@ -157,6 +158,17 @@ impl LinkDecision<'_> {
                  pass --delete-topics",
                 request.topics.len()
             )));
+        }
+        // Only a broker can check that such a table is complete.
+        for topic in unpromoted().filter_map(|(id, _)| image.topics.get(&id)) {
+            let table = TableSettings::resolve(image, &topic.name);
+            if table.outlives_topic && table.mode != TableMode::Disabled {
+                return Err(MirrorError::Conflict(format!(
+                    "topic {} has ottla.iceberg.delete=false, and its table may be incomplete; check `ottla tables \
+                     describe`, and set ottla.iceberg.mode=disabled to keep the table as it is",
+                    topic.name
+                )));
+            }
         }
         let mut deleted = delete_topics(self.view, &request);
         MirrorError::first_of(deleted.reply.into_iter().filter_map(|topic| topic.error))?;
