@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
 """Measures the backfill of an Iceberg table from flat Avro records of 1 KB, and what it costs a steady producer.
 
-    bench/tables.py --store FOLDER [--ottla target/release/ottla] [--megabytes 1500] [--seconds 15]
+    bench/tables.py --store FOLDER [--ottla target/release/ottla] [--megabytes 1500] [--seconds 10] [--rounds 3]
 
 One controller and one broker. The CPU time is that of the broker and its schema workers. The producer writes 1,000 records a second
-to another topic. A run takes at most three minutes. It needs Linux, and the Python environment of tests/system/run.sh.
+to another topic, in turns alone and beside a backfill. A run takes about three minutes. It needs Linux, and the Python environment of tests/system/run.sh.
 """
 
 import argparse
@@ -18,6 +18,7 @@ import sys
 import tempfile
 import time
 from pathlib import Path
+from statistics import median
 from typing import Any
 
 from confluent_kafka import Producer
@@ -84,6 +85,10 @@ def describe(cluster: Any) -> dict[str, Any]:
     return table | {"rows": table.get("rows") or 0}
 
 
+def set_mode(cluster: Any, mode: str) -> None:
+    cluster.ottla("configs", "alter", "--topic", TOPIC, f"--set=ottla.iceberg.mode={mode}")
+
+
 def peak_memory_mib(pid: int) -> float:
     return int(Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]) / 1024
 
@@ -92,7 +97,7 @@ def measure_backfill(cluster: Any, records: int, record_bytes: float) -> float:
     """Prints the rate and the memory, and returns the duration in seconds."""
     pid = cluster.processes[1].pid
     memory_before, cpu_before, began = peak_memory_mib(pid), rest_proxy.cpu_seconds(pid), time.monotonic()
-    cluster.ottla("configs", "alter", "--topic", TOPIC, "--set=ottla.iceberg.mode=value_schema_id_prefix")
+    set_mode(cluster, "value_schema_id_prefix")
     while (table := describe(cluster))["rows"] < records and time.monotonic() - began < BACKFILL_SECONDS:
         time.sleep(0.5)
     cpu, seconds = rest_proxy.cpu_seconds(pid) - cpu_before, time.monotonic() - began
@@ -119,7 +124,8 @@ def main() -> None:
     parser.add_argument("--store", type=Path, required=True, help="an existing folder, in which the store is created and removed")
     parser.add_argument("--ottla", type=Path, default=ROOT / "target/release/ottla")
     parser.add_argument("--megabytes", type=float, default=1500, help="the size of the topic")
-    parser.add_argument("--seconds", type=float, default=15, help="the longest measurement of the producer")
+    parser.add_argument("--seconds", type=float, default=10, help="the longest measurement of the producer")
+    parser.add_argument("--rounds", type=int, default=3, choices=range(1, 100), metavar="N", help="how often the producer is measured")
     options = parser.parse_args()
     with (
         tempfile.TemporaryDirectory(prefix="ottla-tables-", dir=options.store.resolve()) as store,
@@ -132,15 +138,19 @@ def main() -> None:
         record_bytes = sum(map(len, values)) / len(values)
         records = int(options.megabytes * 1e6 / record_bytes)
         fill(cluster.bootstrap, values, records)
-        alone = measure_producer(cluster, options.seconds, "alone")
-        # The second backfill must outlast the measurement. The first may have waited five seconds for its last commit.
+        # A later backfill must outlast the measurement. The first may have waited five seconds for its last commit.
         seconds = max(1, min(options.seconds, measure_backfill(cluster, records, record_bytes) - 5 - WARM_UP_SECONDS))
-        os.sync()
-        cluster.ottla("tables", "delete", TOPIC, "--yes")
-        beside = measure_producer(cluster, seconds, "during a backfill")
-        print(f"the backfill changes the p99 by {beside / alone - 1:+.0%}")
-        if describe(cluster)["rows"] == records:
-            print("the backfill ended before the measurement; raise --megabytes")
+        alone, beside = [], []
+        for _ in range(options.rounds):
+            set_mode(cluster, "disabled")
+            cluster.ottla("tables", "delete", TOPIC, "--yes")
+            os.sync()
+            alone.append(measure_producer(cluster, seconds, "alone"))
+            set_mode(cluster, "value_schema_id_prefix")
+            beside.append(measure_producer(cluster, seconds, "during a backfill"))
+            if describe(cluster)["rows"] == records:
+                print("the backfill ended before the measurement; raise --megabytes")
+        print(f"a backfill changes the median p99 from {median(alone):.2f} ms by {median(beside) / median(alone) - 1:+.0%}")
 
 
 if __name__ == "__main__":

@@ -25,4 +25,4 @@ pub use directory::read_metadata_file;
 pub use host::{Computation, HostFuture, PartitionRead, ReadBatch, TableHost};
 pub use maintenance::drop_lost_files;
 pub use status::check_complete;
-pub use writers::{TableWriters, has_table};
+pub use writers::{TableWriters, concurrent_tables, has_table};

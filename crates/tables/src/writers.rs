@@ -21,6 +21,12 @@ use crate::writer::TableWriter;
 /// The fewest and the most tables that convert or merge at one time. Each holds up to about 100 MiB.
 const TURNS: (usize, usize) = (2, 4);
 
+/// The number of tables that convert or merge at one time on this machine.
+pub fn concurrent_tables() -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    (cores / 2).clamp(TURNS.0, TURNS.1)
+}
+
 /// The writers on one broker.
 #[derive(Debug, Default)]
 pub struct TableWriters {
@@ -56,8 +62,7 @@ impl TableWriters {
         me: BrokerId,
         mut images: watch::Receiver<Arc<ClusterImage>>,
     ) {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let turns = Arc::new(Semaphore::new((cores / 2).clamp(TURNS.0, TURNS.1)));
+        let turns = Arc::new(Semaphore::new(concurrent_tables()));
         let mut tasks = BTreeMap::<TopicId, AbortOnDropHandle<()>>::new();
         let (mut configs, mut enabled) = (ClusterImage::default().configs, Vec::new());
         loop {

@@ -21,6 +21,7 @@ use tables::{Computation, HostFuture, PartitionRead, ReadBatch, TableHost};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::schemas::{TableWorkers, TopicSchemas};
+use super::threads::TableThreads;
 use crate::context::BrokerContext;
 use crate::partitions::aborted::AbortedTransactionFilter;
 use crate::partitions::read::FetchLimits;
@@ -39,10 +40,11 @@ const READ_LIMITS: FetchLimits = FetchLimits {
 };
 /// The most partitions in one request for offsets.
 const QUERIED_PARTITIONS: usize = 1000;
-/// The nice value of the threads that convert records, and of the schema workers that they start.
-const NICENESS: i32 = 19;
 
-pub(super) struct BrokerTableHost(pub(super) Arc<BrokerContext>);
+pub(super) struct BrokerTableHost {
+    broker: Arc<BrokerContext>,
+    threads: TableThreads,
+}
 
 fn offset_of(answer: &OffsetAnswer) -> Result<i64, String> {
     let why = || {
@@ -56,6 +58,13 @@ fn offset_of(answer: &OffsetAnswer) -> Result<i64, String> {
 }
 
 impl BrokerTableHost {
+    pub(super) fn new(broker: &Arc<BrokerContext>) -> Self {
+        Self {
+            broker: Arc::clone(broker),
+            threads: TableThreads::default(),
+        }
+    }
+
     /// For each partition in order, the offsets that a consumer with this isolation level can read.
     pub(super) async fn log_offsets(
         &self,
@@ -73,7 +82,7 @@ impl BrokerTableHost {
         });
         let (queries, mut answers): (Vec<_>, _) = (queries.collect(), Vec::new());
         for queries in queries.chunks(2 * QUERIED_PARTITIONS) {
-            let lookup = LeaderOffsetLookup(&self.0);
+            let lookup = LeaderOffsetLookup(&self.broker);
             answers.extend(
                 lookup
                     .find_offsets(queries.to_vec(), ForwardingPolicy::Cluster)
@@ -90,28 +99,31 @@ impl BrokerTableHost {
 
 impl TableHost for BrokerTableHost {
     fn image(&self) -> Arc<ClusterImage> {
-        self.0.images.current()
+        self.broker.images.current()
     }
 
     fn node(&self) -> &NodeDefaults {
-        &self.0.config.node_defaults
+        &self.broker.config.node_defaults
     }
 
     fn cluster_ms(&self) -> i64 {
-        self.0.clock.cluster_ms()
+        self.broker.clock.cluster_ms()
     }
 
     fn expiry_ms(&self) -> Option<i64> {
-        self.0.clock.now_ms()
+        self.broker.clock.now_ms()
     }
 
     fn alter(&self, change: Change) -> HostFuture<'_, ()> {
         Box::pin(async move {
             let unconfirmed =
                 |why: String| format!("the controller did not confirm a change to the table: {why}");
-            let altered = self.0.tiering.alter(change).await;
+            let altered = self.broker.tiering.alter(change).await;
             altered.map_err(|error| unconfirmed(error.to_string()))?;
-            let (applied, mut images) = (self.0.replicas.image().offset, self.0.images.subscribe());
+            let (applied, mut images) = (
+                self.broker.replicas.image().offset,
+                self.broker.images.subscribe(),
+            );
             let shown = timeout(TIMEOUT, images.wait_for(|image| image.offset >= applied)).await;
             shown
                 .map(drop)
@@ -139,7 +151,7 @@ impl TableHost for BrokerTableHost {
                     first_record_from: Some(offset),
                     ..OffsetQuery::default()
                 });
-            let answers = LeaderOffsetLookup(&self.0)
+            let answers = LeaderOffsetLookup(&self.broker)
                 .find_offsets(queries.collect(), ForwardingPolicy::Cluster)
                 .await;
             answers
@@ -160,7 +172,7 @@ impl TableHost for BrokerTableHost {
             let leader = self.image().partition(tp).and_then(|partition| partition.leader);
             let leader = leader.ok_or(ErrorCode::LeaderNotAvailable)?;
             let (router, wanted) = (
-                LeaderAndCoordinatorRouter::new(Arc::clone(&self.0)),
+                LeaderAndCoordinatorRouter::new(Arc::clone(&self.broker)),
                 [PartitionReadRequest { tp, from, last_epoch }],
             );
             let read = router.read(leader, &wanted, READ_LIMITS).await.pop();
@@ -197,7 +209,7 @@ impl TableHost for BrokerTableHost {
             {
                 sleep(MIRRORED_SCHEMA_DELAY).await;
             }
-            let snapshot = self.0.schemas.current(Instant::now() + TIMEOUT).await;
+            let snapshot = self.broker.schemas.current(Instant::now() + TIMEOUT).await;
             let registry = snapshot.map_err(|error| error.message)?.registry.clone();
             let subject = RecordPart::Value.subject(topic.as_str());
             if needs_subject && registry.versions_of(&subject, false).next().is_none() {
@@ -209,7 +221,7 @@ impl TableHost for BrokerTableHost {
                 topic: topic.clone(),
                 registry,
                 image: self.image(),
-                authorizer: self.0.config.authorizer.clone(),
+                authorizer: self.broker.config.authorizer.clone(),
             });
             Ok(schemas)
         })
@@ -217,17 +229,10 @@ impl TableHost for BrokerTableHost {
 
     fn compute(&self, work: Computation) {
         let (workers, runtime) = (
-            Arc::clone(&self.0.schemas.workers),
+            Arc::clone(&self.broker.schemas.workers),
             tokio::runtime::Handle::current(),
         );
-        // A thread cannot raise its priority again, so it cannot be one of a shared pool.
-        let thread = std::thread::Builder::new()
-            .name("ottla-table".to_owned())
-            .stack_size(8 << 20);
-        let spawned = thread.spawn(move || {
-            // On Linux this affects only the calling thread. If it fails, the thread keeps its priority.
-            #[cfg(target_os = "linux")]
-            let _ = rustix::process::setpriority_process(None, NICENESS);
+        let spawned = self.threads.spawn(move || {
             let _runtime = runtime.enter();
             work(&TableWorkers(&workers));
         });
@@ -237,26 +242,26 @@ impl TableHost for BrokerTableHost {
     }
 
     fn url(&self, key: &str) -> String {
-        self.0.tiering.table_files().url(key)
+        self.broker.tiering.table_files().url(key)
     }
 
     fn read_file<'a>(&'a self, key: &'a str, max_bytes: u64) -> HostFuture<'a, Option<Bytes>> {
-        Box::pin(self.0.tiering.table_files().read(key, max_bytes))
+        Box::pin(self.broker.tiering.table_files().read(key, max_bytes))
     }
 
     fn list_files<'a>(&'a self, directory: &'a str) -> HostFuture<'a, Vec<String>> {
-        Box::pin(self.0.tiering.table_files().list(directory))
+        Box::pin(self.broker.tiering.table_files().list(directory))
     }
 
     fn write_file<'a>(&'a self, key: &'a str, bytes: Bytes) -> HostFuture<'a, ()> {
-        Box::pin(self.0.tiering.table_files().write(key, bytes))
+        Box::pin(self.broker.tiering.table_files().write(key, bytes))
     }
 
     fn delete_files(&self, keys: Vec<String>) -> HostFuture<'_, bool> {
-        Box::pin(self.0.tiering.table_files().delete(keys))
+        Box::pin(self.broker.tiering.table_files().delete(keys))
     }
 
     fn confirm_store(&self) -> HostFuture<'_, String> {
-        Box::pin(self.0.tiering.table_files().confirm())
+        Box::pin(self.broker.tiering.table_files().confirm())
     }
 }

@@ -2,6 +2,7 @@
 
 mod host;
 mod schemas;
+mod threads;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,7 +45,7 @@ pub struct LoadedTable {
 
 /// Runs the writers of the tables that belong to this broker.
 pub async fn write(broker: Arc<BrokerContext>) {
-    let (host, images) = (BrokerTableHost(Arc::clone(&broker)), broker.images.subscribe());
+    let (host, images) = (BrokerTableHost::new(&broker), broker.images.subscribe());
     broker
         .tables
         .run(Arc::new(host), broker.config.node_id, images)
@@ -110,7 +111,7 @@ impl CallerScopedBrokerService {
         }
         let compared = match self.node(AuthorizationGrant::FREE) {
             ServingNode::Broker(broker) => {
-                let host = BrokerTableHost(Arc::clone(broker));
+                let host = BrokerTableHost::new(broker);
                 // An open transaction hides the acknowledged records after it, which the table must also get.
                 let offsets = host.log_offsets(topic, FetchIsolation::ReadUncommitted);
                 let compared = timeout(
@@ -154,7 +155,7 @@ impl CallerScopedBrokerService {
         }
         if !request.topic.is_empty() {
             // After a timeout, the writer's last figure applies.
-            let host = BrokerTableHost(Arc::clone(broker));
+            let host = BrokerTableHost::new(broker);
             let _ = timeout(TIMEOUT / 3, broker.tables.update_lag(&host, topics[0])).await;
         }
         topics.sort_by_key(|topic| &topic.name);
@@ -224,8 +225,7 @@ impl CallerScopedBrokerService {
         };
         if request.only_lost_files {
             self.audit_change("DeleteLostTableFiles", [topic]);
-            let dropped =
-                tables::drop_lost_files(&BrokerTableHost(Arc::clone(broker)), found.id, pointer).await;
+            let dropped = tables::drop_lost_files(&BrokerTableHost::new(broker), found.id, pointer).await;
             let failed =
                 |why| ServiceError::Unavailable(format!("cannot remove the lost files; try again: {why}"));
             (response.lost_files, response.lost_rows) = dropped.map_err(failed)?;
@@ -272,7 +272,7 @@ impl CallerScopedBrokerService {
             return Ok(None);
         };
         let broker = self.broker(found.grant);
-        let metadata = tables::read_metadata_file(&BrokerTableHost(Arc::clone(broker)), pointer).await;
+        let metadata = tables::read_metadata_file(&BrokerTableHost::new(broker), pointer).await;
         Ok(Some(LoadedTable {
             metadata_location: broker.tiering.table_files().url(&key),
             metadata: metadata.map_err(ServiceError::Unavailable)?,
