@@ -94,12 +94,14 @@ async fn truncate(
     if stale.is_controller {
         return;
     }
-    let (shared, stale_is_down) = (probe.expected.len() as i64, stale.kill(rng));
+    // The log may have more records than the probe expects, because a write that times out is repeated.
+    let end = |table: &Table| table.version.rows.last().map_or(0, |row| row.offset + 1);
+    let (shared, stale_is_down) = (end(table), stale.kill(rng));
     probe.write(former.id, -1, 100).await;
     expect_records(table, former, probe).await;
     let (mut all, lost) = (
         table.version.rows.iter().map(encode).collect::<Vec<_>>(),
-        probe.expected.len() as i64,
+        end(table),
     );
     probe.expected.retain(|&offset, _| offset < shared);
     let _others_are_down = [former.kill(rng), follower.kill(rng)];

@@ -88,10 +88,10 @@ impl<'a> Tables<'a> {
         tables
     }
 
-    /// Checks that restored topics get new tables with the restored records. The backup may lack a late setting.
+    /// Checks that restored topics get new tables with the restored records. A restore leaves out the mode.
     pub(crate) async fn check_restored(&mut self, restored: &Cluster, topics: &[Topic], history: &History) {
-        if let Some(topic) = &self.late {
-            enable(restored, topic).await;
+        for topic in topics {
+            enable(restored, &topic.name).await;
         }
         Tables::new(restored, topics, &mut self.rng).check(history).await;
     }
