@@ -77,6 +77,7 @@ async fn read_or_restore(
         ),
         Err(error) => tracing::warn!(
             file,
+            copy = host.url(other),
             error,
             "cannot restore a file of an Iceberg table from its other copy"
         ),

@@ -159,6 +159,11 @@ impl PreparedLogRead {
             .lock()
             .verified
             .end(self.version(), start, Instant::now());
+        // A disk thread verifies a larger read.
+        let verifiable = verified + COPY_BYTES_MAX as u64;
+        if start + self.size() as u64 > verifiable {
+            return None;
+        }
         let (mut bytes, mut next, mut headers) = (start..start, request.from, 0);
         let (mut has_transactions, mut expected, mut ends_after_gap) = (false, self.first, false);
         let mut window = ReadWindow::default();
@@ -184,7 +189,7 @@ impl PreparedLogRead {
                 break;
             }
             if end > verified {
-                if end > written || end - verified > COPY_BYTES_MAX as u64 {
+                if end > written.min(verifiable) {
                     return None;
                 }
                 let limit = written.min(bytes.start.saturating_add(request.max_bytes as u64));
@@ -228,7 +233,8 @@ impl PreparedLogRead {
     fn verify(&self, file: &File, window: &mut ReadWindow, batch: Range<u64>, limit: u64) -> Option<()> {
         let len = (batch.end - batch.start) as usize;
         if window.get(batch.start, len).is_none() {
-            let wanted = batch.start + WINDOW_BYTES.max(len + HEADER_LEN) as u64;
+            // The next batches are usually as large, and one that the window cuts would be read again.
+            let wanted = batch.start + ((WINDOW_BYTES / len).max(1) * len + HEADER_LEN) as u64;
             let end = wanted.min(limit).max(batch.end);
             window.position = batch.start;
             window.bytes.resize((end - batch.start) as usize, 0);

@@ -285,7 +285,8 @@ async fn a_copy_is_read_although_the_store_is_too_full_to_restore_the_other() {
     advance(10).await;
     drop(broker);
     let files = world.state.lock().files.clone();
-    let key = files.keys().rfind(|key| key.ends_with(".json")).unwrap();
+    let name = world.pointer().metadata_file;
+    let key = files.keys().find(|key| key.ends_with(&name)).unwrap();
     world.state.lock().files.remove(key);
     world.state.lock().is_full = true;
     let read = tables::read_metadata_file(&world, &world.pointer()).await;
