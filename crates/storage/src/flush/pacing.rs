@@ -53,7 +53,7 @@ impl CommittedGroup {
 /// a delay, so its records are synced immediately.
 ///
 /// A producer has a few requests in flight, each with one batch per partition. While a delay makes its requests larger,
-/// groups start at a fixed interval. Once they are full, that interval would limit its throughput. A group then waits only
+/// groups start at an interval. Once they are full, that interval would limit its throughput. A group then waits only
 /// until all of those requests are back, and at most as long as two syncs take.
 #[derive(Debug, Default)]
 pub(super) struct GroupCommitPacer {

@@ -229,7 +229,8 @@ impl PreparedLogRead {
         Some((Records::File(range), next))
     }
 
-    /// Verifies the checksum of the batch at `batch`. If `window` lacks it, that is filled anew, but not beyond `limit`.
+    /// Verifies the checksum of the batch in the byte range `batch`. If `window` does not contain the batch, it is refilled
+    /// from the segment, with read-ahead up to `limit`.
     fn verify(&self, file: &File, window: &mut ReadWindow, batch: Range<u64>, limit: u64) -> Option<()> {
         let len = (batch.end - batch.start) as usize;
         if window.get(batch.start, len).is_none() {
