@@ -153,7 +153,9 @@ impl TieredStorage {
                 stop.cancelled().await;
                 drop(runtime);
             });
-            let client = StoreClient::new(&settings, background.clone());
+            let directories = parts.logs.directories().into_iter();
+            let log_devices = directories.filter_map(|id| parts.logs.device_of(id)).collect();
+            let client = StoreClient::new(&settings, log_devices, background.clone());
             let cache_bytes = parts
                 .node
                 .value_or_default(node_keys::OTTLA_TIER_CACHE_BYTES.name);

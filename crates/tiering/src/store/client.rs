@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::cloud::{CloudConnector, with_cause};
+use super::folder::{Folder, write_in_steps};
 use super::rate_limit::{MAX_WAIT, has_rate_limit_code};
 use super::settings::StoreLocation;
 use super::{Bucket, ListedObject, PartUpload, StoreError, StoreErrorKind, StoreFuture, StoreSettings};
@@ -33,31 +34,35 @@ const UNOPENED: &str = "unopened";
 #[derive(Clone)]
 pub(crate) struct StoreClient {
     /// `None` until the store has been opened. The lock is held while it is opened.
-    store: Arc<Mutex<Option<Arc<dyn ObjectStore>>>>,
+    store: Arc<Mutex<Option<OpenStore>>>,
     connector: Connector,
     url: Arc<str>,
     runtime: Handle,
 }
 
+/// The library's handle for the store.
+#[derive(Clone)]
+pub(super) struct OpenStore {
+    pub(super) objects: Arc<dyn ObjectStore>,
+    /// The same store, if it is a folder on the file system of a log directory.
+    pub(super) beside_logs: Option<Arc<LocalFileSystem>>,
+}
+
 #[derive(Clone)]
 enum Connector {
-    Folder(Arc<std::path::Path>),
+    Folder(Arc<Folder>),
     Cloud(Arc<CloudConnector>),
 }
 
 impl Connector {
     /// Creates the folder, or builds a client for the bucket unless it would equal the last one. Blocks on the disk.
-    fn connect(&self) -> Result<Option<Arc<dyn ObjectStore>>, String> {
+    fn connect(&self) -> Result<Option<OpenStore>, String> {
         match self {
-            Self::Folder(path) => {
-                storage::create_dir_durably(path)
-                    .map_err(|error| format!("cannot create the folder: {error}"))?;
-                let folder = LocalFileSystem::new_with_prefix(path).map_err(|error| error.to_string())?;
-                Ok(Some(Arc::new(
-                    folder.with_fsync(true).with_automatic_cleanup(true),
-                )))
-            }
-            Self::Cloud(cloud) => cloud.connect_if_changed(),
+            Self::Folder(folder) => folder.open().map(Some),
+            Self::Cloud(cloud) => Ok(cloud.connect_if_changed()?.map(|objects| OpenStore {
+                objects,
+                beside_logs: None,
+            })),
         }
     }
 }
@@ -73,12 +78,15 @@ impl std::fmt::Debug for StoreClient {
 
 impl StoreClient {
     /// Creates the client. The first operation opens the store, so that a missing mount or credentials file is an outage like
-    /// any other.
-    pub(crate) fn new(settings: &StoreSettings, runtime: Handle) -> Self {
+    /// any other. `log_devices` are the device ids of the broker's log directories.
+    pub(crate) fn new(settings: &StoreSettings, log_devices: Vec<u64>, runtime: Handle) -> Self {
         Self {
             store: Arc::default(),
             connector: match &settings.location {
-                StoreLocation::Folder(path) => Connector::Folder(path.as_path().into()),
+                StoreLocation::Folder(path) => Connector::Folder(Arc::new(Folder {
+                    root: path.clone(),
+                    log_devices,
+                })),
                 StoreLocation::Cloud(cloud) => {
                     Connector::Cloud(Arc::new(CloudConnector::new(Arc::clone(cloud))))
                 }
@@ -89,10 +97,10 @@ impl StoreClient {
     }
 
     /// Returns the open store. It opens the store if necessary, and with `reload` if its inputs have changed.
-    async fn open(&self, reload: bool) -> Result<Arc<dyn ObjectStore>, String> {
+    async fn open(&self, reload: bool) -> Result<OpenStore, String> {
         let mut store = Arc::clone(&self.store).lock_owned().await;
         if let Some(store) = store.as_ref().filter(|_| !reload) {
-            return Ok(Arc::clone(store));
+            return Ok(store.clone());
         }
         let connector = self.connector.clone();
         // The task keeps the lock if the caller gives up, so a mount that hangs takes only one thread.
@@ -104,7 +112,7 @@ impl StoreClient {
                     "reconnected to the object store with changed credentials, certificates or request options"
                 );
             }
-            Ok(Arc::clone(store.as_ref().expect("the first connection builds a client")))
+            Ok(store.clone().expect("the first connection builds a client"))
         });
         task.await.unwrap_or_else(|error| Err(error.to_string()))
     }
@@ -115,7 +123,7 @@ impl StoreClient {
         operation: &'static str,
         key: &str,
         timeout: Duration,
-        request: impl FnOnce(Arc<dyn ObjectStore>) -> F + Send + 'static,
+        request: impl FnOnce(OpenStore) -> F + Send + 'static,
     ) -> StoreFuture<T> {
         let client = self.clone();
         self.run(operation, key, timeout, async move {
@@ -265,7 +273,10 @@ impl Bucket for StoreClient {
         let path = Path::parse(key);
         self.run_on_store("write", key, WRITE_TIMEOUT, move |store| async move {
             let length = bytes.len() as u64;
-            store.put(&path?, bytes.into()).await?;
+            match store.beside_logs {
+                Some(folder) => write_in_steps(folder.path_to_filesystem(&path?)?, bytes).await?,
+                None => drop(store.objects.put(&path?, bytes.into()).await?),
+            }
             metrics::counter!(metric_names::UPLOADED_BYTES).increment(length);
             Ok(())
         })
@@ -274,7 +285,7 @@ impl Bucket for StoreClient {
     fn begin_upload(&self, key: &str) -> StoreFuture<Box<dyn PartUpload>> {
         let (client, path, owned_key) = (self.clone(), Path::parse(key), key.to_owned());
         self.run_on_store("write", key, WRITE_TIMEOUT, move |store| async move {
-            let upload = store.put_multipart(&path?).await?;
+            let upload = store.objects.put_multipart(&path?).await?;
             let upload: Box<dyn PartUpload> = Box::new(MultipartWrite {
                 client,
                 key: owned_key,
@@ -288,7 +299,7 @@ impl Bucket for StoreClient {
         let path = Path::parse(key);
         let timeout = READ_TIMEOUT + Duration::from_secs(range.end.saturating_sub(range.start) >> 20);
         self.run_on_store("read", key, timeout, move |store| async move {
-            let bytes = store.get_range(&path?, range).await?;
+            let bytes = store.objects.get_range(&path?, range).await?;
             metrics::counter!(metric_names::DOWNLOADED_BYTES).increment(bytes.len() as u64);
             Ok(bytes)
         })
@@ -298,6 +309,7 @@ impl Bucket for StoreClient {
         let path = Path::parse(directory);
         self.run_on_store("list", directory, BULK_TIMEOUT, move |store| async move {
             let listed = store
+                .objects
                 .list(Some(&path?))
                 .take(limit)
                 .map_ok(|object| ListedObject {
@@ -312,7 +324,7 @@ impl Bucket for StoreClient {
     fn list_directories(&self, directory: &str) -> StoreFuture<Vec<String>> {
         let path = Path::parse(directory);
         self.run_on_store("list", directory, BULK_TIMEOUT, move |store| async move {
-            let listed = store.list_with_delimiter(Some(&path?)).await?;
+            let listed = store.objects.list_with_delimiter(Some(&path?)).await?;
             Ok(listed.common_prefixes.into_iter().map(String::from).collect())
         })
     }
@@ -321,7 +333,7 @@ impl Bucket for StoreClient {
         let first = keys.first().cloned().unwrap_or_default();
         self.run_on_store("delete", &first, BULK_TIMEOUT, move |store| async move {
             let paths = futures::stream::iter(keys).map(|key| Ok(Path::parse(key)?));
-            let mut results = store.delete_stream(paths.boxed());
+            let mut results = store.objects.delete_stream(paths.boxed());
             while let Some(result) = results.next().await {
                 match result {
                     Ok(_) | Err(Error::NotFound { .. }) => {}
@@ -378,6 +390,8 @@ impl PartUpload for MultipartWrite {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::MetadataExt;
+
     use super::*;
     use crate::store::ObjectWriter;
 
@@ -401,7 +415,7 @@ mod tests {
             url: "folder".to_owned(),
             location: StoreLocation::Folder(share.join("ottla")),
         };
-        let client = StoreClient::new(&settings, Handle::current());
+        let client = StoreClient::new(&settings, Vec::new(), Handle::current());
         let error = client.get("a", 0..1).await.unwrap_err();
         assert_eq!(error.kind, StoreErrorKind::Unopened);
         assert!(!error.to_string().contains("endpoint"), "{error}");
@@ -418,7 +432,7 @@ mod tests {
             url: "folder".to_owned(),
             location: StoreLocation::Folder(dir.path().join("new")),
         };
-        let client = StoreClient::new(&settings, Handle::current());
+        let client = StoreClient::new(&settings, Vec::new(), Handle::current());
         let mut writer = ObjectWriter::new(&client, "a/b/parts", 4);
         writer.write(b"0123456789").await.unwrap();
         assert_eq!(client.list("a", 9).await.unwrap(), []);
@@ -443,5 +457,33 @@ mod tests {
                 .to_string()
                 .starts_with("cannot read folder/a/b/parts: the object does not exist. Restore")
         );
+    }
+
+    #[tokio::test]
+    async fn a_folder_beside_the_logs_replaces_objects_whole() {
+        let dir = tempfile::tempdir().unwrap();
+        let settings = StoreSettings {
+            url: "folder".to_owned(),
+            location: StoreLocation::Folder(dir.path().to_owned()),
+        };
+        let device = dir.path().metadata().unwrap().dev();
+        let elsewhere = StoreClient::new(&settings, vec![device + 1], Handle::current());
+        assert!(elsewhere.open(false).await.unwrap().beside_logs.is_none());
+        let client = StoreClient::new(&settings, vec![device], Handle::current());
+        assert!(client.open(false).await.unwrap().beside_logs.is_some());
+
+        client.put("a/b c/é", Bytes::from_static(b"old")).await.unwrap();
+        // A crash has left this, or another broker is writing it.
+        std::fs::write(dir.path().join("a/b c/é#1"), "other").unwrap();
+        let large: Bytes = (0..2_500_000_u32).map(|number| (number % 251) as u8).collect();
+        client.put("a/b c/é", large.clone()).await.unwrap();
+        assert_eq!(elsewhere.get("a/b c/é", 0..3_000_000).await.unwrap(), large);
+        assert_eq!(client.list("a", 9).await.unwrap().len(), 1);
+        assert_eq!(std::fs::read(dir.path().join("a/b c/é#1")).unwrap(), b"other");
+
+        // The key is a directory.
+        assert!(client.put("a", Bytes::from_static(b"1")).await.is_err());
+        assert!(client.put("../outside", Bytes::from_static(b"1")).await.is_err());
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 }

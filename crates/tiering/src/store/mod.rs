@@ -3,6 +3,7 @@
 mod client;
 mod cloud;
 mod error;
+mod folder;
 mod rate_limit;
 mod settings;
 mod writer;

@@ -1,0 +1,74 @@
+//! A folder as the store.
+//!
+//! The library syncs an object once, at its end. If the folder shares a file system with a log directory, producers then wait until
+//! the disk has written the whole object. There, an object of one part is synced in steps. Other folders are left to the library,
+//! because a mounted bucket may upload the whole file at each sync.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use object_store::Error;
+use object_store::local::LocalFileSystem;
+use storage::{IncrementallySyncedFile, create_dir_durably};
+
+use super::client::OpenStore;
+
+pub(super) struct Folder {
+    pub(super) root: PathBuf,
+    /// The device ids of the broker's log directories.
+    pub(super) log_devices: Vec<u64>,
+}
+
+impl Folder {
+    /// Creates the folder if it is missing. Blocks on the disk.
+    pub(super) fn open(&self) -> Result<OpenStore, String> {
+        create_dir_durably(&self.root).map_err(|error| format!("cannot create the folder: {error}"))?;
+        let files = LocalFileSystem::new_with_prefix(&self.root).map_err(|error| error.to_string())?;
+        let files = Arc::new(files.with_fsync(true).with_automatic_cleanup(true));
+        let is_shared = fs::metadata(&self.root).is_ok_and(|root| self.log_devices.contains(&root.dev()));
+        Ok(OpenStore {
+            beside_logs: is_shared.then(|| Arc::clone(&files)),
+            objects: files,
+        })
+    }
+}
+
+/// Writes a file atomically and durably, and syncs it in steps.
+pub(super) async fn write_in_steps(path: PathBuf, bytes: Bytes) -> Result<(), Error> {
+    let written = tokio::task::spawn_blocking(move || replace(&path, &bytes)).await?;
+    written.map_err(|error| Error::Generic {
+        store: "LocalFileSystem",
+        source: error.into(),
+    })
+}
+
+fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let directory = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
+    let (file, temporary) = create_temporary(directory, path)?;
+    let mut file = IncrementallySyncedFile::new(file);
+    let synced = file.write_all(bytes).and_then(|()| file.sync_all());
+    if let Err(error) = synced.and_then(|()| fs::rename(&temporary, path)) {
+        let _ = fs::remove_file(&temporary);
+        return Err(error);
+    }
+    File::open(directory)?.sync_all()
+}
+
+/// Creates the file `<path>#<number>`, which the library's listings leave out. Other brokers may be writing the same object.
+fn create_temporary(directory: &Path, path: &Path) -> io::Result<(File, PathBuf)> {
+    let mut number = 1_u64;
+    loop {
+        let mut temporary = path.as_os_str().to_owned();
+        temporary.push(format!("#{number}"));
+        match File::create_new(&temporary) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
+            // A deletion also removes the directories that it has emptied, so this can happen again.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => create_dir_durably(directory)?,
+            created => return Ok((created?, temporary.into())),
+        }
+    }
+}
