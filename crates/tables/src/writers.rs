@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use metadata::configs::{NodeDefaults, TableMode, TableSettings, TopicTierSettings};
 use metadata::{ClusterImage, ConfigResource, Topic};
@@ -11,7 +12,7 @@ use parking_lot::Mutex;
 use protocol::grpc::v1::TableStatus;
 use protocol::{BrokerId, PartitionIndex, TopicId};
 use tokio::sync::{Semaphore, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::host::TableHost;
@@ -20,6 +21,8 @@ use crate::writer::TableWriter;
 
 /// The fewest and the most tables that convert or merge at one time. Each holds up to about 100 MiB.
 const TURNS: (usize, usize) = (2, 4);
+/// The longest that a table has no writer after a panic, which a thread that cannot be started also causes.
+const RESTART_DELAY: Duration = Duration::from_secs(60);
 
 /// The number of tables that convert or merge at one time on this machine.
 pub fn concurrent_tables() -> usize {
@@ -93,7 +96,7 @@ impl TableWriters {
                 });
             }
             drop(image);
-            if images.changed().await.is_err() {
+            if let Ok(Err(_)) = timeout(RESTART_DELAY, images.changed()).await {
                 return;
             }
         }
