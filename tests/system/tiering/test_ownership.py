@@ -400,7 +400,7 @@ class Adoption(OwnershipTest):
         new.ottla("tier", "adopt", "--all", "--yes")
         new.ottla("topics", "delete", "--purge", "orders")
         wait_for("the warning", lambda: "has adopted" in drill.ottla("doctor", "--interval", 1, check=False).stdout)
-        wait_for("the purge of the new objects", lambda: "deleted the remote segments" in new.log(1))
+        wait_for("the purge of the new objects", lambda: "deleted the objects of a deleted topic" in new.log(1))
         self.assertEqual(len(store.segments()), 2)
 
 
