@@ -86,18 +86,6 @@ pub(crate) struct SerialExecutor {
     queue: Arc<SerialExecutorInner>,
 }
 
-impl std::fmt::Debug for DiskThreadPool {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("DiskThreadPool").finish_non_exhaustive()
-    }
-}
-
-impl std::fmt::Debug for SerialExecutor {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SerialExecutor").finish_non_exhaustive()
-    }
-}
-
 impl DiskThreadPool {
     /// Starts `threads` threads (at least one), named `name-N`. At most `jobs_max` jobs may be queued, not counting the
     /// jobs of serial executors.
@@ -347,7 +335,6 @@ impl SerialExecutor {
 }
 
 /// A guard that keeps a serial executor from running jobs. See [`SerialExecutor::hold`].
-#[derive(Debug)]
 pub(crate) struct SerialExecutorPauseGuard(SerialExecutor);
 
 impl Drop for SerialExecutorPauseGuard {

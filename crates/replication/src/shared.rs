@@ -125,9 +125,8 @@ impl SharedReplicaContext {
         BrokerEpoch(self.my_epoch.load(Ordering::Acquire))
     }
 
-    /// Sets this broker's epoch and returns the previous one.
-    pub(crate) fn set_my_epoch(&self, epoch: BrokerEpoch) -> BrokerEpoch {
-        BrokerEpoch(self.my_epoch.swap(epoch.0, Ordering::AcqRel))
+    pub(crate) fn set_my_epoch(&self, epoch: BrokerEpoch) {
+        self.my_epoch.store(epoch.0, Ordering::Release);
     }
 
     pub(crate) fn lease(&self) -> LeadershipLease {

@@ -101,11 +101,6 @@ impl FollowerState {
     pub fn leader(&self) -> Option<BrokerId> {
         self.leader
     }
-
-    /// Whether the latest metadata has the replica in the ISR.
-    pub fn in_sync(&self) -> bool {
-        self.in_sync
-    }
 }
 
 /// A replica's role, with the state that belongs to that role.

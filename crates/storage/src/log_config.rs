@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use protocol::batch::TimestampType;
-
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// A log's settings. The defaults are Kafka's, except for `flush_messages`.
@@ -25,8 +23,6 @@ pub struct LogConfig {
     pub retention_bytes: Option<u64>,
     /// `ottla.delivery.delay.ms`: retention and compaction apply to a record only from this age on.
     pub delivery_delay: Duration,
-    /// `max.message.bytes`: the largest batch that clients may append, in bytes.
-    pub max_message_bytes: u32,
     /// `flush.messages`. With 1 (Ottla's default), a record is synced with fdatasync before it is acknowledged. With
     /// any higher value, a record counts as durable once it is in the page cache, and a flush is due after this many
     /// records. Kafka's default is `u64::MAX`.
@@ -52,8 +48,6 @@ pub struct LogConfig {
     /// `preallocate`: reserve a whole segment when it is created; otherwise space is reserved in
     /// steps, ahead of the writes.
     pub preallocate: bool,
-    /// `message.timestamp.type`.
-    pub message_timestamp_type: TimestampType,
     /// Whether to store the offset above which the log has no gaps. Set it only once no version that would add gaps
     /// without raising that offset can open the log again.
     pub stores_gap_limit: bool,
@@ -70,7 +64,6 @@ impl Default for LogConfig {
             retention_ms: Some(7 * DAY),
             retention_bytes: None,
             delivery_delay: Duration::ZERO,
-            max_message_bytes: 1_048_588,
             flush_messages: 1,
             flush_ms: None,
             delete: true,
@@ -81,7 +74,6 @@ impl Default for LogConfig {
             delete_retention: DAY,
             file_delete_delay: Duration::from_secs(60),
             preallocate: false,
-            message_timestamp_type: TimestampType::CreateTime,
             stores_gap_limit: false,
         }
     }

@@ -440,7 +440,6 @@ fn log_config() -> LogConfig {
         segment_bytes: 64 << 20,
         retention_ms: None,
         retention_bytes: None,
-        max_message_bytes: 16 << 20,
         flush_messages: 1,
         delete: false,
         compact: false,

@@ -436,7 +436,6 @@ fn log_config(settings: &TopicSettings, image: &ClusterImage) -> LogConfig {
         retention_ms: settings.retention,
         retention_bytes: settings.retention_bytes,
         delivery_delay: settings.delivery_delay,
-        max_message_bytes: settings.max_message_bytes,
         flush_messages: settings.flush_messages,
         flush_ms: settings.flush_interval,
         delete: settings.cleanup_policy.delete,
@@ -447,7 +446,6 @@ fn log_config(settings: &TopicSettings, image: &ClusterImage) -> LogConfig {
         delete_retention: settings.delete_retention,
         file_delete_delay: settings.file_delete_delay,
         preallocate: settings.preallocate,
-        message_timestamp_type: settings.timestamp_type,
         stores_gap_limit: image.metadata_version() >= protocol::features::REPLICA_REPAIR,
     }
 }

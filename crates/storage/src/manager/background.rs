@@ -147,14 +147,6 @@ struct MaintenanceTask {
     schedule: MaintenanceSchedule,
 }
 
-impl fmt::Debug for MaintenanceTask {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MaintenanceTask")
-            .field("schedule", &self.schedule)
-            .finish_non_exhaustive()
-    }
-}
-
 impl LogManager {
     /// Starts the maintenance, remover and cleaner threads, which stop on [`LogManager::close`] or when the manager is
     /// dropped. Retention and compaction stay within a partition's `bounds`, and skip a partition without any. A second

@@ -85,7 +85,6 @@ impl CleanerConfig {
 }
 
 /// The cleaner threads and their shared state.
-#[derive(Debug)]
 pub(super) struct CleanerThreads {
     config: ArcSwap<CleanerConfig>,
     throttle: IoThrottler,
@@ -94,16 +93,7 @@ pub(super) struct CleanerThreads {
     stopping: AtomicBool,
     state: Mutex<CleanerState>,
     threads: Mutex<BTreeMap<usize, JoinHandle<()>>>,
-    bounds: OnceLock<SharedCleanupBoundsLookup>,
-}
-
-/// The callback, shared by the cleaner threads, that returns the offsets up to which each log may be compacted.
-struct SharedCleanupBoundsLookup(Arc<CleanupBoundsLookup>);
-
-impl std::fmt::Debug for SharedCleanupBoundsLookup {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Bound")
-    }
+    bounds: OnceLock<Arc<CleanupBoundsLookup>>,
 }
 
 #[derive(Debug)]
@@ -232,7 +222,7 @@ impl LogManager {
     }
 
     pub(super) fn start_cleaners(self: &Arc<Self>, bounds: Arc<CleanupBoundsLookup>) -> io::Result<()> {
-        let _ = self.cleaners.bounds.set(SharedCleanupBoundsLookup(bounds));
+        let _ = self.cleaners.bounds.set(bounds);
         self.spawn_cleaners()
     }
 
@@ -468,7 +458,7 @@ fn run(manager: &Weak<LogManager>, signal: &BackgroundThreadWakeSignal, index: u
         if manager.retire_cleaner(index) {
             return;
         }
-        let Some(SharedCleanupBoundsLookup(bounds)) = manager.cleaners.bounds.get() else {
+        let Some(bounds) = manager.cleaners.bounds.get() else {
             return;
         };
         let worked = manager.clean_dirtiest(&**bounds);

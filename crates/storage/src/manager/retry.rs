@@ -5,7 +5,6 @@
 
 use std::{
     collections::HashMap,
-    fmt,
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
@@ -37,14 +36,6 @@ struct PendingLogOpenRetry {
 pub(super) struct LogOpenRetryQueue {
     wanted: Mutex<HashMap<TopicPartition, PendingLogOpenRetry>>,
     listener: OnceLock<Box<dyn Fn(TopicPartition) + Send + Sync>>,
-}
-
-impl fmt::Debug for LogOpenRetryQueue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LogOpenRetryQueue")
-            .field("wanted", &self.wanted.lock().len())
-            .finish_non_exhaustive()
-    }
 }
 
 impl LogManager {
