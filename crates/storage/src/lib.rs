@@ -94,7 +94,7 @@ pub use log_config::LogConfig;
 pub use manager::{
     CheckedStray, CleanerConfig, CleanupBounds, DirectorySpace, DirectoryStatus, LogCreationRequest,
     LogDirLookup, LogManager, LogManagerConfig, OpenError, RemoveStrayError, ReplicaSize, RetentionClock,
-    StartupReport, StrayLog, StrayReason, WallClock,
+    StartupReport, StrayLog, StrayReason,
 };
 pub use producers::{
     AppendOrigin, OpenTransaction, ProducerBatch, ProducerEntry, ProducerError, ProducerState, SequenceCheck,

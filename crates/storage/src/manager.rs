@@ -53,7 +53,7 @@ mod strays;
 
 pub use background::CleanupBounds;
 pub use cleaner::CleanerConfig;
-pub use deletion_clock::{RetentionClock, WallClock};
+pub use deletion_clock::RetentionClock;
 pub use describe::{DirectorySpace, DirectoryStatus, ReplicaSize};
 pub(crate) use directory::is_in_use;
 pub use error::OpenError;
@@ -118,7 +118,7 @@ impl LogManagerConfig {
             flush_threads: 4,
             file_delete_delay: Duration::from_secs(60),
             cleaner: CleanerConfig::default(),
-            deletion_clock: Arc::new(WallClock::new()),
+            deletion_clock: Arc::new(deletion_clock::WallClock),
         }
     }
 }
