@@ -1,22 +1,13 @@
 //! The leader epoch cache (KIP-101, KIP-279) and its checkpoint format, which is Kafka's. This module does no I/O.
 
-use std::fmt::Write as _;
+use std::path::Path;
 
 use protocol::{LeaderEpoch, Offset};
 
-/// Why a `leader-epoch-checkpoint` could not be read. The remedy is to rebuild it from the batches.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum EpochCheckpointError {
-    /// The first line is not a version that this build knows.
-    #[error("leader epoch checkpoint has version {0:?}, but only 0 is supported")]
-    Version(String),
-    /// A line is malformed.
-    #[error("leader epoch checkpoint line {0} is malformed")]
-    Line(usize),
-    /// Epochs or their start offsets do not increase.
-    #[error("leader epoch checkpoint line {0} is out of order")]
-    Order(usize),
-}
+use super::{
+    EPOCH_CHECKPOINT_FILE,
+    checkpoint::{decode_lines, encode_lines},
+};
 
 /// The start offset of each leader epoch of a log: epochs strictly increase, so do start offsets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -139,41 +130,19 @@ impl EpochCache {
 
     /// The text of Kafka's `leader-epoch-checkpoint`.
     pub fn to_text(&self) -> String {
-        let mut text = format!("0\n{}\n", self.entries.len());
-        for (epoch, start) in &self.entries {
-            // Writing to a String cannot fail.
-            let _ = writeln!(text, "{epoch} {start}");
-        }
-        text
+        encode_lines(
+            self.entries
+                .iter()
+                .map(|(epoch, start)| format!("{epoch} {start}")),
+        )
     }
 
-    /// Reads Kafka's `leader-epoch-checkpoint`.
-    pub fn from_text(text: &str) -> Result<Self, EpochCheckpointError> {
-        let mut lines = text.lines();
-        match lines.next() {
-            Some("0") => {}
-            other => {
-                let shown = other.unwrap_or_default().chars().take(40).collect();
-                return Err(EpochCheckpointError::Version(shown));
-            }
-        }
-        let count: usize = lines
-            .next()
-            .and_then(|line| line.parse().ok())
-            .ok_or(EpochCheckpointError::Line(2))?;
-        let mut entries: Vec<(LeaderEpoch, Offset)> = Vec::new();
-        for (at, line) in lines.enumerate() {
-            let (epoch, start) = parse_line(line).ok_or(EpochCheckpointError::Line(at + 3))?;
-            if entries.last().is_some_and(|&(e, s)| epoch <= e || start <= s) {
-                return Err(EpochCheckpointError::Order(at + 3));
-            }
-            entries.push((epoch, start));
-        }
-        if entries.len() == count {
-            Ok(Self { entries })
-        } else {
-            Err(EpochCheckpointError::Line(2))
-        }
+    /// Reads Kafka's `leader-epoch-checkpoint`. Returns `None` if it is malformed or out of order.
+    pub fn from_text(text: &str) -> Option<Self> {
+        let entries = decode_lines(Path::new(EPOCH_CHECKPOINT_FILE), text, parse_line).ok()?;
+        entries
+            .is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1)
+            .then_some(Self { entries })
     }
 }
 
@@ -237,8 +206,8 @@ mod tests {
     fn the_text_matches_the_kafka_format() {
         let epochs = cache(&[(0, 0), (7, 1234)]);
         assert_eq!(epochs.to_text(), "0\n2\n0 0\n7 1234\n");
-        assert_eq!(EpochCache::from_text("0\n2\n0 0\n7 1234\n"), Ok(epochs));
-        assert_eq!(EpochCache::from_text("0\n0\n"), Ok(EpochCache::default()));
+        assert_eq!(EpochCache::from_text("0\n2\n0 0\n7 1234\n"), Some(epochs));
+        assert_eq!(EpochCache::from_text("0\n0\n"), Some(EpochCache::default()));
         for bad in [
             "",
             "1\n0\n",
@@ -249,7 +218,7 @@ mod tests {
             "0\n2\n1 5\n0 6\n",
             "0\n1\n-1 0\n",
         ] {
-            assert!(EpochCache::from_text(bad).is_err(), "{bad:?}");
+            assert!(EpochCache::from_text(bad).is_none(), "{bad:?}");
         }
     }
 
@@ -266,7 +235,7 @@ mod tests {
                     _ => { epochs.truncate_from_start(Offset(offset)); }
                 }
                 prop_assert!(epochs.entries().is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1));
-                prop_assert_eq!(EpochCache::from_text(&epochs.to_text()), Ok(epochs.clone()));
+                prop_assert_eq!(EpochCache::from_text(&epochs.to_text()), Some(epochs.clone()));
             }
         }
 

@@ -77,7 +77,7 @@ impl StoredEpochs {
         let text = read(EPOCH_CHECKPOINT_FILE)?;
         let crc = crc32c::crc32c(&text);
         Ok(Self {
-            epochs: EpochCache::from_text(&String::from_utf8_lossy(&text)).ok(),
+            epochs: EpochCache::from_text(&String::from_utf8_lossy(&text)),
             crc,
             summary: LogSummary::from_bytes(&read(LOG_SUMMARY_FILE)?)
                 .filter(|summary| summary.epochs_crc == crc),

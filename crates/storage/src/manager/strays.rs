@@ -247,8 +247,7 @@ impl StrayLog {
 
 fn last_epoch(dir: &Path) -> Option<LeaderEpoch> {
     let text = read_if_present(&dir.join(EPOCH_CHECKPOINT_FILE)).ok().flatten()?;
-    let epochs = EpochCache::from_text(&String::from_utf8_lossy(&text)).ok()?;
-    epochs.latest()
+    EpochCache::from_text(&String::from_utf8_lossy(&text))?.latest()
 }
 
 /// The contents of the `aside.properties` file, which records why and when a replica became stray (renamed and no
