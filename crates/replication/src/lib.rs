@@ -50,7 +50,7 @@ pub use exchange::{
 };
 pub use hand_off::{merge_hand_offs, merge_hand_offs_of, notify_after_hand_offs};
 pub use listeners::ListenerSubscription;
-pub use manager::{LogDirectory, ReplicaLogDescription, ReplicaManager, ReplicaManagerConfig};
+pub use manager::{ReplicaManager, ReplicaManagerConfig};
 pub use partition::{
     Acks, ClientReadRequest, DiskFullError, EndTransaction, EpochEndOffset, FetchAttempt, FetchIsolation,
     FetchedRecords, LeaderLogView, MirrorCommit, MirrorEpochs, MirrorPosition, Partition, PartitionOffsets,
@@ -67,8 +67,9 @@ pub use state::{
     RoleTransition, TruncationDecision,
 };
 pub use storage::{
-    AbortedTransaction, AppendOrigin, CompactionProgress, OpenTransaction, ProducerEntry, TimestampedOffset,
-    TombstoneRemovalBounds, TransactionVerification, TransactionVerificationStatus, VerificationGuard,
+    AbortedTransaction, AppendOrigin, CompactionProgress, LogDirectory, OpenTransaction, ProducerEntry,
+    ReplicaLogDescription, TimestampedOffset, TombstoneRemovalBounds, TransactionVerification,
+    TransactionVerificationStatus, VerificationGuard,
 };
 pub use time::MonotonicTime;
 pub use waiters::AppendResult;

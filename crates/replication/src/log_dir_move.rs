@@ -10,7 +10,7 @@ use storage::{AppendError, AppendMode, FullDisk, Log, ReadRequest, StorageError}
 
 use crate::{
     EpochLookup,
-    partition::{LogEpochs, append_following, last_epoch},
+    partition::{append_following, last_epoch},
 };
 
 /// The number of bytes that a log directory move copies in one step.
@@ -137,8 +137,7 @@ impl LogDirMoveError {
 pub(crate) fn take_step(current: &Log, future: &Log) -> Result<FutureLogCopyProgress, LogDirMoveError> {
     // Read the generation before comparing the logs.
     let generation = current.generation();
-    let (current_epochs, future_epochs) = (LogEpochs(current), LogEpochs(future));
-    match next_step(&side(current, &current_epochs), &side(future, &future_epochs)) {
+    match next_step(&side(current), &side(future)) {
         FutureLogCopyStep::Restart(at) => {
             future.truncate_fully_and_start_at(at)?;
             Ok(FutureLogCopyProgress::Truncated)
@@ -256,13 +255,13 @@ fn has_batch(log: &Log, from: Offset, upper: Offset) -> Result<bool, StorageErro
     Ok(read.first.is_some())
 }
 
-fn side<'a>(log: &Log, epochs: &'a LogEpochs<'_>) -> LogOffsetsAndEpochs<'a> {
+fn side(log: &Log) -> LogOffsetsAndEpochs<'_> {
     let end = log.log_end_offset();
     LogOffsetsAndEpochs {
         start: log.log_start_offset(),
         end,
         last_epoch: last_epoch(log, end),
-        epochs,
+        epochs: log,
     }
 }
 

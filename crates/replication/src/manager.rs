@@ -10,8 +10,6 @@ mod reassigned;
 mod reconcile;
 mod unassigned;
 
-pub use directories::{LogDirectory, ReplicaLogDescription};
-
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Weak};

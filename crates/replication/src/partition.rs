@@ -144,12 +144,9 @@ impl std::fmt::Debug for Partition {
     }
 }
 
-/// An adapter that lets the partition state machine look up a log's leader epochs.
-pub(crate) struct LogEpochs<'a>(pub(crate) &'a Log);
-
-impl EpochLookup for LogEpochs<'_> {
+impl EpochLookup for Log {
     fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
-        self.0.end_offset_for_epoch(epoch)
+        Self::end_offset_for_epoch(self, epoch)
     }
 }
 

@@ -92,25 +92,15 @@ struct FlusherInner {
 
 #[derive(Default)]
 struct FlusherState {
-    /// Logs with a flush to begin, in the order of their requests.
-    queue: VecDeque<FlushQueueLogId>,
+    /// The serial numbers of the logs with a flush to begin, in the order of their requests.
+    queue: VecDeque<usize>,
     /// The logs that are in `queue` or are being flushed.
-    logs: HashMap<FlushQueueLogId, FlushRequests>,
+    logs: HashMap<usize, FlushJob>,
     shut_down: bool,
-}
-
-/// A map key that identifies a log by its serial number.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-struct FlushQueueLogId(usize);
-
-struct FlushRequests {
-    log: Arc<Log>,
-    listeners: Vec<Arc<dyn FlushListener>>,
 }
 
 /// A flush to run and its listeners. Without listeners, it only writes the log's buffer.
 struct FlushJob {
-    key: FlushQueueLogId,
     log: Arc<Log>,
     listeners: Vec<Arc<dyn FlushListener>>,
 }
@@ -211,20 +201,19 @@ impl Drop for Flusher {
 impl FlusherState {
     /// Returns the listeners of the log's next job. A log whose job is running is queued again when that has ended.
     fn schedule(&mut self, log: Arc<Log>, wake: &Condvar) -> &mut Vec<Arc<dyn FlushListener>> {
-        let key = FlushQueueLogId(log.serial);
+        let key = log.serial;
         let requests = self.logs.entry(key).or_insert_with(|| {
             self.queue.push_back(key);
             wake.notify_one();
             let listeners = Vec::new();
-            FlushRequests { log, listeners }
+            FlushJob { log, listeners }
         });
         &mut requests.listeners
     }
 
-    fn begin(&mut self, key: FlushQueueLogId) -> FlushJob {
+    fn begin(&mut self, key: usize) -> FlushJob {
         let requests = self.logs.get_mut(&key).expect("a queued log has requests");
         FlushJob {
-            key,
             log: Arc::clone(&requests.log),
             listeners: std::mem::take(&mut requests.listeners),
         }
@@ -270,7 +259,8 @@ impl FlusherInner {
         }
     }
 
-    fn flush(&self, FlushJob { key, log, listeners }: FlushJob) {
+    fn flush(&self, FlushJob { log, listeners }: FlushJob) {
+        let key = log.serial;
         if listeners.is_empty() {
             log.write_buffered();
             return self.ended(key);
@@ -306,7 +296,7 @@ impl FlusherInner {
         }
     }
 
-    fn ended(&self, key: FlushQueueLogId) {
+    fn ended(&self, key: usize) {
         let mut state = self.state.lock();
         let requests = state.logs.get(&key).expect("a running log has requests");
         if requests.listeners.is_empty() {

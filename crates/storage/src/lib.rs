@@ -92,9 +92,9 @@ pub use log::{
 };
 pub use log_config::LogConfig;
 pub use manager::{
-    CheckedStray, CleanerConfig, CleanupBounds, DirectorySpace, DirectoryStatus, LogCreationRequest,
-    LogDirLookup, LogManager, LogManagerConfig, OpenError, RemoveStrayError, ReplicaSize, RetentionClock,
-    StartupReport, StrayLog, StrayReason,
+    CheckedStray, CleanupBounds, DirectorySpace, LogCreationRequest, LogDirLookup, LogDirectory, LogManager,
+    LogManagerConfig, OpenError, RemoveStrayError, ReplicaLogDescription, RetentionClock, StartupReport,
+    StrayLog, StrayReason,
 };
 pub use producers::{
     AppendOrigin, OpenTransaction, ProducerBatch, ProducerEntry, ProducerError, ProducerState, SequenceCheck,

@@ -16,6 +16,7 @@ use std::{
     time::Duration,
 };
 
+use metadata::{ClusterImage, configs::CleanerSettings, configs::NodeDefaults};
 use parking_lot::{Condvar, Mutex, RwLock};
 use protocol::{BrokerEpoch, BrokerId, ClusterId, DirectoryId, TopicName, TopicPartition};
 
@@ -52,9 +53,8 @@ mod stray_check;
 mod strays;
 
 pub use background::CleanupBounds;
-pub use cleaner::CleanerConfig;
 pub use deletion_clock::RetentionClock;
-pub use describe::{DirectorySpace, DirectoryStatus, ReplicaSize};
+pub use describe::{DirectorySpace, LogDirectory, ReplicaLogDescription};
 pub(crate) use directory::is_in_use;
 pub use error::OpenError;
 pub use log_dir_move::LogDirLookup;
@@ -97,7 +97,7 @@ pub struct LogManagerConfig {
     /// An open log uses its own `file.delete.delay.ms`.
     pub file_delete_delay: Duration,
     /// The initial compaction settings. [`LogManager::set_cleaner_config`] changes them.
-    pub cleaner: CleanerConfig,
+    pub cleaner: CleanerSettings,
     /// The clock for time-based deletion.
     pub deletion_clock: Arc<dyn RetentionClock>,
 }
@@ -117,7 +117,7 @@ impl LogManagerConfig {
 
             flush_threads: 4,
             file_delete_delay: Duration::from_secs(60),
-            cleaner: CleanerConfig::default(),
+            cleaner: CleanerSettings::resolve(&ClusterImage::default(), &NodeDefaults::default()),
             deletion_clock: Arc::new(deletion_clock::WallClock),
         }
     }

@@ -7,7 +7,7 @@ use protocol::{
     batch::{BatchBuilder, BatchIterator, TimestampType, put_record, verify_crc},
 };
 use storage::{
-    AppendError, AppendOrigin, AppendOutcome, LeaderAppend, LogConfig, StorageError,
+    AppendError, AppendOrigin, AppendOutcome, LeaderAppend, LogConfig, SequenceError, StorageError,
     TransactionVerificationStatus,
 };
 use support::*;
@@ -239,16 +239,16 @@ fn a_duplicate_batch_gets_its_original_offsets() {
     );
     assert!(matches!(
         try_lead(&log, sequenced(9, 0, 5), 1),
-        Err(AppendError::OutOfOrderSequence {
+        Err(AppendError::Sequence(SequenceError::OutOfOrder {
             expected: 3,
             found: 5,
             ..
-        })
+        }))
     ));
     lead(&log, sequenced(9, 1, 0), 1);
     assert!(matches!(
         try_lead(&log, sequenced(9, 0, 3), 1),
-        Err(AppendError::InvalidProducerEpoch { .. })
+        Err(AppendError::Sequence(SequenceError::InvalidEpoch { .. }))
     ));
     // Two batches of one producer in one append follow one another.
     let both = [sequenced(9, 1, 1), sequenced(9, 1, 2)].concat();
@@ -256,7 +256,7 @@ fn a_duplicate_batch_gets_its_original_offsets() {
     let hole = [sequenced(9, 1, 3), sequenced(9, 1, 5)].concat();
     assert!(matches!(
         try_lead(&log, hole.into(), 1),
-        Err(AppendError::OutOfOrderSequence { .. })
+        Err(AppendError::Sequence(SequenceError::OutOfOrder { .. }))
     ));
     assert_eq!(log.log_end_offset(), Offset(6));
 

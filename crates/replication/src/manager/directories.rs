@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::{DirectoryId, ErrorCode, LeaderEpoch, Offset, TopicName, TopicPartition};
-use storage::{DirectorySpace, DirectoryStatus, FullDisk, ReplicaSize, StorageError};
+use storage::{DirectorySpace, FullDisk, LogDirectory, ReplicaLogDescription, StorageError};
 use tokio::sync::watch;
 
 use super::{HostedReplica, ReplicaManager};
@@ -14,40 +14,6 @@ use crate::{DirectoryAssignmentError, LogDirAssignmentChannel, PartitionReadErro
 
 /// The delay between attempts to report a replica's log directory to the controller.
 const REPORT_RETRY_DELAY: Duration = Duration::from_millis(500);
-
-/// A configured log directory and its logs.
-#[derive(Debug)]
-pub struct LogDirectory {
-    /// The absolute path.
-    pub path: PathBuf,
-    /// The space on its file system, or the reason why the directory is offline.
-    pub space: Result<DirectorySpace, String>,
-    /// Details of the full disk, if the directory has no space for produced records.
-    pub full: Option<FullDisk>,
-    /// The logs in the directory. Empty if it is offline.
-    pub logs: Vec<ReplicaLogDescription>,
-}
-
-/// One log in a directory.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReplicaLogDescription {
-    /// The partition.
-    pub partition: TopicPartition,
-    /// The topic's name.
-    pub topic: TopicName,
-    /// The total size of the log's batches.
-    pub size_bytes: u64,
-    /// The log start offset.
-    pub log_start: Offset,
-    /// The log end offset.
-    pub log_end: Offset,
-    /// The leader epoch of the last record, or `None` if the log is empty.
-    pub last_epoch: Option<LeaderEpoch>,
-    /// How far the log end offset lags the high watermark. For a future log, how far it lags the current log.
-    pub offset_lag: i64,
-    /// Whether this is a future log, which will replace the log in another directory.
-    pub is_future: bool,
-}
 
 impl ReplicaManager {
     /// Sets the channel for reporting log directories to the controller. Call it once, before the first image is
@@ -108,38 +74,22 @@ impl ReplicaManager {
     pub async fn log_directories(self: &Arc<Self>) -> Result<Vec<LogDirectory>, ErrorCode> {
         let manager = Arc::clone(self);
         let described = self.shared.reads.run(move || {
-            let found = manager.shared.logs.describe_directories();
-            found.into_iter().map(|found| manager.with_lags(found)).collect()
+            let mut found = manager.shared.logs.describe_directories();
+            for log in found.iter_mut().flat_map(|directory| &mut directory.logs) {
+                log.offset_lag = manager.lag_of(log);
+            }
+            found
         });
         described.await.map_err(|_| PartitionReadError::Busy.code())
     }
 
-    fn with_lags(&self, found: DirectoryStatus) -> LogDirectory {
-        let logs = found.replicas.into_iter().map(|log| ReplicaLogDescription {
-            offset_lag: self.lag_of(&log),
-            partition: log.partition,
-            topic: log.topic,
-            size_bytes: log.size_bytes,
-            log_start: log.log_start_offset,
-            log_end: log.log_end_offset,
-            last_epoch: log.last_epoch,
-            is_future: log.is_future,
-        });
-        LogDirectory {
-            path: found.path,
-            space: found.space,
-            full: found.full,
-            logs: logs.collect(),
-        }
-    }
-
-    fn lag_of(&self, log: &ReplicaSize) -> i64 {
+    fn lag_of(&self, log: &ReplicaLogDescription) -> i64 {
         let goal = match self.partitions.read().get(&log.partition) {
             Some(HostedReplica::Online(partition)) if log.is_future => partition.offsets().log_end,
             Some(HostedReplica::Online(partition)) => partition.offsets().high_watermark,
             Some(HostedReplica::Offline) | None => Offset::ZERO,
         };
-        (goal.get() - log.log_end_offset.get()).max(0)
+        (goal.get() - log.log_end.get()).max(0)
     }
 
     /// Returns the log directories that have no space for produced records. The controller moves leadership and ISR

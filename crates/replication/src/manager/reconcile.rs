@@ -22,7 +22,7 @@ use metadata::{
     delta::ImageDelta,
 };
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, TopicPartition};
-use storage::{CleanerConfig, Log, LogConfig, StorageError};
+use storage::{Log, LogConfig, StorageError};
 
 use super::{HostedReplica, ReplicaManager, unassigned::keep_superseded};
 use crate::{
@@ -79,7 +79,7 @@ impl ReplicaManager {
             return;
         }
         self.shared.set_my_epoch(my_epoch);
-        let cleaner = cleaner_config(CleanerSettings::resolve(&newer, &self.node_defaults));
+        let cleaner = CleanerSettings::resolve(&newer, &self.node_defaults);
         if let Err(error) = self.shared.logs.set_cleaner_config(cleaner) {
             tracing::error!(%error, "log cleaner threads could not be started");
         }
@@ -447,19 +447,6 @@ fn log_config(settings: &TopicSettings, image: &ClusterImage) -> LogConfig {
         file_delete_delay: settings.file_delete_delay,
         preallocate: settings.preallocate,
         stores_gap_limit: image.metadata_version() >= protocol::features::REPLICA_REPAIR,
-    }
-}
-
-/// Converts the broker's log cleaner settings into the cleaner's configuration.
-fn cleaner_config(settings: CleanerSettings) -> CleanerConfig {
-    CleanerConfig {
-        enabled: settings.enabled,
-        threads: settings.threads,
-        dedupe_buffer_bytes: settings.dedupe_buffer_bytes,
-        load_factor: settings.load_factor,
-        io_buffer_bytes: settings.io_buffer_bytes,
-        max_bytes_per_second: settings.max_bytes_per_second,
-        backoff: settings.backoff,
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use protocol::{LeaderEpoch, wall_ms};
 use storage::{
-    AppendError, AppendMode, AppendOrigin, AppendOutcome, LeaderAppend, TransactionError,
+    AppendError, AppendMode, AppendOrigin, AppendOutcome, LeaderAppend, SequenceError, TransactionError,
     TransactionVerificationStatus,
 };
 use tokio::sync::oneshot::{self, error::TryRecvError};
@@ -295,8 +295,12 @@ impl Partition {
 
     fn map_append_error(&self, error: &AppendError) -> PartitionAppendError {
         match error {
-            AppendError::OutOfOrderSequence { .. } => PartitionAppendError::OutOfOrderSequence,
-            AppendError::InvalidProducerEpoch { .. } => PartitionAppendError::InvalidProducerEpoch,
+            AppendError::Sequence(SequenceError::OutOfOrder { .. }) => {
+                PartitionAppendError::OutOfOrderSequence
+            }
+            AppendError::Sequence(SequenceError::InvalidEpoch { .. }) => {
+                PartitionAppendError::InvalidProducerEpoch
+            }
             AppendError::Transaction(error) => map_transaction_error(error),
             AppendError::WouldBlock => PartitionAppendError::Busy,
             AppendError::Empty | AppendError::Batch(_) => PartitionAppendError::Malformed,

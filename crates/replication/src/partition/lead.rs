@@ -3,7 +3,7 @@
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset};
 use storage::ReadRequest;
 
-use super::{LogEpochs, Partition, read_guard::LogTruncated};
+use super::{Partition, read_guard::LogTruncated};
 use crate::{
     BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerStatus,
     LeaderOffsets, PartitionEffects, PartitionReadError, RoleError,
@@ -45,7 +45,7 @@ impl Partition {
                 after.may_delay_high_watermark = true;
                 core.event(self, after, |state, facts| {
                     let log = self.log.load();
-                    let fetched = state.on_follower_fetch(from, broker_epoch, fetch, &LogEpochs(&log), facts);
+                    let fetched = state.on_follower_fetch(from, broker_epoch, fetch, &**log, facts);
                     let effects;
                     (verdict, effects) = match fetched {
                         Ok((decision, effects)) => (Ok(decision), effects),

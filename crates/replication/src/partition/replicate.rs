@@ -277,9 +277,8 @@ impl Partition {
             | AppendError::Batch(_)
             | AppendError::OffsetWentBack { .. }
             | AppendError::EpochWentBack { .. }
-            | AppendError::OutOfOrderSequence { .. }
-            | AppendError::Transaction(_)
-            | AppendError::InvalidProducerEpoch { .. } => ReplicationError::Damaged,
+            | AppendError::Sequence(_)
+            | AppendError::Transaction(_) => ReplicationError::Damaged,
         }
     }
 

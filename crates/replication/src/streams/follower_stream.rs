@@ -379,7 +379,7 @@ impl FollowerStreamTask {
         let hello = self.context.local.hello(self.context.link.leader());
         let catching_up = self.context.lane == ReplicationStreamKind::CatchingUp;
         Box::pin(async move {
-            let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
+            let channel = channel?;
             let epoch = epoch.ok_or_else(|| Status::unavailable("this broker is not registered yet"))?;
             let (outbound, messages) = mpsc::channel(CHANNEL_MESSAGES);
             let first = FollowerMessage {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use metadata::ClusterImage;
 use parking_lot::Mutex;
 use protocol::BrokerId;
-use tonic::transport::Channel;
+use tonic::{Status, transport::Channel};
 use transport::{Dialer, LastReadTime};
 
 use super::lost_leaders::DisconnectedLeaders;
@@ -24,22 +24,6 @@ pub(super) struct GrpcChannelToLeader {
     address: String,
     pub(super) channel: Channel,
     pub(super) last_read: LastReadTime,
-}
-
-/// The reason why a leader cannot be connected to.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum LeaderConnectError {
-    /// The metadata does not know the broker.
-    #[error("broker {0} is not registered")]
-    NotRegistered(BrokerId),
-    /// The address in the metadata is invalid.
-    #[error("invalid broker address {address:?}: {source}")]
-    Address {
-        /// The address that the broker registered.
-        address: String,
-        /// The parse error.
-        source: tonic::transport::Error,
-    },
 }
 
 /// The connection to one leader, at the address that the metadata gives.
@@ -84,21 +68,18 @@ impl LeaderConnector {
     }
 
     /// Returns the channel to the leader. A new one is created if there is none or the address has changed.
-    pub(super) fn channel(
-        &self,
-        image: &ClusterImage,
-    ) -> Result<Arc<GrpcChannelToLeader>, LeaderConnectError> {
+    pub(super) fn channel(&self, image: &ClusterImage) -> Result<Arc<GrpcChannelToLeader>, Status> {
         let address = image
             .brokers
             .get(&self.leader)
             .map(|broker| broker.internal_address.clone())
-            .ok_or(LeaderConnectError::NotRegistered(self.leader))?;
+            .ok_or_else(|| Status::unavailable(format!("broker {} is not registered", self.leader)))?;
         let mut cached = self.channel.lock();
         if let Some(known) = cached.as_ref().filter(|known| known.address == address) {
             return Ok(Arc::clone(known));
         }
-        let channel =
-            open(&self.dialer, &address).map_err(|source| LeaderConnectError::Address { address, source })?;
+        let channel = open(&self.dialer, &address)
+            .map_err(|error| Status::unavailable(format!("invalid broker address {address:?}: {error}")))?;
         Ok(Arc::clone(cached.insert(Arc::new(channel))))
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::{Bytes, BytesMut};
 use parking_lot::MutexGuard;
 use protocol::{
-    LeaderEpoch, Offset, ProducerEpoch, ProducerId,
+    LeaderEpoch, Offset,
     batch::{
         BatchError, BatchHeader, EndMarker, TransactionVersion, placed_prefix, set_log_append_time,
         verify_crc,
@@ -95,26 +95,9 @@ pub enum AppendOutcome {
 /// The error of an append. A rejected leader append writes nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
-    /// A batch of an idempotent producer does not follow its last one.
-    #[error("producer {producer_id}: sequence {found} is out of order; expected {expected}")]
-    OutOfOrderSequence {
-        /// The producer id.
-        producer_id: ProducerId,
-        /// The expected sequence.
-        expected: i32,
-        /// The batch's base sequence.
-        found: i32,
-    },
-    /// The producer was fenced by a newer epoch.
-    #[error("producer {producer_id}: epoch {found} is fenced by epoch {current}")]
-    InvalidProducerEpoch {
-        /// The producer id.
-        producer_id: ProducerId,
-        /// The newest epoch seen.
-        current: ProducerEpoch,
-        /// The batch's epoch.
-        found: ProducerEpoch,
-    },
+    /// A batch of an idempotent producer does not follow its last one, or has a fenced epoch.
+    #[error(transparent)]
+    Sequence(#[from] SequenceError),
     /// The batch failed transaction validation.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
@@ -149,31 +132,6 @@ pub enum AppendError {
     /// A disk operation failed, or the log has already failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
-}
-
-impl From<SequenceError> for AppendError {
-    fn from(error: SequenceError) -> Self {
-        match error {
-            SequenceError::OutOfOrder {
-                producer_id,
-                expected,
-                found,
-            } => Self::OutOfOrderSequence {
-                producer_id,
-                expected,
-                found,
-            },
-            SequenceError::InvalidEpoch {
-                producer_id,
-                current,
-                found,
-            } => Self::InvalidProducerEpoch {
-                producer_id,
-                current,
-                found,
-            },
-        }
-    }
 }
 
 impl From<ProducerError> for AppendError {

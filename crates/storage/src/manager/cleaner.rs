@@ -18,6 +18,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use metadata::configs::CleanerSettings;
 use parking_lot::Mutex;
 use protocol::TopicPartition;
 
@@ -43,50 +44,9 @@ const BACKOFF_MIN: Duration = Duration::from_millis(10);
 /// How long a log has the lowest priority after a failed compaction.
 const POSTPONED_FOR: Duration = Duration::from_secs(60);
 
-/// The broker-wide log cleaner settings (`log.cleaner.*`). Per-topic settings are in [`LogConfig`](crate::LogConfig).
-#[derive(Clone, Debug, PartialEq)]
-pub struct CleanerConfig {
-    /// `log.cleaner.enable`: without it nothing is compacted.
-    pub enabled: bool,
-    /// `log.cleaner.threads`.
-    pub threads: usize,
-    /// `log.cleaner.dedupe.buffer.size`: bytes for the maps of keys, over all threads.
-    pub dedupe_buffer_bytes: u64,
-    /// `log.cleaner.io.buffer.load.factor`: how full a map may get, 0 to 1.
-    pub load_factor: f64,
-    /// `log.cleaner.io.buffer.size`: bytes read and written at once, over all threads.
-    pub io_buffer_bytes: u64,
-    /// `log.cleaner.io.max.bytes.per.second`: read and written, over all threads.
-    pub max_bytes_per_second: f64,
-    /// `log.cleaner.backoff.ms`: how long to wait where there is nothing to do.
-    pub backoff: Duration,
-}
-
-impl Default for CleanerConfig {
-    /// Kafka's defaults.
-    fn default() -> Self {
-        Self {
-            enabled: true,
-            threads: 1,
-            dedupe_buffer_bytes: 128 << 20,
-            load_factor: 0.9,
-            io_buffer_bytes: 512 << 10,
-            max_bytes_per_second: f64::MAX,
-            backoff: Duration::from_secs(15),
-        }
-    }
-}
-
-impl CleanerConfig {
-    /// One thread's share of a total buffer size.
-    fn share(&self, bytes: u64) -> u64 {
-        bytes / self.threads.max(1) as u64
-    }
-}
-
 /// The cleaner threads and their shared state.
 pub(super) struct CleanerThreads {
-    config: ArcSwap<CleanerConfig>,
+    config: ArcSwap<CleanerSettings>,
     throttle: IoThrottler,
     signal: Arc<BackgroundThreadWakeSignal>,
     /// Interrupts the compactions in progress.
@@ -150,7 +110,7 @@ struct CompactionJob {
 }
 
 impl CleanerThreads {
-    pub(super) fn new(config: CleanerConfig) -> Self {
+    pub(super) fn new(config: CleanerSettings) -> Self {
         Self {
             throttle: IoThrottler::new(config.max_bytes_per_second),
             config: ArcSwap::from_pointee(config),
@@ -202,7 +162,7 @@ impl Drop for CleanerThreads {
 impl LogManager {
     /// Applies new compaction settings immediately, starting or stopping threads as needed. A running compaction keeps
     /// its old settings, except for the rate limit.
-    pub fn set_cleaner_config(self: &Arc<Self>, config: CleanerConfig) -> io::Result<()> {
+    pub fn set_cleaner_config(self: &Arc<Self>, config: CleanerSettings) -> io::Result<()> {
         if **self.cleaners.config.load() == config {
             return Ok(());
         }
@@ -380,11 +340,12 @@ impl LogManager {
     fn clean(&self, log: &Log, dirtiness: &DirtyStats, now_ms: i64) -> Result<(), CompactError> {
         let started = Instant::now();
         let config = self.cleaners.config.load();
+        let share = |bytes: u64| bytes / config.threads.max(1) as u64;
         let resources = CompactionRunOptions {
-            map_bytes: config.share(config.dedupe_buffer_bytes),
+            map_bytes: share(config.dedupe_buffer_bytes),
             load_factor: config.load_factor,
             // Half of it for reading.
-            io_buffer: (config.share(config.io_buffer_bytes) / 2).max(BUFFER_MIN),
+            io_buffer: (share(config.io_buffer_bytes) / 2).max(BUFFER_MIN),
             throttle: &self.cleaners.throttle,
             tombstones_from_ms: self.config.deletion_clock.cluster_ms(),
             stopping: &self.cleaners.stopping,

@@ -15,13 +15,6 @@ use crate::format::partition_metadata;
 use crate::log::{Log, OpenOptions};
 use crate::log_config::LogConfig;
 
-/// The result of searching the log directories for a partition's existing log before a new one is created.
-pub(super) enum ReplicaLookupResult {
-    Open(Arc<Log>),
-    /// No log directory has the replica, so it may be created.
-    Absent,
-}
-
 impl LogManager {
     /// Returns a partition's log, creating it if necessary, and applies `config`. A log loaded at startup has only
     /// default settings until then, and retention must never use those.
@@ -64,7 +57,7 @@ impl LogManager {
         home: Option<DirectoryId>,
         config: &LogConfig,
     ) -> Result<Arc<Log>, StorageError> {
-        if let ReplicaLookupResult::Open(log) = self.seek(partition, name, home, config)? {
+        if let Some(log) = self.seek(partition, name, home, config)? {
             return Ok(log);
         }
         // A preferred directory does not override an offline one that may come back with the log.
@@ -78,21 +71,22 @@ impl LogManager {
         self.make(wished.unwrap_or(directory), &new)
     }
 
-    /// Looks for the replica in all directories and opens it. The caller holds the lock on its name.
+    /// Looks for the replica in all directories and opens it. `None` means that it may be created.
+    /// The caller holds the lock on its name.
     pub(super) fn seek(
         &self,
         partition: TopicPartition,
         name: &PartitionName,
         home: Option<DirectoryId>,
         config: &LogConfig,
-    ) -> Result<ReplicaLookupResult, StorageError> {
+    ) -> Result<Option<Arc<Log>>, StorageError> {
         self.reject_when_closed()?;
         if let Some(log) = self.found(partition, home)? {
             log.set_config(config.clone());
-            return Ok(ReplicaLookupResult::Open(log));
+            return Ok(Some(log));
         }
         if let Some(log) = self.decide_contest(partition, name, home, config)? {
-            return Ok(ReplicaLookupResult::Open(log));
+            return Ok(Some(log));
         }
         let offline = self.replicas.read().offline.get(&partition).cloned();
         match offline {
@@ -100,9 +94,7 @@ impl LogManager {
                 self.open_future_again(partition, offline)?;
             }
             Some(offline) => {
-                return self
-                    .open_again(partition, offline, config.clone())
-                    .map(ReplicaLookupResult::Open);
+                return self.open_again(partition, offline, config.clone()).map(Some);
             }
             None => {}
         }
@@ -111,7 +103,7 @@ impl LogManager {
             if home == Some(directory) {
                 let log = self.finish_swap(partition)?;
                 log.set_config(config.clone());
-                return Ok(ReplicaLookupResult::Open(log));
+                return Ok(Some(log));
             }
             // The future log's source is absent. If its directory is only offline, the replica is offline too.
             self.home_for(home)?;
@@ -127,8 +119,7 @@ impl LogManager {
             self.drop_future(partition)?;
         }
         self.reject_what_vanished(partition, name, home)?;
-        let taken_back = self.take_back(partition, name, home, config)?;
-        Ok(taken_back.map_or(ReplicaLookupResult::Absent, ReplicaLookupResult::Open))
+        self.take_back(partition, name, home, config)
     }
 
     /// Whether the offline replica is a future log (the copy made by a log directory move) without a current log.

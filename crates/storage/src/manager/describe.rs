@@ -9,7 +9,7 @@ use crate::{error::StorageError, metric_names, space::FullDisk};
 
 /// One configured log directory.
 #[derive(Debug)]
-pub struct DirectoryStatus {
+pub struct LogDirectory {
     /// The absolute path.
     pub path: PathBuf,
     /// The directory's file system space, or the reason why it is offline.
@@ -17,7 +17,7 @@ pub struct DirectoryStatus {
     /// The disk's free and reserved space, if it is too full to accept produce requests.
     pub full: Option<FullDisk>,
     /// The logs in the directory. Empty if it is offline.
-    pub replicas: Vec<ReplicaSize>,
+    pub logs: Vec<ReplicaLogDescription>,
 }
 
 /// The total and free space of a log directory's file system.
@@ -31,7 +31,7 @@ pub struct DirectorySpace {
 
 /// One log in a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReplicaSize {
+pub struct ReplicaLogDescription {
     /// The partition.
     pub partition: TopicPartition,
     /// The topic's name.
@@ -39,33 +39,35 @@ pub struct ReplicaSize {
     /// Bytes of batches.
     pub size_bytes: u64,
     /// The first offset that is kept.
-    pub log_start_offset: Offset,
+    pub log_start: Offset,
     /// The offset after its last record.
-    pub log_end_offset: Offset,
+    pub log_end: Offset,
     /// The leader epoch of its last record; `None`: it has none.
     pub last_epoch: Option<LeaderEpoch>,
+    /// How far the log end offset lags the high watermark, or for a future log the current log. Replication sets it.
+    pub offset_lag: i64,
     /// Whether this is a future log, which replaces the partition's log in another directory once it has caught up.
     pub is_future: bool,
 }
 
 impl LogManager {
     /// Every configured log directory, in the order of `log.dirs`, with the logs in it.
-    pub fn describe_directories(&self) -> Vec<DirectoryStatus> {
+    pub fn describe_directories(&self) -> Vec<LogDirectory> {
         let described = self.config.log_dirs.iter().map(|path| {
             let opened = self.directories.iter().position(|home| home.path() == path);
             let space = match opened {
                 Some(directory) => space_of(&self.directories[directory]),
                 None => Err(self.why_unusable(path)),
             };
-            let replicas = match (opened, &space) {
+            let logs = match (opened, &space) {
                 (Some(directory), Ok(_)) => self.sizes_in(directory),
                 _ => Vec::new(),
             };
-            DirectoryStatus {
+            LogDirectory {
                 path: absolute(path),
                 space,
                 full: opened.and_then(|directory| self.directories[directory].health().full()),
-                replicas,
+                logs,
             }
         });
         described.collect()
@@ -84,7 +86,7 @@ impl LogManager {
         known.map_or_else(String::new, |(_, reason)| reason.clone())
     }
 
-    fn sizes_in(&self, directory: usize) -> Vec<ReplicaSize> {
+    fn sizes_in(&self, directory: usize) -> Vec<ReplicaLogDescription> {
         let replicas = self.replicas.read();
         let current = replicas
             .open_logs()
@@ -96,13 +98,14 @@ impl LogManager {
         let here = current
             .chain(futures)
             .filter(|(_, hosted, _)| hosted.directory == directory);
-        let sizes = here.map(|(partition, hosted, is_future)| ReplicaSize {
+        let sizes = here.map(|(partition, hosted, is_future)| ReplicaLogDescription {
             partition,
             topic: hosted.name.0.clone(),
             size_bytes: hosted.log.size_bytes(),
-            log_start_offset: hosted.log.log_start_offset(),
-            log_end_offset: hosted.log.log_end_offset(),
+            log_start: hosted.log.log_start_offset(),
+            log_end: hosted.log.log_end_offset(),
             last_epoch: hosted.log.last_epoch(),
+            offset_lag: 0,
             is_future,
         });
         sizes.collect()

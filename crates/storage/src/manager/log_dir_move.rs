@@ -63,7 +63,7 @@ pub enum LogDirLookup {
 
 impl LogManager {
     /// Looks up the log directory at this absolute path, which must be spelled as in
-    /// [`DirectoryStatus`](super::DirectoryStatus).
+    /// [`LogDirectory`](super::LogDirectory).
     pub fn directory_at(&self, path: &Path) -> LogDirLookup {
         let at = |configured: &Path| absolute(configured).as_os_str() == path.as_os_str();
         match self.directories.iter().find(|home| at(home.path())) {

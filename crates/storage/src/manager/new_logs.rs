@@ -14,7 +14,7 @@ use protocol::{DirectoryId, TopicName, TopicPartition};
 
 use super::{
     LogManager, OfflineReplica,
-    create::{ReplicaLookupResult, options},
+    create::options,
     names::{DirectorySuffix, suffixed_dir},
 };
 use crate::error::StorageError;
@@ -137,10 +137,7 @@ impl LogManager {
             return false;
         }
         let home = Some(self.directories[directory].id());
-        matches!(
-            self.seek(log.partition, &name, home, &log.config),
-            Ok(ReplicaLookupResult::Absent)
-        )
+        matches!(self.seek(log.partition, &name, home, &log.config), Ok(None))
     }
 
     /// Makes one log's directory and opens it. The caller holds the lock on its name.

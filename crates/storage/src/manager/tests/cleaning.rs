@@ -9,10 +9,10 @@ use crate::fs::disk;
 fn quick(dir: &Path) -> LogManagerConfig {
     LogManagerConfig {
         checkpoint_interval: Duration::from_millis(5),
-        cleaner: CleanerConfig {
+        cleaner: CleanerSettings {
             threads: 2,
             backoff: Duration::ZERO,
-            ..CleanerConfig::default()
+            ..LogManagerConfig::new(Vec::new(), BrokerId(1)).cleaner
         },
         ..config(dir)
     }
@@ -126,7 +126,7 @@ fn cleaner_threads_start_and_stop_with_their_settings() {
     manager.background(|_| Some(committed_below(4))).expect("threads");
     assert_eq!(manager.cleaners.threads(), 0);
     let with = |threads, enabled| {
-        let config = CleanerConfig {
+        let config = CleanerSettings {
             enabled,
             threads,
             ..cleaner.clone()
