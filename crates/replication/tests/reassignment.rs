@@ -13,6 +13,7 @@ use network::{ALL, Node, THREE, catch_up, start, stop};
 use protocol::batch::BatchIterator;
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, TopicPartition};
 use replication::{Acks, ClientReadRequest, Partition};
+use storage::StrayReason;
 use support::{Broker, Cluster, ONE, TWO, append, eventually, read_from, soon};
 use tokio::time::Instant;
 
@@ -197,9 +198,9 @@ async fn a_stray_with_another_reason_is_removed_only_if_it_was_once_assigned() {
         let returned = &nodes[1].broker;
         let directory = returned.logs.directory_of(tp).expect("it is there");
         let set_aside = if was_deleted {
-            returned.logs.mark_topic_deleted(tp)
+            returned.logs.mark_stray(tp, StrayReason::TopicDeleted)
         } else {
-            returned.logs.mark_stray(tp)
+            returned.logs.mark_stray(tp, StrayReason::UnknownToMetadata)
         };
         set_aside.expect("renamed");
         if was_assigned {
@@ -251,11 +252,7 @@ async fn a_copy_from_before_a_recovery_with_an_empty_log_is_never_deleted_or_tru
         nodes[1].broker.catch_up().await;
         let strays = nodes[1].broker.logs.aside();
         let reasons: Vec<_> = strays.iter().map(|stray| stray.reason).collect();
-        assert_eq!(
-            reasons,
-            [storage::StrayReason::Superseded],
-            "{restarts} {sees_recovery}"
-        );
+        assert_eq!(reasons, [StrayReason::Superseded], "{restarts} {sees_recovery}");
         let segment =
             std::fs::read(strays[0].path.join("00000000000000000000.log")).expect("the segment is kept");
         assert!(segment.windows(5).any(|bytes| bytes == b"older"));

@@ -22,7 +22,7 @@ use metadata::{
     delta::ImageDelta,
 };
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, TopicPartition};
-use storage::{Log, LogConfig, StorageError};
+use storage::{Log, LogConfig, StorageError, StrayReason};
 
 use super::{HostedReplica, ReplicaManager, unassigned::keep_superseded};
 use crate::{
@@ -366,7 +366,7 @@ impl ReplicaManager {
         };
         let opened = self.shared.run_for_metadata(move || {
             if failed {
-                logs.mark_damaged(tp)?;
+                logs.mark_stray(tp, StrayReason::Damaged)?;
             }
             if expendable && logs.directory_of(tp).is_none() {
                 // If the current log was lost with its disk, the remaining future log may or may not be complete. This
@@ -380,7 +380,7 @@ impl ReplicaManager {
                             && logs.directory_of(tp).is_some()
                             && matches!(path.try_exists(), Ok(false)) =>
                 {
-                    logs.mark_damaged(tp)?;
+                    logs.mark_stray(tp, StrayReason::Damaged)?;
                     logs.create(tp, &name, home, config.clone())?
                 }
                 other => other?,

@@ -15,7 +15,7 @@ use crate::replica_removal::{LocalReplicaCopy, ReplicaRemovalDecision, decide_co
 pub(super) fn keep_superseded(logs: &LogManager, tp: TopicPartition) -> Result<(), StorageError> {
     tracing::warn!(%tp, "the partition was recovered with an empty log by `ottla partitions recover`; keeping the \
      old log on disk as a stray replica");
-    logs.mark_superseded(tp)
+    logs.mark_stray(tp, StrayReason::Superseded)
 }
 
 /// The log directory and the partition of a stray, if they are known.
@@ -103,11 +103,12 @@ impl ReplicaManager {
                 Vec::from_iter(hint.map(|hint| (tp, hint))),
                 false,
             );
-            if was_serving {
-                logs.mark_topic_deleted(tp)
+            let reason = if was_serving {
+                StrayReason::TopicDeleted
             } else {
-                logs.mark_stray(tp)
-            }
+                StrayReason::UnknownToMetadata
+            };
+            logs.mark_stray(tp, reason)
         });
         match kept.await {
             Ok(Ok(())) => {}
@@ -156,11 +157,11 @@ impl ReplicaManager {
                 keep_superseded(&logs, tp)
             } else if is_reassigned {
                 tracing::info!(%tp, "the replica was reassigned; it is kept until the other replicas are in sync and verified");
-                logs.mark_reassigned(tp)
+                logs.mark_stray(tp, StrayReason::Reassigned)
             } else {
                 tracing::warn!(%tp, "the metadata does not assign this replica to the broker; keeping it on disk \
                  as a stray replica");
-                logs.mark_stray(tp)
+                logs.mark_stray(tp, StrayReason::UnknownToMetadata)
             }
         });
         match released.await {

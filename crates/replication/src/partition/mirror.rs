@@ -8,7 +8,7 @@ use metadata::mirrors::WriteAccess;
 use protocol::batch::BatchHeader;
 use protocol::grpc::v1::MirrorTruncation;
 use protocol::{LeaderEpoch, Offset};
-use storage::{AppendError, ReadRequest, StorageError};
+use storage::{AppendError, ReadRequest, StorageError, StrayReason};
 use tokio::sync::oneshot;
 
 use super::{ActionsAfterUnlock, Partition, append_following};
@@ -195,10 +195,12 @@ impl Partition {
                 StorageError::io("download the records of", &log.dir())(std::io::Error::other(error))
             })
         };
-        let saved = self
-            .shared
-            .logs
-            .save_diverged_with(self.tp, first_offset..position.log_end, read);
+        let saved = self.shared.logs.save_records(
+            self.tp,
+            first_offset..position.log_end,
+            StrayReason::Diverged,
+            read,
+        );
         Ok(Some(SavedRecords {
             path: saved.map_err(|error| MirrorAppendError::Storage(error.to_string()))?,
             first_offset,

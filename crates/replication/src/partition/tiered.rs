@@ -13,7 +13,7 @@ use metadata::configs::SCHEMAS_TOPIC;
 use metadata::tiering::TierPointer;
 use protocol::batch::{BatchHeader, EndMarker, TransactionOutcome, TransactionVersion};
 use protocol::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerId, wall_ms};
-use storage::{AppendOrigin, LeaderAppend, Log, ProducerState, ReadRequest, StorageError};
+use storage::{AppendOrigin, LeaderAppend, Log, ProducerState, ReadRequest, StorageError, StrayReason};
 use tokio::time::Instant;
 
 use super::{ActionsAfterUnlock, Partition, RoleAssignment};
@@ -132,7 +132,10 @@ impl Partition {
     fn save_unstored(&self, from: Offset) -> Result<(), ReplicationError> {
         let end = self.log().log_end_offset();
         if from < end {
-            let saved = self.shared.logs.save_diverged(self.tp, from..end);
+            let saved = self
+                .shared
+                .logs
+                .save_records(self.tp, from..end, StrayReason::Diverged, Log::read);
             let path = saved.map_err(|error| self.replica_error(&error.into()))?;
             tracing::error!(
                 topic = %self.topic, partition = %self.tp.partition, %from, %end, path = %path.display(),

@@ -12,7 +12,7 @@ use protocol::grpc::v1::{
     RelayTieredFollowerReply, RelayTieredFollowerRequest, RemoteAbortedTransaction, TieredFollowerAction,
 };
 use protocol::{LeaderEpoch, Offset};
-use storage::{Log, ReadRequest, StorageError};
+use storage::{Log, ReadRequest, StorageError, StrayReason};
 use tokio::time::Instant;
 
 use super::Partition;
@@ -130,13 +130,12 @@ impl Partition {
         if since.elapsed() >= wait {
             let (logs, tp) = (Arc::clone(&self.shared.logs), self.tp);
             // After a proven loss this is the last copy, which only an operator removes.
-            let keep = move || {
-                if wait == REPAIR_WAIT {
-                    logs.save_diverged(tp, range)
-                } else {
-                    logs.keep_uploaded(tp, range)
-                }
+            let reason = if wait == REPAIR_WAIT {
+                StrayReason::Diverged
+            } else {
+                StrayReason::Uploaded
             };
+            let keep = move || logs.save_records(tp, range, reason, Log::read);
             if let Ok(Ok(path)) = tokio::task::spawn_blocking(keep).await {
                 tracing::warn!(topic = %self.topic, partition = %tp.partition, path = %path.display(), "cannot confirm that the object store has the records of this outdated replica; they are kept in a stray replica, which `ottla brokers describe` lists");
                 return false;

@@ -24,7 +24,7 @@ impl LogManager {
     /// - A replica that fails for lack of disk space or file descriptors is retried, also in the background (see
     ///   [`LogManager::on_replica_recovered`]).
     /// - A damaged replica returns [`StorageError::Failed`] until it is deleted or [marked as
-    ///   damaged](LogManager::mark_damaged), and only then is rebuilt. The same applies if its log has disappeared, or
+    ///   damaged](LogManager::mark_stray), and only then is rebuilt. The same applies if its log has disappeared, or
     ///   if it is in several directories and none of them is `home`. If one of them is `home`, that copy is used.
     ///
     /// A new log goes to the directory set by [`LogManager::prefer_directory`], otherwise to `home` if the metadata names one

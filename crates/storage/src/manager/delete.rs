@@ -58,34 +58,10 @@ impl LogManager {
         self.lock_and_mark_stray(partition, ReplicaDisposal::Deleted)
     }
 
-    /// Marks a log as stray because the metadata does not assign it to this broker. It is renamed and closed like a
-    /// deleted log, but kept in case the metadata is wrong. [`LogManager::create`] restores it;
-    /// [`LogManager::topic_deleted`] and [`LogManager::remove_stray`] remove it.
-    pub fn mark_stray(&self, partition: TopicPartition) -> Result<(), StorageError> {
-        self.lock_and_mark_stray(partition, ReplicaDisposal::Aside(StrayReason::UnknownToMetadata))
-    }
-
-    /// Like [`LogManager::mark_stray`], for a replica that the metadata is known to have moved away from this broker.
-    pub fn mark_reassigned(&self, partition: TopicPartition) -> Result<(), StorageError> {
-        self.lock_and_mark_stray(partition, ReplicaDisposal::Aside(StrayReason::Reassigned))
-    }
-
-    /// Like [`LogManager::mark_stray`], for a replica that was in service until its topic was deleted.
-    pub fn mark_topic_deleted(&self, partition: TopicPartition) -> Result<(), StorageError> {
-        self.lock_and_mark_stray(partition, ReplicaDisposal::Aside(StrayReason::TopicDeleted))
-    }
-
-    /// Marks a damaged, lost or failed log as stray, so that [`LogManager::create`] can rebuild it. The cluster must no
-    /// longer depend on it. Its files are kept and listed by [`LogManager::aside`].
-    pub fn mark_damaged(&self, partition: TopicPartition) -> Result<(), StorageError> {
-        self.lock_and_mark_stray(partition, ReplicaDisposal::Aside(StrayReason::Damaged))
-    }
-
-    /// Renames a log and keeps it as a stray replica, because an operator has forced its partition to restart with an
-    /// empty log (`ottla partitions recover`). [`LogManager::create`] never restores it, because it would be truncated
-    /// to match the new leader.
-    pub fn mark_superseded(&self, partition: TopicPartition) -> Result<(), StorageError> {
-        self.lock_and_mark_stray(partition, ReplicaDisposal::Aside(StrayReason::Superseded))
+    /// Takes a log out of service. It is renamed and closed like a deleted log, but kept as a stray. `reason` decides whether
+    /// [`LogManager::create`] restores or rebuilds it. [`LogManager::topic_deleted`] and [`LogManager::remove_stray`] remove it.
+    pub fn mark_stray(&self, partition: TopicPartition, reason: StrayReason) -> Result<(), StorageError> {
+        self.lock_and_mark_stray(partition, ReplicaDisposal::Aside(reason))
     }
 
     fn lock_and_mark_stray(

@@ -34,48 +34,22 @@ fn margin(home: &DataDirectory) -> u64 {
 
 impl LogManager {
     /// Copies the batches with records in `range` to a new stray replica beside the partition's log, and returns its
-    /// directory. The copy is durable on return, and is never restored as a replica. The log is unchanged.
-    /// Fails if the copy would use the disk reserve. Blocking.
-    pub fn save_diverged(
+    /// directory. `read` is [`Log::read`], or also reads records that are not in the log. `reason` must be one whose strays
+    /// are never restored. The copy is durable on return, and the log is unchanged. Fails if the copy would use the disk
+    /// reserve. Blocking.
+    pub fn save_records(
         &self,
         partition: TopicPartition,
         range: Range<Offset>,
-    ) -> Result<PathBuf, StorageError> {
-        self.save_diverged_with(partition, range, Log::read)
-    }
-
-    /// Like [`Self::save_diverged`], with a function that also reads records which are not in the log.
-    pub fn save_diverged_with(
-        &self,
-        partition: TopicPartition,
-        range: Range<Offset>,
+        reason: StrayReason,
         read: impl Fn(&Log, ReadRequest) -> Result<ReadOutcome, StorageError>,
     ) -> Result<PathBuf, StorageError> {
-        self.create_stray(
-            partition,
-            &range,
-            StrayReason::Diverged,
-            None,
-            |log, home, dir| copy_batches(|request| read(log, request), range.clone(), dir, home, 0),
-        )
+        self.create_stray(partition, &range, reason, None, |log, home, dir| {
+            copy_batches(|request| read(log, request), range.clone(), dir, home, 0)
+        })
     }
 
-    /// Like [`Self::save_diverged`], for records that should be in the object store. See [`StrayReason::Uploaded`].
-    pub fn keep_uploaded(
-        &self,
-        partition: TopicPartition,
-        range: Range<Offset>,
-    ) -> Result<PathBuf, StorageError> {
-        self.create_stray(
-            partition,
-            &range,
-            StrayReason::Uploaded,
-            None,
-            |log, home, dir| copy_batches(|request| log.read(request), range.clone(), dir, home, 0),
-        )
-    }
-
-    /// Like [`Self::save_diverged`], as a precaution before the log is truncated to `range.start`. The copy expires, and
+    /// Like [`Self::save_records`], as a precaution before the log is truncated to `range.start`. The copy expires, and
     /// gives way when the disk is nearly full. Whole segments are linked, so the work does not grow with the range.
     pub fn keep_truncated(
         &self,

@@ -158,11 +158,8 @@ fn both_copies_are_kept_across_restarts_until_the_metadata_decides() {
         assert_eq!(named.iter().filter(|(id, _)| *id == ground.partition).count(), 1);
         let described = ground.manager.describe_directories();
         let shown = described.iter().map(|dir| {
-            let of_partition = dir
-                .replicas
-                .iter()
-                .filter(|log| log.partition == ground.partition);
-            of_partition.map(|log| log.log_end_offset).collect::<Vec<_>>()
+            let of_partition = dir.logs.iter().filter(|log| log.partition == ground.partition);
+            of_partition.map(|log| log.log_end).collect::<Vec<_>>()
         });
         assert_eq!(
             shown.collect::<Vec<_>>(),
@@ -216,7 +213,10 @@ fn the_copy_that_the_operator_leaves_becomes_the_replica() {
 fn an_expendable_duplicate_is_rebuilt_and_deletion_removes_all_copies() {
     let ground = Ground::new();
     assert!(ground.create(Some(ground.ids[2])).is_err());
-    ground.manager.mark_damaged(ground.partition).expect("put aside");
+    ground
+        .manager
+        .mark_stray(ground.partition, StrayReason::Damaged)
+        .expect("put aside");
     assert_eq!(ground.lies_in(), (vec![], vec!["a", "b"]));
     let log = ground.create(Some(ground.ids[2])).expect("recreated");
     assert_eq!(log.log_end_offset(), Offset::ZERO);
@@ -294,14 +294,14 @@ fn a_duplicate_stays_unresolved_if_only_some_copies_can_be_renamed() {
             Ok(())
         }
     };
-    let rename_to_stray = || ground.manager.mark_damaged(ground.partition);
+    let rename_to_stray = || ground.manager.mark_stray(ground.partition, StrayReason::Damaged);
     faults::with(full, rename_to_stray).expect_err("the first stays");
     assert_eq!(ground.lies_in(), (vec!["a"], vec!["b"]));
     assert!(ground.manager.get(ground.partition).is_none());
     assert_offline_for(ground.create(Some(ground.ids[1])), &["a/orders-0"]);
     ground
         .manager
-        .mark_damaged(ground.partition)
+        .mark_stray(ground.partition, StrayReason::Damaged)
         .expect("there is space again");
     assert!(ground.lies_in().0.is_empty());
 }

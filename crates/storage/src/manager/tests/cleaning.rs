@@ -175,7 +175,9 @@ fn a_rebuilt_or_truncated_log_is_compacted_again() {
     assert_eq!(uncleanable(&manager), [rebuilt]);
     assert!(!manager.clean_dirtiest(&ALL_COMMITTED), "it is left alone");
 
-    manager.mark_damaged(rebuilt).expect("put aside");
+    manager
+        .mark_stray(rebuilt, StrayReason::Damaged)
+        .expect("put aside");
     let log = dirty_log(&manager, rebuilt);
     assert!(manager.clean_dirtiest(&ALL_COMMITTED));
     assert_eq!(

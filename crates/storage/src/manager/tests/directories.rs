@@ -117,8 +117,8 @@ fn a_lost_directory_affects_only_its_own_logs() {
         );
     }
     let described = pair.manager.describe_directories();
-    assert!(described[0].space.is_ok() && described[0].replicas.len() == 2);
-    assert!(described[1].space.is_err() && described[1].replicas.is_empty());
+    assert!(described[0].space.is_ok() && described[0].logs.len() == 2);
+    assert!(described[1].space.is_err() && described[1].logs.is_empty());
 }
 
 #[test]

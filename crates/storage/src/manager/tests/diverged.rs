@@ -55,7 +55,7 @@ fn only_a_precautionary_copy_expires_and_only_at_a_known_time() {
     let partition = partition(0);
     ten_records(&manager, partition);
     let lasting = manager
-        .save_diverged(partition, Offset(3)..Offset(10))
+        .save_records(partition, Offset(3)..Offset(10), StrayReason::Diverged, Log::read)
         .expect("room");
     manager
         .keep_truncated(partition, Offset(3)..Offset(10))
@@ -87,7 +87,11 @@ fn copies_never_use_the_disk_reserve() {
     manager.set_disk_reserve(Some(u64::MAX));
     manager.remove_expired_copies(None);
     assert!(manager.keep_truncated(partition, Offset(3)..Offset(10)).is_err());
-    assert!(manager.save_diverged(partition, Offset(3)..Offset(10)).is_err());
+    assert!(
+        manager
+            .save_records(partition, Offset(3)..Offset(10), StrayReason::Diverged, Log::read)
+            .is_err()
+    );
     assert!(manager.aside().is_empty());
 }
 
@@ -98,7 +102,7 @@ fn a_copy_of_uploaded_records_looks_diverged_to_older_versions() {
     let partition = partition(0);
     ten_records(&manager, partition);
     let path = manager
-        .keep_uploaded(partition, Offset(0)..Offset(4))
+        .save_records(partition, Offset(0)..Offset(4), StrayReason::Uploaded, Log::read)
         .expect("room");
     let stray = manager.aside().pop().expect("a stray");
     assert_eq!(

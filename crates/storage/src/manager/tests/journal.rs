@@ -470,7 +470,10 @@ fn a_log_that_fails_alone_keeps_its_entries_for_the_next_startup() {
         _ => Ok(()),
     };
     faults::with(fail, || fixture.logs[0].flush()).expect_err("fails");
-    fixture.manager.mark_stray(fixture.ids[0]).expect("renames");
+    fixture
+        .manager
+        .mark_stray(fixture.ids[0], StrayReason::UnknownToMetadata)
+        .expect("renames");
     append(&fixture.logs[1], "third");
     assert_eq!(
         try_commit(&fixture.manager, &fixture.logs[1..]).expect("commits"),

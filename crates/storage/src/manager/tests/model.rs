@@ -140,7 +140,9 @@ impl World {
             }
             Step::MarkStray(name) => {
                 if let Some(gone) = self.expected.remove(&name) {
-                    self.manager().mark_stray(gone.partition).expect("put aside");
+                    self.manager()
+                        .mark_stray(gone.partition, StrayReason::UnknownToMetadata)
+                        .expect("put aside");
                 }
             }
             Step::Checkpoint => {

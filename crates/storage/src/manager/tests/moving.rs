@@ -125,7 +125,7 @@ fn a_moved_log_stays_usable_and_can_move_back() {
     let future = ground.fill();
     assert_eq!(ground.manager.directory_of(ground.partition), Some(ground.from));
     let described = ground.manager.describe_directories();
-    assert!(described[1].replicas[0].is_future && !described[0].replicas[0].is_future);
+    assert!(described[1].logs[0].is_future && !described[0].logs[0].is_future);
 
     let stranger = ground.manager.complete_move(ground.partition, (&before, &before));
     assert!(matches!(stranger, Err(StorageError::NotTheSame { .. })));
@@ -437,7 +437,7 @@ fn an_unpaired_future_log_is_kept_and_not_replaced_by_an_empty_log() {
     assert!(matches!(refused, Err(StorageError::Failed { .. })), "{refused:?}");
     ground
         .manager
-        .mark_damaged(ground.partition)
+        .mark_stray(ground.partition, StrayReason::Damaged)
         .expect("nobody counts on it");
     ground.manager.remove_due(Instant::now());
     let kept = ground.dir.path().join("b");

@@ -117,7 +117,9 @@ fn existing_and_stray_replicas_are_not_recreated() {
     for old in &logs[..2] {
         append(&create(&manager, old.partition, "orders"), "an old value");
     }
-    manager.mark_stray(logs[1].partition).expect("put aside");
+    manager
+        .mark_stray(logs[1].partition, StrayReason::UnknownToMetadata)
+        .expect("put aside");
     let twice = [logs.clone(), logs.clone()].concat();
     manager.create_together(0, twice).expect("created");
     let end = |new: &LogCreationRequest| manager.get(new.partition).map(|log| log.log_end_offset().0);

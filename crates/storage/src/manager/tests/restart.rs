@@ -197,7 +197,7 @@ fn only_a_damaged_replica_is_offline_until_it_is_rebuilt() {
         "a directory with an offline replica is never marked clean"
     );
     assert_eq!(report.failed.len(), 1);
-    manager.mark_damaged(bad).expect("put aside");
+    manager.mark_stray(bad, StrayReason::Damaged).expect("put aside");
     let log = create(&manager, bad, "orders");
     assert_eq!(log.log_end_offset(), Offset::ZERO);
     assert!(manager.offline().is_empty());
@@ -454,7 +454,7 @@ fn a_missing_partition_is_not_replaced_by_an_empty_one_while_needed() {
             .create(partition, &topic("orders"), None, LogConfig::default())
             .expect_err("still missed");
         manager
-            .mark_damaged(partition)
+            .mark_stray(partition, StrayReason::Damaged)
             .expect("nobody counts on it any more");
         assert_eq!(
             create(&manager, partition, "orders").log_end_offset(),
@@ -592,7 +592,9 @@ fn a_partition_with_an_unreadable_topic_id_stays_in_place() {
     let refused = create();
     assert!(matches!(refused, Err(StorageError::Failed { .. })), "{refused:?}");
     assert!(dir.path().join("orders-0").exists());
-    manager.mark_damaged(partition).expect("nobody counts on it");
+    manager
+        .mark_stray(partition, StrayReason::Damaged)
+        .expect("nobody counts on it");
     create().expect("recreated");
     assert_eq!(ending_with(dir.path(), "-stray"), 1);
 }
@@ -628,7 +630,9 @@ fn a_partition_in_another_directory_is_not_reported_missing() {
     fs::rename(dirs[0].join("orders-0"), dirs[1].join("orders-0")).expect("moved by hand");
     let (manager, _) = LogManager::open(config, BOOT).expect("ours");
     assert!(contains(&create(&manager, ids[0]).expect("found"), "a value"));
-    manager.mark_damaged(partition).expect("put aside");
+    manager
+        .mark_stray(partition, StrayReason::Damaged)
+        .expect("put aside");
     create(&manager, ids[0]).expect("neither directory misses it");
 }
 

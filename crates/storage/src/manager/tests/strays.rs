@@ -13,7 +13,9 @@ fn one_aside(dir: &Path) -> (Arc<LogManager>, TopicPartition) {
         append(&log, value);
     }
     log.advance_log_start(Offset(1)).expect("within the log");
-    manager.mark_stray(partition).expect("put aside");
+    manager
+        .mark_stray(partition, StrayReason::UnknownToMetadata)
+        .expect("put aside");
     (manager, partition)
 }
 
@@ -100,7 +102,9 @@ fn a_damaged_stray_is_kept_and_never_restored() {
     let (manager, _) = open(dir.path());
     let partition = partition(0);
     append(&create(&manager, partition, "orders"), "a value");
-    manager.mark_damaged(partition).expect("put aside");
+    manager
+        .mark_stray(partition, StrayReason::Damaged)
+        .expect("put aside");
     assert_eq!(
         create(&manager, partition, "orders").log_end_offset(),
         Offset::ZERO
@@ -134,7 +138,9 @@ fn a_removed_stray_is_not_missing_after_a_crash() {
     let partition = partition(3);
     append(&create(&manager, partition, "orders"), "a value");
     manager.checkpoint();
-    manager.mark_stray(partition).expect("put aside");
+    manager
+        .mark_stray(partition, StrayReason::UnknownToMetadata)
+        .expect("put aside");
     manager.remove_stray(&manager.aside()[0].name).expect("removed");
     drop(manager);
     let (manager, _) = open(dir.path());
@@ -242,12 +248,16 @@ fn the_metadata_selects_among_several_stray_copies() {
             .expect("create")
     };
     append(&create(0), "first");
-    manager.mark_stray(id).expect("put aside");
+    manager
+        .mark_stray(id, StrayReason::UnknownToMetadata)
+        .expect("put aside");
     assert_eq!(create(1).log_end_offset(), Offset(1), "the only copy there is");
     assert_eq!(manager.directory_of(id), Some(ids[0]));
-    manager.mark_damaged(id).expect("put aside");
+    manager.mark_stray(id, StrayReason::Damaged).expect("put aside");
     append(&create(1), "second");
-    manager.mark_stray(id).expect("put aside");
+    manager
+        .mark_stray(id, StrayReason::UnknownToMetadata)
+        .expect("put aside");
     assert!(
         contains(&create(0), "second"),
         "what was damaged is not the replica"

@@ -250,7 +250,12 @@ impl World {
     }
 
     fn make_stray_and_restore(&mut self, id: TopicPartition) {
-        self.step(|world| world.manager.mark_stray(id).expect("renames"));
+        self.step(|world| {
+            world
+                .manager
+                .mark_stray(id, StrayReason::UnknownToMetadata)
+                .expect("renames");
+        });
         self.checkpoint(usize::MAX);
         let home = Some(self.replicas[&id].home);
         self.step(|world| {
