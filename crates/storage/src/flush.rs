@@ -176,18 +176,20 @@ impl Flusher {
     pub fn shutdown(&self) {
         // Group commits end first, because they pass requests on to the flush threads.
         self.shared.groups.iter().for_each(GroupCommitQueue::shut_down);
-        join_all(&self.group_threads);
+        join_all(self.group_threads.lock().drain(..));
         self.shared.state.lock().shut_down = true;
         self.shared.wake.notify_all();
-        join_all(&self.threads);
+        join_all(self.threads.lock().drain(..));
     }
 }
 
-fn join_all(threads: &Mutex<Vec<JoinHandle<()>>>) {
-    for handle in threads.lock().drain(..) {
-        // The last owner may be a listener: a thread cannot wait for itself, and ends anyway.
-        if handle.thread().id() != thread::current().id() && handle.join().is_err() {
-            tracing::error!("a flush thread panicked");
+/// Waits for threads that were told to stop.
+pub(crate) fn join_all(threads: impl IntoIterator<Item = JoinHandle<()>>) {
+    for handle in threads {
+        let thread = handle.thread().clone();
+        // The last owner of the threads may be one of them, which cannot wait for itself and ends anyway.
+        if thread.id() != thread::current().id() && handle.join().is_err() {
+            tracing::error!(thread = thread.name(), "a storage thread panicked");
         }
     }
 }

@@ -437,11 +437,16 @@ impl LogManager {
         self.replicas.read().closed
     }
 
+    /// The error for an operation on a manager or a replica that is no longer open.
+    fn closed_error(&self) -> StorageError {
+        StorageError::Closed {
+            path: self.first_dir().to_owned(),
+        }
+    }
+
     fn reject_when_closed(&self) -> Result<(), StorageError> {
         if self.is_closed() {
-            return Err(StorageError::Closed {
-                path: self.first_dir().to_owned(),
-            });
+            return Err(self.closed_error());
         }
         Ok(())
     }

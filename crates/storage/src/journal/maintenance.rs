@@ -15,8 +15,8 @@ use super::file::{self, JournalFile};
 use super::format::JournalFileId;
 use super::space::{JournalFileWithSize, Resize};
 use super::unsynced_marker;
-use crate::error::StorageError;
 use crate::fs::disk;
+use crate::{error::StorageError, flush::join_all};
 
 /// The pause between the writes that fill a new file. Without it, they take the whole disk and delay the group commits.
 const FILL_PAUSE: Duration = Duration::from_millis(15);
@@ -70,11 +70,7 @@ impl JournalThreads {
             self.journal.is_stopping.store(true, Ordering::Release);
             self.journal.space_changed.notify_all();
         }
-        for thread in self.threads.lock().drain(..) {
-            if thread.join().is_err() {
-                tracing::error!("a journal maintenance thread panicked");
-            }
-        }
+        join_all(self.threads.lock().drain(..));
     }
 }
 

@@ -2,7 +2,7 @@
 //! replicas.
 
 use std::{
-    fmt, io,
+    io,
     sync::{Arc, Weak},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
@@ -12,7 +12,10 @@ use parking_lot::{Condvar, Mutex};
 use protocol::{Offset, TopicPartition, wall_ms};
 
 use super::{LogManager, directory::DataDirectory, remover};
-use crate::{compaction::TombstoneRemovalBounds, error::StorageError, flush::NoopFlushListener, log::Log};
+use crate::{
+    compaction::TombstoneRemovalBounds, error::StorageError, flush::NoopFlushListener, flush::join_all,
+    log::Log,
+};
 
 /// The interval between checks for flushes that `flush.ms` makes due. It is the precision of that setting.
 const SETTLING_INTERVAL: Duration = Duration::from_secs(1);
@@ -66,12 +69,7 @@ impl BackgroundThread {
     pub(super) fn stop(&self) {
         self.signal.stop();
         let thread = self.thread.lock().take();
-        // The last owner of a manager may be the thread itself, which cannot wait for itself.
-        if let Some(thread) = thread.filter(|t| t.thread().id() != thread::current().id())
-            && thread.join().is_err()
-        {
-            tracing::error!("a background log maintenance thread panicked");
-        }
+        join_all(thread);
     }
 
     /// Wakes the thread so that it checks for work.

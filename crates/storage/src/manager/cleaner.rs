@@ -29,6 +29,7 @@ use super::{
 use crate::{
     compaction::{DirtyStats, IoThrottler},
     error::StorageError,
+    flush::join_all,
     log::{CompactError, CompactionRunOptions, Log},
     metric_names,
 };
@@ -144,12 +145,7 @@ impl CleanerThreads {
         self.stopping.store(true, Ordering::Release);
         self.signal.stop();
         let threads = std::mem::take(&mut *self.threads.lock());
-        for thread in threads.into_values() {
-            // The last owner of a manager may be a cleaner, which cannot wait for itself.
-            if thread.thread().id() != thread::current().id() && thread.join().is_err() {
-                tracing::error!("a log cleaner thread panicked");
-            }
-        }
+        join_all(threads.into_values());
     }
 }
 

@@ -133,10 +133,7 @@ impl LogManager {
         partition: TopicPartition,
         offline: OfflineReplica,
     ) -> Result<(), StorageError> {
-        let home = &self.directories[offline.directory];
-        if home.is_offline() {
-            return Err(StorageError::Offline { directory: home.id() });
-        }
+        let home = self.directories[offline.directory].check_online()?;
         let (log, _) = Log::open(&offline.dir, self.config.default_log.clone(), options(None, None))?;
         home.adopt(&log, partition.topic_id);
         let OfflineReplica { name, directory, .. } = offline;
@@ -169,10 +166,7 @@ impl LogManager {
         let Some(hosted) = replicas.hosted.get(&partition) else {
             return Ok(None);
         };
-        let home = &self.directories[hosted.directory];
-        if home.is_offline() {
-            return Err(StorageError::Offline { directory: home.id() });
-        }
+        self.directories[hosted.directory].check_online()?;
         Ok(Some(Arc::clone(&hosted.log)))
     }
 
@@ -215,10 +209,7 @@ impl LogManager {
         offline: OfflineReplica,
         config: LogConfig,
     ) -> Result<Arc<Log>, StorageError> {
-        let home = &self.directories[offline.directory];
-        if home.is_offline() {
-            return Err(StorageError::Offline { directory: home.id() });
-        }
+        let home = self.directories[offline.directory].check_online()?;
         let dir = offline.dir.clone();
         if !offline.may_open {
             return Err(StorageError::Failed {
@@ -231,20 +222,23 @@ impl LogManager {
         let opened = home
             .sync()
             .and_then(|()| Log::open(&dir, config, options(offsets.recovery_point, offsets.log_start)));
+        let stays_offline = |reason: String| {
+            let damaged = OfflineReplica {
+                reason: reason.clone(),
+                may_open: false,
+                ..offline.clone()
+            };
+            self.replicas.write().offline.insert(partition, damaged);
+            let path = dir.clone();
+            StorageError::Failed { path, reason }
+        };
         let (log, report) = match opened {
             Ok(opened) => opened,
             Err(error) if error.is_exhaustion() => return Err(error),
             Err(error) => {
                 tracing::error!(dir = %dir.display(), %error, "replica is offline");
                 home.health().note(&error);
-                let reason = error.to_string();
-                let damaged = OfflineReplica {
-                    reason: reason.clone(),
-                    may_open: false,
-                    ..offline
-                };
-                self.replicas.write().offline.insert(partition, damaged);
-                return Err(StorageError::Failed { path: dir, reason });
+                return Err(stays_offline(error.to_string()));
             }
         };
         if let Some(offset) = offsets.first_dirty {
@@ -252,14 +246,7 @@ impl LogManager {
         }
         if report.lost {
             // Only startup reports a loss so that the replica leaves the ISR. Nothing would report it now.
-            let reason = "records that were durable are missing".to_owned();
-            let damaged = OfflineReplica {
-                reason: reason.clone(),
-                may_open: false,
-                ..offline
-            };
-            self.replicas.write().offline.insert(partition, damaged);
-            return Err(StorageError::Failed { path: dir, reason });
+            return Err(stays_offline("records that were durable are missing".to_owned()));
         }
         tracing::info!(dir = %dir.display(), "reopened the replica's log");
         let OfflineReplica { name, directory, .. } = offline;
@@ -328,14 +315,19 @@ impl LogManager {
     }
 }
 
-/// The options for opening a log that was not closed cleanly.
+/// The options for opening a replica that was not closed cleanly.
 pub(super) fn options(recovery_point: Option<Offset>, log_start: Option<Offset>) -> OpenOptions {
     OpenOptions {
         recovery_point,
         log_start_offset: log_start.unwrap_or(Offset::ZERO),
-        is_alone: false,
-        has_page_cache: false,
-        clean_shutdown: false,
         now_ms: wall_ms(),
+        ..OpenOptions::default()
+    }
+}
+
+/// Closes a log that is no longer used, without syncing it.
+pub(super) fn abandon(log: &Log) {
+    if let Err(error) = log.close(false) {
+        tracing::debug!(log = %log.dir().display(), %error, "cannot close a log that is no longer used");
     }
 }

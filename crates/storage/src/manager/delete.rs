@@ -128,10 +128,8 @@ impl LogManager {
         let home = &self.directories[directory];
         if home.is_offline() {
             // Nothing can be renamed in an offline directory. The next run that can use it checks the metadata again.
-            if let ReplicaCopy::Open(hosted) = claim
-                && let Err(error) = hosted.log.close(false)
-            {
-                tracing::debug!(%partition, %error, "a log in an offline directory could not be closed");
+            if let ReplicaCopy::Open(hosted) = claim {
+                super::create::abandon(&hosted.log);
             }
             return Ok(());
         }

@@ -394,6 +394,13 @@ impl DataDirectory {
         self.health.failure().is_some()
     }
 
+    pub(super) fn check_online(&self) -> Result<&Self, StorageError> {
+        if self.is_offline() {
+            return Err(StorageError::Offline { directory: self.id() });
+        }
+        Ok(self)
+    }
+
     /// Takes the directory offline if its path now points elsewhere or it is no longer writable. Idle logs would not
     /// notice, and open files would keep working in a removed directory.
     pub(super) fn probe(&self) {

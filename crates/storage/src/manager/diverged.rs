@@ -108,10 +108,9 @@ impl LogManager {
         fill: impl FnOnce(&Log, &DataDirectory, &Path) -> Result<(), StorageError>,
     ) -> Result<PathBuf, StorageError> {
         let hosted = self.replicas.read().hosted.get(&partition).cloned();
-        let (Some(hosted), Some(name)) = (hosted, self.name_of(partition)) else {
-            let path = self.first_dir().to_owned();
-            return Err(StorageError::Closed { path });
-        };
+        let (hosted, name) = hosted
+            .zip(self.name_of(partition))
+            .ok_or_else(|| self.closed_error())?;
         let home = &self.directories[hosted.directory];
         // The next startup removes a directory with this suffix, so an incomplete copy is never listed.
         let incomplete = suffixed_dir(home.path(), &name, DirectorySuffix::New);

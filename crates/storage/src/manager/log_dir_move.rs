@@ -11,19 +11,19 @@
 use std::{collections::HashMap, fs, path::Path, sync::Arc, time::Instant};
 
 use parking_lot::Mutex;
-use protocol::{DirectoryId, Offset, PartitionIndex, TopicName, TopicPartition, wall_ms};
+use protocol::{DirectoryId, PartitionIndex, TopicName, TopicPartition};
 
 use super::delete::ReplicaDisposal;
 use super::describe::absolute;
 use super::duplicate_replicas::offsets_of;
 use super::names::{DirectorySuffix, may_have_future, suffixed_dir};
 use super::strays::{StrayReason, forget_reason, note_reason};
-use super::{HostedLog, LogManager};
+use super::{HostedLog, LogManager, create};
 use crate::error::StorageError;
 use crate::format::checkpoint::PartitionName;
 use crate::format::partition_metadata;
 use crate::fs::disk;
-use crate::log::{Log, OpenOptions};
+use crate::log::Log;
 
 /// The maximum number of remembered directory preferences. Clients set them, possibly for partitions that never exist.
 const MAX_PREFERRED_DIRS: usize = 10_000;
@@ -102,7 +102,7 @@ impl LogManager {
     /// The caller copies the records.
     pub fn begin_move(&self, partition: TopicPartition, to: DirectoryId) -> Result<Arc<Log>, StorageError> {
         let Some(name) = self.name_of(partition) else {
-            return Err(self.not_here());
+            return Err(self.closed_error());
         };
         let _held = self.names.lock(&name);
         self.reject_when_closed()?;
@@ -110,32 +110,23 @@ impl LogManager {
             return if directory == to {
                 Ok(future)
             } else {
-                Err(self.not_here())
+                Err(self.closed_error())
             };
         }
-        let current = self.usable(partition)?.ok_or_else(|| self.not_here())?;
+        let current = self.usable(partition)?.ok_or_else(|| self.closed_error())?;
         let directory = self.online(to).ok_or(StorageError::Offline { directory: to })?;
         let home = &self.directories[directory];
         // Clear the name now. At the swap it would be too late, because the metadata already names the new directory.
         self.free_place(directory, &name)?;
         let dir = suffixed_dir(home.path(), &name, DirectorySuffix::Future);
+        let options = create::options(None, Some(current.log_start_offset()));
         let made = disk::create_dir(&dir)
             .and_then(|()| {
                 partition_metadata::store(&dir, partition.topic_id)
                     .map_err(StorageError::io("write the metadata of", &dir))
             })
             .and_then(|()| home.sync())
-            .and_then(|()| {
-                let options = OpenOptions {
-                    recovery_point: None,
-                    log_start_offset: current.log_start_offset(),
-                    is_alone: false,
-                    has_page_cache: false,
-                    clean_shutdown: false,
-                    now_ms: wall_ms(),
-                };
-                Log::open(&dir, current.config().as_ref().clone(), options)
-            });
+            .and_then(|()| Log::open(&dir, current.config().as_ref().clone(), options));
         let log = match made {
             Ok((log, _)) => Arc::new(log),
             Err(error) => {
@@ -197,9 +188,7 @@ impl LogManager {
                 ReplicaDisposal::Aside(_) => self.record_stray(&to, future.directory),
             }
         }
-        if let Err(error) = future.log.close(false) {
-            tracing::debug!(%partition, %error, "failed to close a future log");
-        }
+        create::abandon(&future.log);
         Ok(())
     }
 
@@ -216,7 +205,7 @@ impl LogManager {
         (compared, copy): (&Arc<Log>, &Arc<Log>),
     ) -> Result<(), StorageError> {
         let Some(name) = self.name_of(partition) else {
-            return Err(self.not_here());
+            return Err(self.closed_error());
         };
         let _held = self.names.lock(&name);
         self.reject_when_closed()?;
@@ -224,7 +213,7 @@ impl LogManager {
             let replicas = self.replicas.read();
             let current = replicas.hosted.get(&partition).cloned();
             let future = replicas.futures.get(&partition).cloned();
-            current.zip(future).ok_or_else(|| self.not_here())?
+            current.zip(future).ok_or_else(|| self.closed_error())?
         };
         let known = Arc::ptr_eq(&current.log, compared) && Arc::ptr_eq(&future.log, copy);
         if !known || copy.durable_offset() != compared.log_end_offset() {
@@ -331,9 +320,7 @@ impl LogManager {
             }
             None => self.record_stray(aside, *directory),
         }
-        if let Err(error) = log.close(false) {
-            tracing::debug!(dir = %log.dir().display(), %error, "failed to close a moved log's old copy");
-        }
+        create::abandon(log);
     }
 
     /// Whether this broker has a future log of the partition (the copy made by a log directory move) but no current
@@ -362,7 +349,7 @@ impl LogManager {
     /// holds the lock on the partition's name, and the metadata assigns the replica to the future log's directory.
     pub(super) fn finish_swap(&self, partition: TopicPartition) -> Result<Arc<Log>, StorageError> {
         let future = self.replicas.read().futures.get(&partition).cloned();
-        let future = future.ok_or_else(|| self.not_here())?;
+        let future = future.ok_or_else(|| self.closed_error())?;
         let home = &self.directories[future.directory];
         if home.is_given_up(&future.name) {
             self.checkpoint_directory(future.directory)?;
@@ -394,23 +381,5 @@ impl LogManager {
         }
         self.discard_moved_away_copies();
         Ok(log)
-    }
-
-    fn not_here(&self) -> StorageError {
-        StorageError::Closed {
-            path: self.first_dir().to_owned(),
-        }
-    }
-}
-
-/// The options for reopening a future log. It is only a copy, so none of its records are assumed to be durable.
-pub(super) fn reopen(clean_shutdown: bool) -> OpenOptions {
-    OpenOptions {
-        recovery_point: None,
-        log_start_offset: Offset::ZERO,
-        is_alone: false,
-        has_page_cache: false,
-        clean_shutdown,
-        now_ms: wall_ms(),
     }
 }

@@ -19,7 +19,7 @@ use damage::{
     has_records, log_loss, remove_segment_list, rename_to_stray, restore_identity, return_identified,
 };
 use parking_lot::RwLock;
-use protocol::{BrokerEpoch, Offset, TopicPartition, wall_ms};
+use protocol::{BrokerEpoch, Offset, TopicPartition};
 
 use super::cleaner::CleanerThreads;
 use super::directory::{CheckpointedOffsets, DataDirectory, DirectoryStartupState, PartitionOffsets};
@@ -29,7 +29,7 @@ use super::retry::LogOpenRetryQueue;
 use super::strays::StrayReason;
 use super::{
     BackgroundThread, HostedLog, LogManager, LogManagerConfig, OfflineReplica, OpenError, PartitionNameLocks,
-    ReplicaRegistry, log_dir_move, names,
+    ReplicaRegistry, create, log_dir_move, names,
 };
 use crate::error::StorageError;
 use crate::flush::Flusher;
@@ -356,11 +356,12 @@ impl LogManager {
             return None;
         };
         let partition = TopicPartition::new(topic_id, name.1);
-        let opened = Log::open(
-            dir,
-            self.config.default_log.clone(),
-            log_dir_move::reopen(clean_shutdown),
-        );
+        // It is only a copy, so none of its records are assumed to be durable.
+        let options = OpenOptions {
+            clean_shutdown,
+            ..create::options(None, None)
+        };
+        let opened = Log::open(dir, self.config.default_log.clone(), options);
         let opened = opened.map(|(log, report)| {
             home.adopt(&log, topic_id);
             (Arc::new(log), report)
@@ -406,12 +407,9 @@ impl LogManager {
                     None => return rename_to_stray(home, name, &dir, StrayReason::Unidentified, &reason),
                 }
             }
-            Err(error @ PartitionMetadataError::Io { .. }) => {
-                tracing::error!(%error, "cannot read the partition's topic id; the replica stays offline");
-                let PartitionMetadataError::Io { path, source } = error else {
-                    return PartitionLoadResult::Unidentified(dir);
-                };
+            Err(PartitionMetadataError::Io { path, source }) => {
                 let error = StorageError::io("read", &path)(source);
+                tracing::error!(%error, "cannot read the partition's topic id; the replica stays offline");
                 return match known {
                     Some(known) if error.is_exhaustion() => {
                         PartitionLoadResult::Failed(TopicPartition::new(known, name.1), error)
@@ -426,19 +424,14 @@ impl LogManager {
             .filter(|_| known.is_none_or(|known| known == topic_id))
             .unwrap_or_default();
         let options = OpenOptions {
-            recovery_point: offsets.recovery_point,
-            log_start_offset: offsets.log_start.unwrap_or(Offset::ZERO),
-            is_alone: false,
             clean_shutdown: last_run.is_clean,
             has_page_cache: last_run.has_page_cache,
-            now_ms: wall_ms(),
+            ..create::options(offsets.recovery_point, offsets.log_start)
         };
         match Log::open(&dir, self.config.default_log.clone(), options) {
             Ok((log, report)) if restored && report.lost => {
                 // It lost records as well as its topic id, so it counts as missing.
-                if let Err(error) = log.close(false) {
-                    tracing::debug!(dir = %dir.display(), %error, "cannot close a log that was opened but will not be used");
-                }
+                create::abandon(&log);
                 rename_to_stray(
                     home,
                     name,
@@ -530,9 +523,7 @@ impl LogManager {
                      log; restarting the log directory move");
                 }
                 if stale || replicas.futures.contains_key(&partition) {
-                    if let Err(error) = log.close(false) {
-                        tracing::debug!(%partition, %error, "failed to close a future log");
-                    }
+                    create::abandon(&log);
                     self.schedule_removal(dir, Instant::now());
                     return;
                 }
@@ -672,13 +663,11 @@ pub(crate) fn in_parallel<T: Sync, R: Send>(
     let next = AtomicUsize::new(0);
     let take = || {
         let mut done = Vec::new();
-        while let Some((index, item)) = {
+        loop {
             let index = next.fetch_add(1, Ordering::Relaxed);
-            items.get(index).map(|item| (index, item))
-        } {
+            let Some(item) = items.get(index) else { return done };
             done.push((index, work(item)));
         }
-        done
     };
     let threads = threads.clamp(1, items.len().max(1));
     let mut results: Vec<(usize, R)> = std::thread::scope(|scope| {

@@ -263,35 +263,6 @@ struct StrayReplicaProperties {
 }
 
 impl StrayReplicaProperties {
-    fn store(&self, dir: &Path) -> Result<(), StorageError> {
-        let refined = StrayReason::REFINED
-            .into_iter()
-            .find(|&(reason, ..)| reason == self.reason);
-        let stored = refined.map_or(self.reason, |(_, stored, _)| stored);
-        let mut pairs = vec![
-            ("reason", stored.code().to_owned()),
-            ("since.ms", self.since_ms.to_string()),
-        ];
-        pairs.extend(self.expires_ms.map(|ms| ("expires.ms", ms.to_string())));
-        pairs.extend(refined.map(|(.., key)| (key, true.to_string())));
-        if let Some((topic, partition)) = &self.partition {
-            pairs.push(("topic", topic.to_string()));
-            pairs.push(("partition", partition.to_string()));
-        }
-        let offsets = [
-            ("log.end", self.log_end),
-            ("recovery.point", self.offsets.recovery_point),
-            ("log.start", self.offsets.log_start),
-            ("first.dirty", self.offsets.first_dirty),
-        ];
-        let known = offsets
-            .into_iter()
-            .filter_map(|(key, offset)| Some((key, offset?.to_string())));
-        pairs.extend(known);
-        let path = dir.join(NOTE);
-        properties::store_checked(&path, &pairs).map_err(StorageError::io("write", &path))
-    }
-
     fn load(dir: &Path) -> Option<Self> {
         let bytes = read_if_present(&dir.join(NOTE)).ok()??;
         let pairs = properties::parse_checked(&bytes)?;
@@ -341,21 +312,34 @@ pub(super) fn note_reason(
 /// Like [`note_reason`], but returns the error.
 pub(super) fn store_reason(
     dir: &Path,
-    name: &PartitionName,
+    (topic, partition): &PartitionName,
     reason: StrayReason,
     offsets: PartitionOffsets,
     log_end: Option<Offset>,
     expires_ms: Option<i64>,
 ) -> Result<(), StorageError> {
-    let note = StrayReplicaProperties {
-        partition: Some(name.clone()),
-        since_ms: wall_ms(),
-        expires_ms,
-        reason,
-        log_end,
-        offsets,
-    };
-    note.store(dir)
+    let refined = StrayReason::REFINED
+        .into_iter()
+        .find(|&(other, ..)| other == reason);
+    let stored = refined.map_or(reason, |(_, stored, _)| stored);
+    let mut pairs = vec![
+        ("reason", stored.code().to_owned()),
+        ("since.ms", wall_ms().to_string()),
+    ];
+    pairs.extend(expires_ms.map(|ms| ("expires.ms", ms.to_string())));
+    pairs.extend(refined.map(|(.., key)| (key, true.to_string())));
+    pairs.push(("topic", topic.to_string()));
+    pairs.push(("partition", partition.to_string()));
+    for (key, offset) in [
+        ("log.end", log_end),
+        ("recovery.point", offsets.recovery_point),
+        ("log.start", offsets.log_start),
+        ("first.dirty", offsets.first_dirty),
+    ] {
+        pairs.extend(offset.map(|offset| (key, offset.to_string())));
+    }
+    let path = dir.join(NOTE);
+    properties::store_checked(&path, &pairs).map_err(StorageError::io("write", &path))
 }
 
 /// Removes the `aside.properties` file from the directory of a stray replica that has been restored.
