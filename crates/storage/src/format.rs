@@ -30,6 +30,8 @@ use std::path::{Path, PathBuf};
 
 use protocol::{Offset, ProducerId};
 
+use crate::{StorageError, fs::disk};
+
 /// File of a partition's leader epochs.
 pub const EPOCH_CHECKPOINT_FILE: &str = "leader-epoch-checkpoint";
 /// Appended to the name of a segment's file that waits for its removal.
@@ -97,6 +99,14 @@ impl FileKind {
         Self::ProducerSnapshot,
     ];
 
+    /// The kinds that go with a deleted or truncated segment, the batches first. Snapshots are removed by offset.
+    pub(crate) const OF_SEGMENT: [Self; 4] = [
+        Self::Log,
+        Self::OffsetIndex,
+        Self::TimeIndex,
+        Self::TransactionIndex,
+    ];
+
     /// The file name's extension, without the dot.
     pub const fn extension(self) -> &'static str {
         match self {
@@ -115,6 +125,17 @@ impl FileKind {
         path.extend([dir, Path::new("")]);
         write!(path.as_mut_os_string(), "{:020}.{}", base.0, self.extension()).expect("the path grows");
         path
+    }
+
+    /// The base offsets of the files of this kind in `dir`, in order.
+    pub(crate) fn list(self, dir: &Path) -> Result<Vec<Offset>, StorageError> {
+        let files = disk::list(dir)?
+            .into_iter()
+            .filter_map(|entry| Self::parse(entry.file_name().to_str()?));
+        Ok(files
+            .filter(|&(_, kind)| kind == self)
+            .map(|(base, _)| base)
+            .collect())
     }
 
     /// Parses a file name into its base offset and kind. Returns `None` if it is not a segment file.

@@ -222,7 +222,7 @@ struct PinnedSegmentResources {
 }
 
 /// How a segment's file has to be opened.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct SegmentWritableState {
     /// Whether the segment is active or has unsynced writes. Its file is then opened for writing.
     is_held: bool,
@@ -231,38 +231,17 @@ struct SegmentWritableState {
     version: u64,
 }
 
-impl SegmentWritableState {
-    const fn new(is_held: bool) -> Self {
-        Self { is_held, version: 0 }
-    }
-}
-
 impl Segment {
     /// Creates the file of a new, empty segment. A leftover of the same name is replaced.
     pub(crate) fn create(files: &Arc<LogFiles>, base: Offset, interval: u32) -> Result<Self, StorageError> {
         let path = files.path(FileKind::Log, base);
-        let file = Arc::new(files.cache.entry());
-        file.put(&Arc::new(disk::create(&path)?));
-        Ok(Self {
-            id: files.new_id(),
-            base,
-            files: Arc::clone(files),
-            file,
-            hold: Mutex::new(SegmentWritableState::new(true)),
-            sync_progress: Mutex::default(),
-            size: AtomicU64::new(0),
-            write_buffer: WriteBuffer::new(0),
-            sent: ZeroCopySendTruncationLock::new(0),
-            indexes: RwLock::new(Some(SegmentIndexes::new(base, interval))),
-            aborted: RwLock::new(AbortedTransactionIndex::InMemory(Vec::new())),
-            stable_at_base: Mutex::default(),
-            rebuilding: Mutex::new(()),
-            gone: AtomicBool::new(false),
-            has_hole: AtomicBool::new(false),
-            rewritten: AtomicU64::new(0),
-            newest: Mutex::default(),
-            pinned: ArcSwapOption::empty(),
-        })
+        let file = Arc::new(disk::create(&path)?);
+        let mut segment = Self::existing(files, base, 0);
+        segment.file.put(&file);
+        segment.hold.get_mut().is_held = true;
+        *segment.indexes.get_mut() = Some(SegmentIndexes::new(base, interval));
+        segment.set_aborted(Vec::new());
+        Ok(segment)
     }
 
     /// A segment whose file exists; nothing is opened yet.
@@ -272,7 +251,7 @@ impl Segment {
             base,
             files: Arc::clone(files),
             file: Arc::new(files.cache.entry()),
-            hold: Mutex::new(SegmentWritableState::new(false)),
+            hold: Mutex::default(),
             sync_progress: Mutex::new(SyncProgress::new(size)),
             size: AtomicU64::new(size),
             write_buffer: WriteBuffer::new(size),
@@ -574,7 +553,7 @@ impl Segment {
     /// Converts a scan error to a storage error for this segment.
     pub(crate) fn scan_error(&self, error: ScanError, position: u64) -> StorageError {
         match error {
-            ScanError::Io(source) => StorageError::io("read", &self.path(FileKind::Log))(source),
+            ScanError::Io(source) => self.read_error(source),
             ScanError::Damage(damage) => self.corrupt(position, damage),
         }
     }

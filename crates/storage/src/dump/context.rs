@@ -18,7 +18,7 @@ pub(super) fn check(path: &Path, base: Offset, out: &mut dyn Write) -> Result<u6
     let path = &std::path::absolute(path).map_err(StorageError::io("resolve", path))?;
     let dir = path.parent().unwrap_or(path);
     let mut expected = offline::expectations(dir, base)?;
-    let next = offline::segment_bases(dir)?.into_iter().find(|&next| next > base);
+    let next = FileKind::Log.list(dir)?.into_iter().find(|&next| next > base);
     // Kafka's compaction leaves gaps between segments, and so does copying a few of them.
     let is_complete = [LOG_SUMMARY_FILE, OWN_CHECKPOINT_FILE]
         .iter()

@@ -10,7 +10,7 @@ use protocol::{
 };
 
 use super::*;
-use crate::format::{TransactionIndexEntry, producer_snapshot};
+use crate::format::TransactionIndexEntry;
 use crate::log::{LeaderAppend, Log, OpenOptions};
 use crate::log_config::LogConfig;
 use crate::producers::{AppendOrigin, TransactionVerificationStatus};
@@ -183,7 +183,7 @@ fn an_empty_index_is_reported_like_kafka() {
 fn producers_are_printed_as_kafka_prints_them() {
     let dir = tempfile::tempdir().expect("temp dir");
     closed_log(dir.path());
-    let path = producer_snapshot::snapshot_path(dir.path(), Offset(4));
+    let path = FileKind::ProducerSnapshot.path(dir.path(), Offset(4));
     assert_eq!(
         dump(&path, &DumpOptions::default()).1[1],
         "producerId: 7 producerEpoch: 1 coordinatorEpoch: -1 currentTxnFirstOffset: OptionalLong.empty \

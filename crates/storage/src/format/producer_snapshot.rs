@@ -10,26 +10,20 @@
 //! five, oldest first: a batch repeated across a restart is then still recognised. Kafka's tools
 //! print them all, and a reader that keeps one per producer ends with the last, as Kafka means it.
 
-use std::{
-    fs, io,
-    path::{Path, PathBuf},
-};
+use std::{fs, path::Path};
 
 use bytes::Buf;
 use protocol::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId};
 
-use crate::error::StorageError;
 use crate::fs::disk;
-use crate::fs::durable_file::write_atomically;
 use crate::producers::{ProducerBatch, ProducerEntry, ProducerState};
+use crate::{error::StorageError, format::FileKind};
 
 /// The only version of the format, as in Kafka.
 const VERSION: i16 = 1;
 const COUNT_AT: usize = 6;
 const ENTRIES_AT: usize = 10;
 const ENTRY_LEN: usize = 46;
-/// The extension of snapshot files, without the dot.
-pub(crate) const EXTENSION: &str = "snapshot";
 
 /// Why a producer snapshot is invalid. Recovery falls back to an older snapshot, or to none, and replays more of the
 /// log.
@@ -223,76 +217,37 @@ fn write_producer(out: &mut Vec<u8>, producer_id: ProducerId, entry: &ProducerEn
     }
 }
 
-/// The snapshot file of `offset` in a partition's directory.
-pub fn snapshot_path(dir: &Path, offset: Offset) -> PathBuf {
-    dir.join(format!("{:020}.{EXTENSION}", offset.0))
-}
-
-/// Writes the state as of `offset` (the next offset to be appended) durably into `dir`.
-pub fn write_snapshot(dir: &Path, offset: Offset, state: &ProducerState) -> io::Result<()> {
-    write_atomically(&snapshot_path(dir, offset), &state.snapshot_bytes())
-}
-
-/// Offsets of the snapshot files in `dir`, ascending.
-pub fn list_snapshots(dir: &Path) -> io::Result<Vec<Offset>> {
-    let mut offsets = Vec::new();
-    for file in fs::read_dir(dir)? {
-        let path = PathBuf::from(file?.file_name());
-        let stem = path
-            .file_stem()
-            .and_then(|stem| stem.to_str())
-            .unwrap_or_default();
-        if path.extension().is_some_and(|extension| extension == EXTENSION)
-            && stem.len() == 20
-            && stem.bytes().all(|b| b.is_ascii_digit())
-            && let Ok(offset) = stem.parse()
-        {
-            offsets.push(Offset(offset));
-        }
-    }
-    offsets.sort_unstable();
-    Ok(offsets)
-}
-
 /// Loads the newest valid snapshot from `lower` to `upper`, inclusive. `lower` is the log start offset: the batches
 /// after an older snapshot can no longer be replayed. Damaged snapshots are deleted and skipped. If the result is
 /// `None`, the caller replays from the log start with an empty state.
-pub fn load_latest_snapshot(
+pub(crate) fn load_latest_snapshot(
     dir: &Path,
     lower: Offset,
     upper: Offset,
-) -> io::Result<Option<(Offset, ProducerState)>> {
-    for offset in list_snapshots(dir)?.into_iter().rev() {
+) -> Result<Option<(Offset, ProducerState)>, StorageError> {
+    for offset in FileKind::ProducerSnapshot.list(dir)?.into_iter().rev() {
         if offset > upper || offset < lower {
             continue;
         }
-        let path = snapshot_path(dir, offset);
-        match ProducerState::from_snapshot(&fs::read(&path)?) {
+        let path = FileKind::ProducerSnapshot.path(dir, offset);
+        match ProducerState::from_snapshot(&fs::read(&path).map_err(StorageError::io("read", &path))?) {
             Ok(state) => return Ok(Some((offset, state))),
             Err(error) => {
                 tracing::warn!(path = %path.display(), %error, "removing a damaged producer state snapshot");
-                fs::remove_file(&path)?;
+                disk::remove(&path)?;
             }
         }
     }
     Ok(None)
 }
 
-/// Removes the snapshots above `offset`. After a truncation, they describe batches that no longer exist.
-pub fn remove_snapshots_above(dir: &Path, offset: Offset) -> Result<(), StorageError> {
-    remove_snapshots(dir, |snapshot| snapshot > offset)
-}
-
-/// Removes the snapshots below `offset`: those of segments that retention deleted.
-pub fn remove_snapshots_below(dir: &Path, offset: Offset) -> Result<(), StorageError> {
-    remove_snapshots(dir, |snapshot| snapshot < offset)
-}
-
+/// Removes the snapshots for whose offsets `gone` is true.
 pub(crate) fn remove_snapshots(dir: &Path, gone: impl Fn(Offset) -> bool) -> Result<(), StorageError> {
-    let all = list_snapshots(dir).map_err(StorageError::io("list", dir))?;
-    all.into_iter()
-        .filter(|&offset| gone(offset))
-        .try_for_each(|offset| disk::remove(&snapshot_path(dir, offset)))
+    let mut offsets = FileKind::ProducerSnapshot
+        .list(dir)?
+        .into_iter()
+        .filter(|&offset| gone(offset));
+    offsets.try_for_each(|offset| disk::remove(&FileKind::ProducerSnapshot.path(dir, offset)))
 }
 
 #[cfg(test)]

@@ -8,12 +8,11 @@ use std::{
     io::{self, IoSlice, Write},
     ops::Range,
     os::unix::fs::FileExt,
-    path::{Path, PathBuf},
+    path::Path,
 };
 
 use super::pending_writes::track;
 use crate::error::StorageError;
-use crate::format::TEMP_SUFFIX;
 use crate::fs::durable_file;
 
 /// Slices that one `pwritev` takes (Linux' IOV_MAX).
@@ -190,9 +189,7 @@ pub(crate) fn create_dir(path: &Path) -> Result<(), StorageError> {
 
 /// Replaces a file atomically with respect to a process crash. The result is not yet durable.
 pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
-    let mut temp = path.as_os_str().to_owned();
-    temp.push(TEMP_SUFFIX);
-    let temp = PathBuf::from(temp);
+    let temp = durable_file::temp_path(path);
     let written = step("write", path)
         .and_then(|()| track(|| File::create(&temp)))
         .and_then(|mut file| file.write_all(bytes))

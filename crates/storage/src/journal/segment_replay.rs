@@ -16,7 +16,6 @@ use crate::error::StorageError;
 use crate::format::FileKind;
 use crate::fs::disk;
 use crate::scan::BatchScanner;
-use crate::verify::offline::segment_bases;
 
 /// The size from which adjacent entries are no longer merged into one write.
 const WRITE_BYTES: usize = 1 << 20;
@@ -34,7 +33,7 @@ pub(super) fn replay_segment(
     let path = FileKind::Log.path(log, base);
     let file = match disk::open_for_write(&path) {
         // Retention always leaves a later segment.
-        Err(error) if error.is_not_found() => return Ok(segment_bases(log)?.last() > Some(&base)),
+        Err(error) if error.is_not_found() => return Ok(FileKind::Log.list(log)?.last() > Some(&base)),
         opened => opened?,
     };
     let segment = ReplayedSegment { file, path, max_hole };

@@ -348,10 +348,7 @@ impl PreparedLogRead {
     }
 
     fn version(&self) -> SegmentIdAndGeneration {
-        SegmentIdAndGeneration {
-            segment: self.segment.id(),
-            generation: self.generation,
-        }
+        (self.segment.id(), self.generation)
     }
 
     fn is_current(&self) -> bool {

@@ -620,7 +620,7 @@ fn recovery_does_not_replace_the_snapshot_at_the_start_of_the_log() {
     log.advance_log_start(Offset(1)).expect("advance");
     let dir = log.dir();
     drop(log);
-    let snapshot = crate::format::producer_snapshot::snapshot_path(&dir, Offset(1));
+    let snapshot = FileKind::ProducerSnapshot.path(&dir, Offset(1));
     let synced = fs::File::open(&snapshot).expect("written at the roll");
     let (log, _) = Log::open(&dir, small(), synced_below(1)).expect("opens");
     assert!(log.producer(ProducerId(1)).is_some());

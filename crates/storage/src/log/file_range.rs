@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{Log, page_cache::read_if_cached, verified::SegmentIdAndGeneration};
+use super::{Log, page_cache::read_if_cached};
 use crate::{scan::BatchScanner, segment::Segment};
 
 /// The number of bytes whose checksums are verified at once when a zero-copy send misses the page cache, rounded up to
@@ -102,10 +102,7 @@ impl FileRange {
 
     /// Checks the batches from the one that is being sent up to the one that holds `until`.
     fn verify(&mut self, file: &File, until: u64) -> io::Result<()> {
-        let version = SegmentIdAndGeneration {
-            segment: self.segment.id(),
-            generation: self.generation,
-        };
+        let version = (self.segment.id(), self.generation);
         // Other readers must not trust pages that this one brings back from the disk.
         self.log.caches.lock().verified.forget(version);
         let mut scanner = BatchScanner::new(file, self.verified.start, self.bytes.end);

@@ -6,7 +6,7 @@ use std::{fs::File, ops::Range, sync::atomic::Ordering, time::Instant};
 
 use protocol::Offset;
 
-use super::{Log, LogWriterState, verified::SegmentIdAndGeneration};
+use super::{Log, LogWriterState};
 use crate::verify::compacted::{CompactedLayoutChecker, CompactedLayoutWriter};
 use crate::{error::StorageError, scan::BatchScanner, segment::Segment};
 
@@ -88,10 +88,7 @@ impl Log {
         generation: u64,
         bytes: &Range<u64>,
     ) -> bool {
-        let version = SegmentIdAndGeneration {
-            segment: segment.id(),
-            generation,
-        };
+        let version = (segment.id(), generation);
         segment.base() >= self.files.gaps_below()
             || segment.listed_end().is_none()
                 && bytes.start >= self.active_placed_bytes.load(Ordering::Acquire)
@@ -138,10 +135,7 @@ impl Log {
                 segment.stored_range(&damage)?;
             }
         }
-        let version = SegmentIdAndGeneration {
-            segment: segment.id(),
-            generation,
-        };
+        let version = (segment.id(), generation);
         self.caches.lock().placed.note(version, checked, Instant::now());
         Ok(())
     }

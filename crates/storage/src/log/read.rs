@@ -49,6 +49,16 @@ pub struct ReadOutcome {
     pub next_offset: Offset,
 }
 
+impl ReadOutcome {
+    fn empty(next_offset: Offset) -> Self {
+        Self {
+            bytes: Bytes::new(),
+            first: None,
+            next_offset,
+        }
+    }
+}
+
 /// Cached end positions of recent reads, which the sparse index does not have.
 #[derive(Debug, Default)]
 pub(super) struct ReadPositionCache {
@@ -145,13 +155,8 @@ impl Log {
         if request.from < log_start || request.from > log_end {
             return Err(self.out_of_range(request.from));
         }
-        let nothing = ReadOutcome {
-            bytes: Bytes::new(),
-            first: None,
-            next_offset: request.from,
-        };
         if request.from >= request.upper.min(log_end) {
-            return Ok(nothing);
+            return Ok(ReadOutcome::empty(request.from));
         }
         let segments = self.segments.load();
         let Some(at) = Self::segment_index(&segments, request.from) else {
@@ -219,8 +224,7 @@ impl Log {
             let limit = position + (size - position).min(wanted.max(INDEX_SLACK) as u64);
             let useful = segment.read_end(position, limit, size, upper) - position;
             let len = useful.max(needed).min(limit - position) as usize;
-            let buffer = pread(&file, position, len)
-                .map_err(|source| StorageError::io("read", &segment.path(FileKind::Log))(source))?;
+            let buffer = pread(&file, position, len).map_err(|source| segment.read_error(source))?;
             if buffer.len() < len {
                 // The file is shorter than what was written. The caller rules out a truncation.
                 let error = BatchError::Truncated {
@@ -266,13 +270,7 @@ impl Log {
                         next_offset: next,
                     });
                 }
-                BatchSelection::Nothing => {
-                    return Ok(ReadOutcome {
-                        bytes: Bytes::new(),
-                        first: None,
-                        next_offset: request.from,
-                    });
-                }
+                BatchSelection::Nothing => return Ok(ReadOutcome::empty(request.from)),
                 BatchSelection::Further {
                     skip,
                     needed: cut_off,

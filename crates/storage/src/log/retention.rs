@@ -368,17 +368,12 @@ impl Log {
             self.delete_files(segment)?;
             unlisted.pop_front();
         }
-        producer_snapshot::remove_snapshots_below(&dir, first)
+        producer_snapshot::remove_snapshots(&dir, |offset| offset < first)
     }
 
     fn delete_files(&self, segment: &Arc<Segment>) -> Result<(), StorageError> {
         segment.close();
-        for kind in [
-            FileKind::Log,
-            FileKind::OffsetIndex,
-            FileKind::TimeIndex,
-            FileKind::TransactionIndex,
-        ] {
+        for kind in FileKind::OF_SEGMENT {
             let path = segment.path(kind);
             let mut name = path.file_name().unwrap_or_default().to_owned();
             name.push(DELETED_SUFFIX);

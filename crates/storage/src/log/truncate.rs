@@ -8,7 +8,10 @@ use protocol::Offset;
 
 use super::{CheckpointOffsets, Log, LogWriterState, SegmentList};
 use crate::error::StorageError;
-use crate::format::{FileKind, producer_snapshot};
+use crate::format::{
+    FileKind,
+    producer_snapshot::{load_latest_snapshot, remove_snapshots},
+};
 use crate::fs::disk;
 use crate::producers::ProducerState;
 use crate::scan::BatchScanner;
@@ -90,7 +93,7 @@ impl Log {
 
         // Remove the newest segments first, so that a crash at any point leaves a prefix of the log.
         let shortened = remove_segments(gone.iter().rev())
-            .and_then(|()| self.remove_snapshots_above(end))
+            .and_then(|()| remove_snapshots(&self.files.dir(), |snapshot| snapshot > end))
             .and_then(|()| disk::sync_open_dir(&directory, &self.files.dir()))
             .and_then(|()| shortening.apply())
             .and_then(|()| target.sync_data())
@@ -145,7 +148,7 @@ impl Log {
                 let mut unlisted = self.deleted.unlisted.lock();
                 remove_segments(unlisted.iter().rev()).map(|()| unlisted.clear())
             })
-            .and_then(|()| self.remove_snapshots_above(Offset(-1)))
+            .and_then(|()| remove_snapshots(&self.files.dir(), |_| true))
             .and_then(|()| disk::sync_open_dir(&directory, &self.files.dir()))
             .and_then(|()| {
                 // Recovery discards a snapshot without a segment, but would use a segment without its snapshot.
@@ -198,17 +201,12 @@ impl Log {
         self.check_offsets()
     }
 
-    fn remove_snapshots_above(&self, offset: Offset) -> Result<(), StorageError> {
-        producer_snapshot::remove_snapshots_above(&self.files.dir(), offset)
-    }
-
     /// The producers' state as of `end`, from the newest snapshot below it and the batches after that.
     pub(super) fn producers_as_of(&self, end: Offset) -> Result<ProducerState, StorageError> {
         let dir = self.files.dir();
         let segments = self.segments.load();
         let first = segments.first().map_or(end, |segment| segment.base());
-        let snapshot = producer_snapshot::load_latest_snapshot(&dir, first, end)
-            .map_err(StorageError::io("read", &dir))?;
+        let snapshot = load_latest_snapshot(&dir, first, end)?;
         let (from, mut state) = snapshot.unwrap_or_else(|| (first, ProducerState::new()));
         let begin = Self::segment_index(&segments, from).unwrap_or_default();
         if Self::segment_index(&segments, end) > Some(begin) {
@@ -291,12 +289,7 @@ fn find_cut(segment: &Segment, offset: Offset, interval: u32) -> Result<Truncati
 fn remove_segments<'a>(segments: impl Iterator<Item = &'a Arc<Segment>>) -> Result<(), StorageError> {
     for segment in segments {
         segment.close();
-        for kind in [
-            FileKind::Log,
-            FileKind::OffsetIndex,
-            FileKind::TimeIndex,
-            FileKind::TransactionIndex,
-        ] {
+        for kind in FileKind::OF_SEGMENT {
             let path = segment.path(kind);
             disk::remove(&path)?;
         }

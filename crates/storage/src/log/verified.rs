@@ -19,13 +19,9 @@ const LIFETIME: Duration = Duration::from_secs(60);
 const GROWS_FOR: Duration = Duration::from_secs(20);
 const RUNS_MAX: usize = 16;
 
-/// Identifies the contents of a segment: its id, and the number of times that the log has been truncated. While both
-/// stay the same, the bytes at a position never change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct SegmentIdAndGeneration {
-    pub(super) segment: SegmentId,
-    pub(super) generation: u64,
-}
+/// Identifies the contents of a segment: its id, and the number of times that the log has been truncated. While both stay
+/// the same, the bytes at a position never change.
+pub(super) type SegmentIdAndGeneration = (SegmentId, u64);
 
 /// A cache of the byte ranges of whole batches whose checksums were recently verified, oldest first.
 #[derive(Debug, Default)]
@@ -81,17 +77,13 @@ impl ChecksumVerifiedRangeCache {
 impl Log {
     /// Makes reads verify a segment's batches again.
     pub(super) fn forget_verified(&self, segment: &Segment) {
-        let (segment, generation) = (segment.id(), self.generation());
-        self.caches
-            .lock()
-            .verified
-            .forget(SegmentIdAndGeneration { segment, generation });
+        let version = (segment.id(), self.generation());
+        self.caches.lock().verified.forget(version);
     }
 
     /// Records that these bytes of a segment are whole batches with valid checksums in this log generation.
     pub(super) fn note_verified(&self, segment: &Segment, generation: u64, bytes: Range<u64>) {
-        let segment = segment.id();
-        let of = SegmentIdAndGeneration { segment, generation };
+        let of = (segment.id(), generation);
         self.caches.lock().verified.note(of, bytes, Instant::now());
     }
 }
@@ -102,10 +94,7 @@ mod tests {
     use crate::segment::LogFiles;
 
     fn segment() -> SegmentIdAndGeneration {
-        SegmentIdAndGeneration {
-            segment: LogFiles::new("log".into()).new_id(),
-            generation: 0,
-        }
+        (LogFiles::new("log".into()).new_id(), 0)
     }
 
     #[test]
@@ -119,10 +108,7 @@ mod tests {
         assert_eq!(verified.end(of, 5, later), 30);
         assert_eq!(verified.end(of, 15, began + LIFETIME), 15);
         assert_eq!(verified.end(of, 20, began + LIFETIME), 30);
-        assert_eq!(
-            verified.end(SegmentIdAndGeneration { generation: 1, ..of }, 5, later),
-            5
-        );
+        assert_eq!(verified.end((of.0, 1), 5, later), 5);
     }
 
     #[test]

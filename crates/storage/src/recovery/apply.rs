@@ -116,7 +116,7 @@ pub(crate) struct RecoveredLogState {
 impl RecoveredLogState {
     /// Creates the first segment in a directory that has none.
     fn empty(files: &Arc<LogFiles>, start: Offset, config: &LogConfig) -> Result<Self, StorageError> {
-        producer_snapshot::remove_snapshots_above(&files.dir(), Offset(-1))?;
+        producer_snapshot::remove_snapshots(&files.dir(), |_| true)?;
         Ok(Self {
             segments: vec![Arc::new(Segment::create(
                 files,
@@ -172,8 +172,7 @@ fn open_segments(
     if options.clean_shutdown
         && let Some(epochs) = epochs.clone()
         && let Some(tail) = clean_tail(&segments[segments.len() - 1], config, &epochs)?
-        && let Some((at, producers)) = producer_snapshot::load_latest_snapshot(dir, first, tail.end)
-            .map_err(StorageError::io("read", dir))?
+        && let Some((at, producers)) = producer_snapshot::load_latest_snapshot(dir, first, tail.end)?
         && at == tail.end
         && !last_run.is_synced(tail.end)
         && are_right(&epochs, tail.end)?
@@ -192,8 +191,7 @@ fn open_segments(
     // A segment that may have grown since is replayed in full, because only that finds its aborted transactions.
     let holder = segments.partition_point(|segment| segment.base() <= synced);
     let changed = segments[holder.saturating_sub(1)].base();
-    let snapshot = producer_snapshot::load_latest_snapshot(dir, first, changed)
-        .map_err(StorageError::io("read", dir))?;
+    let snapshot = producer_snapshot::load_latest_snapshot(dir, first, changed)?;
     let (replay_from, mut producers) = snapshot.unwrap_or_else(|| (first, ProducerState::new()));
     if replay_from < changed {
         close_compacted_transactions(&mut producers, replay_from, &segments)?;
@@ -253,7 +251,7 @@ fn open_segments(
     for &snapshot in &unsynced_snapshots {
         if !recovery.snapshots.contains(&snapshot) {
             // Rewrite it in place, because it may already be synced and be the only record of deleted batches.
-            disk::write_again_if_present(&producer_snapshot::snapshot_path(dir, snapshot))?;
+            disk::write_again_if_present(&FileKind::ProducerSnapshot.path(dir, snapshot))?;
         }
     }
     let clean =
@@ -281,9 +279,9 @@ fn forget_unsynced_snapshots(
     synced: Offset,
     written: &[Offset],
 ) -> Result<Vec<Offset>, StorageError> {
-    let mut snapshots = producer_snapshot::list_snapshots(dir).map_err(StorageError::io("list", dir))?;
+    let mut snapshots = FileKind::ProducerSnapshot.list(dir)?;
     for unsynced in snapshots.extract_if(.., |snapshot| *snapshot > synced && !written.contains(snapshot)) {
-        disk::remove(&producer_snapshot::snapshot_path(dir, unsynced))?;
+        disk::remove(&FileKind::ProducerSnapshot.path(dir, unsynced))?;
     }
     Ok(snapshots)
 }

@@ -58,8 +58,7 @@ impl Segment {
             self.files.dir(),
             earlier.first().map_or(self.base, |first| first.base),
         );
-        let snapshot = producer_snapshot::load_latest_snapshot(&dir, first, self.base);
-        let snapshot = snapshot.map_err(StorageError::io("read", &dir))?;
+        let snapshot = producer_snapshot::load_latest_snapshot(&dir, first, self.base)?;
         let (from, mut producers) = snapshot.unwrap_or_else(|| (first, ProducerState::new()));
         if from < self.base {
             for segment in from_offset(earlier, from) {

@@ -24,9 +24,9 @@ use protocol::Offset;
 
 use super::Segment;
 use crate::error::StorageError;
-use crate::format::{DAMAGED_EXTENSION, FileKind, TEMP_SUFFIX};
-use crate::fs::disk;
+use crate::format::{DAMAGED_EXTENSION, FileKind};
 use crate::fs::paced_file::SYNC_STEP;
+use crate::fs::{disk, durable_file::temp_path};
 use crate::log::page_cache;
 
 /// The byte position below which a segment's pages may have been passed to a socket with `sendfile`, behind a lock.
@@ -99,9 +99,7 @@ impl Segment {
         from: &File,
         len: u64,
     ) -> Result<TruncatedSegmentTempFile, StorageError> {
-        let mut path = self.path(FileKind::Log).into_os_string();
-        path.push(TEMP_SUFFIX);
-        let path = PathBuf::from(path);
+        let path = temp_path(&self.path(FileKind::Log));
         let copy = TruncatedSegmentTempFile {
             file: Arc::new(disk::create(&path)?),
             path,

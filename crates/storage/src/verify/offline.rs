@@ -31,7 +31,7 @@ pub fn verify_closed_log(
         cause: cause.to_string(),
         skipped: false,
     };
-    let bases = segment_bases(dir)?;
+    let bases = FileKind::Log.list(dir)?;
     let first = bases.first().map_or(end, |&first| first);
     if start < first {
         return Ok(Some(range(
@@ -60,17 +60,6 @@ pub fn verify_closed_log(
         }
     }
     Ok(None)
-}
-
-/// The base offsets of the segments in `dir`, in order.
-pub(crate) fn segment_bases(dir: &Path) -> Result<Vec<Offset>, StorageError> {
-    let files = disk::list(dir)?
-        .into_iter()
-        .filter_map(|entry| FileKind::parse(entry.file_name().to_str()?));
-    Ok(files
-        .filter(|&(_, kind)| kind == FileKind::Log)
-        .map(|(base, _)| base)
-        .collect())
 }
 
 /// What the other files in `dir` say about the segment at `base`, apart from its end.

@@ -74,23 +74,38 @@ fn a_newer_version_is_rejected() {
 fn a_damaged_file_is_removed_and_the_one_before_it_loaded() {
     let dir = tempfile::tempdir().expect("temp dir");
     let dir = dir.path();
-    write_snapshot(dir, Offset(102), &state(1)).expect("write");
-    write_snapshot(dir, Offset(104), &state(2)).expect("write");
-    write_snapshot(dir, Offset(106), &state(3)).expect("write");
+    fs::write(
+        FileKind::ProducerSnapshot.path(dir, Offset(102)),
+        state(1).snapshot_bytes(),
+    )
+    .expect("write");
+    fs::write(
+        FileKind::ProducerSnapshot.path(dir, Offset(104)),
+        state(2).snapshot_bytes(),
+    )
+    .expect("write");
+    fs::write(
+        FileKind::ProducerSnapshot.path(dir, Offset(106)),
+        state(3).snapshot_bytes(),
+    )
+    .expect("write");
     fs::write(dir.join("leader-epoch-checkpoint"), "0\n0\n").expect("another file");
-    fs::write(snapshot_path(dir, Offset(104)), b"garbage").expect("damage");
+    fs::write(FileKind::ProducerSnapshot.path(dir, Offset(104)), b"garbage").expect("damage");
 
     let load =
         |lower, upper| load_latest_snapshot(dir, Offset(lower), Offset(upper)).expect("readable directory");
     assert_eq!(load(0, i64::MAX), Some((Offset(106), state(3))));
     assert_eq!(load(0, 105), Some((Offset(102), state(1))));
     assert_eq!(load(103, 105), None);
-    assert_eq!(list_snapshots(dir).expect("list"), [Offset(102), Offset(106)]);
+    assert_eq!(
+        FileKind::ProducerSnapshot.list(dir).expect("list"),
+        [Offset(102), Offset(106)]
+    );
 
-    remove_snapshots_above(dir, Offset(104)).expect("remove");
-    assert_eq!(list_snapshots(dir).expect("list"), [Offset(102)]);
-    remove_snapshots_below(dir, Offset(103)).expect("remove");
-    assert_eq!(list_snapshots(dir).expect("list"), []);
+    remove_snapshots(dir, |offset| offset > Offset(104)).expect("remove");
+    assert_eq!(FileKind::ProducerSnapshot.list(dir).expect("list"), [Offset(102)]);
+    remove_snapshots(dir, |offset| offset < Offset(103)).expect("remove");
+    assert_eq!(FileKind::ProducerSnapshot.list(dir).expect("list"), []);
 }
 
 proptest! {

@@ -122,7 +122,8 @@ fn a_compacted_transaction_is_not_reopened_by_a_replay_from_an_old_snapshot() {
     }
     assert_eq!(offsets(&log), [0, 8], "neither the record nor its marker is left");
     log.close(true).expect("close");
-    crate::format::producer_snapshot::remove_snapshots_above(&log.dir(), Offset(0)).expect("remove");
+    crate::format::producer_snapshot::remove_snapshots(&log.dir(), |offset| offset > Offset(0))
+        .expect("remove");
     fs::write(snapshot, while_open).expect("write");
     let (log, _) = log.reopen(synced_below(9));
     assert_eq!(log.last_stable_offset(Offset(9)), Offset(9));
