@@ -188,12 +188,7 @@ fn copy(
     let skipped = skipped
         .filter(|_| is_at_range)
         .map(|range| (current.epochs_between(from, range.end), range));
-    let read = current.read(ReadRequest {
-        from,
-        upper: read_until,
-        max_bytes: CHUNK,
-        min_one_batch: true,
-    });
+    let read = current.read(ReadRequest::new(from..read_until, CHUNK));
     if current.generation() != generation {
         // The log was truncated, so the batches may not continue the future log's history.
         return Ok(FutureLogCopyProgress::Truncated);
@@ -246,12 +241,7 @@ fn divergence_offset(current: &Log, future: &Log) -> Result<Option<Offset>, LogD
 
 /// Whether any batch between the two offsets has survived compaction.
 fn has_batch(log: &Log, from: Offset, upper: Offset) -> Result<bool, StorageError> {
-    let read = log.read(ReadRequest {
-        from,
-        upper,
-        max_bytes: 1,
-        min_one_batch: true,
-    })?;
+    let read = log.read(ReadRequest::new(from..upper, 1))?;
     Ok(read.first.is_some())
 }
 

@@ -146,12 +146,7 @@ impl Partition {
             Some(damaged) => upper.min(damaged.start),
             None => upper,
         };
-        let read = ReadRequest {
-            from,
-            upper,
-            max_bytes,
-            min_one_batch: true,
-        };
+        let read = ReadRequest::new(from..upper, max_bytes);
         match self.read_guarded(read_guard, move |log| log.read(read)).await {
             Err(_busy) => Err(PartitionReadError::Busy.code()),
             Ok(Err(LogTruncated)) => Ok(nothing),

@@ -92,12 +92,7 @@ fn mismatch(log: &Log, pointer: &TierPointer) -> Result<Option<TierMismatch>, St
     let (last, epoch) = (Offset(end.0 - 1), LeaderEpoch(manifest.end_epoch));
     if log.log_start_offset() < end && log.epoch_at(last) != Some(epoch) {
         // The epoch cache is derived data, so only the batch itself justifies discarding the log.
-        let read = log.read(ReadRequest {
-            from: last,
-            upper: log.log_end_offset(),
-            max_bytes: 1,
-            min_one_batch: true,
-        })?;
+        let read = log.read(ReadRequest::new(last..log.log_end_offset(), 1))?;
         let header = BatchHeader::parse(&read.bytes).ok();
         let differs = |header: BatchHeader| {
             if header.base_offset <= last {

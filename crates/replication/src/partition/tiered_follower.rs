@@ -35,14 +35,7 @@ fn read(
 ) -> Result<RelayTieredFollowerReply, StorageError> {
     let mut reply = RelayTieredFollowerReply::default();
     if action == TieredFollowerAction::Read {
-        reply.batches = log
-            .read(ReadRequest {
-                from,
-                upper,
-                max_bytes: READ_BYTES,
-                min_one_batch: true,
-            })?
-            .bytes;
+        reply.batches = log.read(ReadRequest::new(from..upper, READ_BYTES))?.bytes;
     } else {
         for entry in log.aborted_overlapping(from, upper)? {
             reply.aborted.push(RemoteAbortedTransaction {

@@ -89,12 +89,7 @@ impl Partition {
 
     /// Reads the first batches that end in `range`, committed or not, and waits for the object store if only it has them.
     pub async fn read_mirrored(&self, range: Range<Offset>) -> Result<ReadOutcome, PartitionReadError> {
-        let request = ReadRequest {
-            from: range.start,
-            upper: range.end,
-            max_bytes: READ_BYTES,
-            min_one_batch: true,
-        };
+        let request = ReadRequest::new(range.clone(), READ_BYTES);
         let Some(pointer) = self.tier_pointer().filter(|_| self.is_only_remote(range.start)) else {
             let read = self
                 .read_guarded(self.read_guard(), move |log| log.read(request))

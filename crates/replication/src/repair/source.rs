@@ -53,12 +53,7 @@ impl Partition {
         while next < upper && batches.len() < READ_BYTES {
             let from = next;
             reader.download(pointer.clone(), from).await;
-            let request = ReadRequest {
-                from,
-                upper,
-                max_bytes: READ_BYTES - batches.len(),
-                min_one_batch: true,
-            };
+            let request = ReadRequest::new(from..upper, READ_BYTES - batches.len());
             let read = match reader.read_cached(&pointer, request) {
                 Some(Ok(found)) => found.read.bytes,
                 _ if batches.is_empty() => return Err(PartitionReadError::RemoteStorage),
@@ -104,14 +99,7 @@ fn read_log(log: &Log, range: &Range<Offset>) -> Result<RepairCopy, StorageError
         Some(damaged) => return Ok(lacks_until(damaged.end)),
         None => {}
     }
-    let read = |upper, max_bytes| {
-        log.read(ReadRequest {
-            from,
-            upper,
-            max_bytes,
-            min_one_batch: true,
-        })
-    };
+    let read = |upper, max_bytes| log.read(ReadRequest::new(from..upper, max_bytes));
     let found = read(upper, READ_BYTES).and_then(|found| {
         if !found.bytes.is_empty() {
             return Ok(Some((found.bytes, found.next_offset)));

@@ -98,12 +98,7 @@ impl Partition {
 fn digest(log: &Log, mut from: Offset, upper: Offset) -> Result<u64, StorageError> {
     let mut sum = 0_u64;
     while from < upper {
-        from = match log.read(ReadRequest {
-            from,
-            upper,
-            max_bytes: READ_BYTES,
-            min_one_batch: true,
-        }) {
+        from = match log.read(ReadRequest::new(from..upper, READ_BYTES)) {
             Ok(read) if read.bytes.is_empty() => break,
             Ok(read) => {
                 let batches = BatchIterator::new(read.bytes).map_while(Result::ok);

@@ -1,6 +1,6 @@
 //! Reads: whole batches from an offset on, in one `pread`, without a lock on the writer.
 
-use std::{fs::File, io, sync::Arc};
+use std::{fs::File, io, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use protocol::{Offset, batch::BatchError};
@@ -36,6 +36,18 @@ pub struct ReadRequest {
     pub max_bytes: usize,
     /// Return the first batch even if it is larger than `max_bytes`, so that a reader makes progress.
     pub min_one_batch: bool,
+}
+
+impl ReadRequest {
+    /// Reads the batches in `offsets`: up to `max_bytes` of them, but at least one.
+    pub fn new(offsets: Range<Offset>, max_bytes: usize) -> Self {
+        Self {
+            from: offsets.start,
+            upper: offsets.end,
+            max_bytes,
+            min_one_batch: true,
+        }
+    }
 }
 
 /// The result of a log read.
@@ -306,7 +318,7 @@ impl Log {
         &self,
         segment: &Segment,
         file: &File,
-        bytes: std::ops::Range<u64>,
+        bytes: Range<u64>,
         expected: Offset,
     ) -> Result<(), StorageError> {
         let following = BatchScanner::new(file, 0, bytes.end).header_at(bytes.start);

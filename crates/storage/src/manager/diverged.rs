@@ -151,12 +151,7 @@ fn copy_batches(
     let mut from = range.start;
     let mut segment: Option<(File, PathBuf, u64)> = None;
     while from < range.end {
-        let read = read(ReadRequest {
-            from,
-            upper: range.end,
-            max_bytes: CHUNK_BYTES,
-            min_one_batch: true,
-        });
+        let read = read(ReadRequest::new(from..range.end, CHUNK_BYTES));
         let read = match read {
             Err(StorageError::Damaged { end, .. }) if end > from => {
                 from = end;

@@ -18,12 +18,7 @@ impl Log {
         max_records: usize,
         found: &mut Vec<(Offset, u64)>,
     ) -> Result<Offset, StorageError> {
-        let request = ReadRequest {
-            from,
-            upper,
-            max_bytes: READ_BYTES,
-            min_one_batch: true,
-        };
+        let request = ReadRequest::new(from..upper, READ_BYTES);
         let read = match self.read(request) {
             Ok(read) if read.bytes.is_empty() => return Ok(upper),
             Err(
