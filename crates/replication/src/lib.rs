@@ -63,8 +63,8 @@ pub use scrub::{ScrubStatus, VerifiedRange};
 pub use shared::LeadershipLease;
 pub use state::{
     BrokerLookup, EpochLookup, FollowerProgress, FollowerState, IsrState, LeaderState, LogView,
-    PartitionAssignment, PartitionEffects, PartitionEventInputs, PartitionState, PendingIsrChange, Role,
-    RoleTransition, TruncationDecision,
+    PartitionAssignment, PartitionEffects, PartitionEventInputs, PartitionState, Role, RoleTransition,
+    TruncationDecision,
 };
 pub use storage::{
     AbortedTransaction, AppendOrigin, CompactionProgress, LogDirectory, OpenTransaction, ProducerEntry,

@@ -18,7 +18,7 @@ use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch};
 use storage::{CompactionProgress, TombstoneRemovalBounds};
 
 pub use facts::{BrokerLookup, EpochLookup, LogView, PartitionEventInputs};
-pub use isr::{IsrState, PendingIsrChange};
+pub use isr::IsrState;
 pub use leader::LeaderState;
 pub use progress::FollowerProgress;
 pub use truncation::TruncationDecision;

@@ -1,12 +1,7 @@
 //! The leader's view of the ISR: either committed by the controller, or with one change pending.
 //!
-//! ```text
-//!              propose                          newer record
-//! Committed ───────────▶ PendingExpand ──────────────────────────▶ Committed
-//!           ───────────▶ PendingShrink ──────────────────────────▶
-//!                             │ rejected, and no earlier attempt can still take effect
-//!                             └────────────────────────────────▶ Committed (unchanged)
-//! ```
+//! A pending change ends with a newer partition record. It also ends if it is rejected and no earlier attempt can still take
+//! effect, which leaves the ISR unchanged.
 //!
 //! While a change is pending, the high watermark waits for the *maximal* ISR. Whatever the controller decides, every
 //! member of the resulting ISR then has all acknowledged records (KIP-497).
@@ -31,9 +26,11 @@ const RETRY_AFTER: Duration = Duration::from_millis(400);
 
 /// An ISR change that was sent to the controller and has not appeared in the metadata yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PendingIsrChange {
+struct PendingIsrChange {
     /// The proposed change, which is the same in every attempt.
-    pub change: AlterIsr,
+    change: AlterIsr,
+    /// The follower that is being added. A change adds at most one.
+    joining: Option<BrokerId>,
     /// Whether an attempt is waiting for its response.
     in_flight: bool,
     /// Whether the controller has accepted the change, so that the metadata will deliver it.
@@ -46,43 +43,10 @@ pub struct PendingIsrChange {
 
 /// The ISR and its pending change, if any. Members are in ascending order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum IsrState {
-    /// The ISR as the controller last committed it.
-    Committed {
-        /// The members.
-        isr: Vec<BrokerId>,
-    },
-    /// One follower is being added.
-    PendingExpand {
-        /// The committed members.
-        isr: Vec<BrokerId>,
-        /// The follower that is being added.
-        joining: BrokerId,
-        /// The pending proposal.
-        proposal: PendingIsrChange,
-    },
-    /// Followers are being removed.
-    PendingShrink {
-        /// The committed members, including those that are being removed.
-        isr: Vec<BrokerId>,
-        /// The followers that are being removed.
-        leaving: Vec<BrokerId>,
-        /// The pending proposal.
-        proposal: PendingIsrChange,
-    },
-}
-
-impl PendingIsrChange {
-    /// Creates a pending ISR change whose first request to the controller is in flight.
-    pub(super) fn new(change: AlterIsr, now: MonotonicTime) -> Self {
-        Self {
-            change,
-            in_flight: true,
-            decided: false,
-            retry_at: now,
-            unknown_since: None,
-        }
-    }
+pub struct IsrState {
+    /// The ISR as the controller last committed it. It includes the followers that are being removed.
+    committed: Vec<BrokerId>,
+    pending: Option<PendingIsrChange>,
 }
 
 impl IsrState {
@@ -91,42 +55,43 @@ impl IsrState {
         let mut isr = members.to_vec();
         isr.sort_unstable();
         isr.dedup();
-        Self::Committed { isr }
+        Self {
+            committed: isr,
+            pending: None,
+        }
     }
 
     /// Returns the members that the controller last committed. `min.insync.replicas` is compared with their number.
     pub fn committed(&self) -> &[BrokerId] {
-        match self {
-            Self::Committed { isr } | Self::PendingExpand { isr, .. } | Self::PendingShrink { isr, .. } => {
-                isr
-            }
-        }
+        &self.committed
     }
 
     /// Returns the maximal ISR: every replica that is a member before or after the pending change.
     pub fn maximal(&self) -> impl Iterator<Item = BrokerId> + '_ {
-        let joining = match self {
-            Self::PendingExpand { joining, .. } => Some(*joining),
-            Self::Committed { .. } | Self::PendingShrink { .. } => None,
-        };
-        self.committed().iter().copied().chain(joining)
+        let joining = self.pending.as_ref().and_then(|pending| pending.joining);
+        self.committed.iter().copied().chain(joining)
     }
 
     /// Whether a change is pending.
     pub fn is_pending(&self) -> bool {
-        !matches!(self, Self::Committed { .. })
+        self.pending.is_some()
     }
 
-    fn proposal_mut(&mut self) -> Option<&mut PendingIsrChange> {
-        match self {
-            Self::Committed { .. } => None,
-            Self::PendingExpand { proposal, .. } | Self::PendingShrink { proposal, .. } => Some(proposal),
-        }
+    /// Records that the first request for `change`, which may add `joining`, is in flight.
+    pub(super) fn propose(&mut self, change: AlterIsr, joining: Option<BrokerId>, now: MonotonicTime) {
+        self.pending = Some(PendingIsrChange {
+            change,
+            joining,
+            in_flight: true,
+            decided: false,
+            retry_at: now,
+            unknown_since: None,
+        });
     }
 
     /// Returns the proposal if its retry is due, and marks it as in flight.
     pub(super) fn retry(&mut self, now: MonotonicTime) -> Option<AlterIsr> {
-        let proposal = self.proposal_mut()?;
+        let proposal = self.pending.as_mut()?;
         if proposal.in_flight || proposal.decided || now < proposal.retry_at {
             return None;
         }
@@ -136,41 +101,24 @@ impl IsrState {
 
     /// Whether `change` is the pending change.
     pub(super) fn awaits(&self, change: &AlterIsr) -> bool {
-        match self {
-            Self::Committed { .. } => false,
-            Self::PendingExpand { proposal, .. } | Self::PendingShrink { proposal, .. } => {
-                proposal.change == *change
-            }
-        }
+        self.pending
+            .as_ref()
+            .is_some_and(|pending| pending.change == *change)
     }
 
     /// Records that the controller has accepted `change`, and that the ISR is now `members`. Until the metadata
     /// delivers it, nothing more is proposed, and the members of both the old and the new ISR count.
     pub(super) fn decided(&mut self, change: &AlterIsr, members: &[BrokerId]) {
-        let isr = self.committed().to_vec();
-        let proposal = PendingIsrChange {
-            decided: true,
-            ..PendingIsrChange::new(change.clone(), MonotonicTime::default())
-        };
-        // A change adds at most one follower.
-        let joining = members.iter().copied().find(|id| !isr.contains(id));
-        *self = match joining {
-            Some(joining) => Self::PendingExpand {
-                isr,
-                joining,
-                proposal,
-            },
-            None => Self::PendingShrink {
-                leaving: isr.iter().copied().filter(|id| !members.contains(id)).collect(),
-                isr,
-                proposal,
-            },
-        };
+        let joining = members.iter().copied().find(|id| !self.committed.contains(id));
+        self.propose(change.clone(), joining, MonotonicTime::default());
+        if let Some(proposal) = &mut self.pending {
+            proposal.decided = true;
+        }
     }
 
     /// Handles a rejected or unanswered proposal. The leader retries it, waits for the metadata, or drops it.
     pub(super) fn failed(&mut self, error: IsrError, now: MonotonicTime) {
-        let Some(proposal) = self.proposal_mut().filter(|proposal| !proposal.decided) else {
+        let Some(proposal) = self.pending.as_mut().filter(|proposal| !proposal.decided) else {
             return;
         };
         proposal.in_flight = false;
@@ -193,12 +141,7 @@ impl IsrState {
                     .unknown_since
                     .is_none_or(|since| now.since(since) >= UNKNOWN_OUTCOME_HORIZON);
                 if settled {
-                    let isr = std::mem::take(match self {
-                        Self::Committed { isr }
-                        | Self::PendingExpand { isr, .. }
-                        | Self::PendingShrink { isr, .. } => isr,
-                    });
-                    *self = Self::Committed { isr };
+                    self.pending = None;
                 }
             }
         }

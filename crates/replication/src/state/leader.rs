@@ -10,7 +10,7 @@ use storage::CompactionProgress;
 use super::{
     PartitionAssignment,
     facts::{EpochLookup, PartitionEventInputs},
-    isr::{IsrState, PendingIsrChange},
+    isr::IsrState,
     progress::FollowerProgress,
 };
 use crate::{
@@ -226,14 +226,9 @@ impl LeaderState {
             return None;
         }
         progress.reset_lag(facts.now);
-        let isr = self.isr.committed().to_vec();
-        let wanted = isr.iter().copied().chain([from]).collect();
+        let wanted = self.isr.committed().iter().copied().chain([from]).collect();
         let change = self.change(wanted, facts);
-        self.isr = IsrState::PendingExpand {
-            isr,
-            joining: from,
-            proposal: PendingIsrChange::new(change.clone(), facts.now),
-        };
+        self.isr.propose(change.clone(), Some(from), facts.now);
         Some(change)
     }
 
@@ -293,14 +288,10 @@ impl LeaderState {
         if leaving.is_empty() {
             return None;
         }
-        let isr = self.isr.committed().to_vec();
-        let wanted = isr.iter().copied().filter(|id| !leaving.contains(id)).collect();
+        let mut wanted = self.isr.committed().to_vec();
+        wanted.retain(|id| !leaving.contains(id));
         let change = self.change(wanted, facts);
-        self.isr = IsrState::PendingShrink {
-            isr,
-            leaving,
-            proposal: PendingIsrChange::new(change.clone(), facts.now),
-        };
+        self.isr.propose(change.clone(), None, facts.now);
         Some(change)
     }
 

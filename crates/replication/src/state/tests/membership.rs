@@ -5,7 +5,6 @@ use std::time::Duration;
 use protocol::{BrokerEpoch, ErrorCode, LeaderEpoch, Offset, PartitionEpoch};
 
 use super::{ME, Replica, THREE, TWO, epoch_of, record};
-use crate::state::IsrState;
 use crate::{AlterIsr, FollowerFetchError, IsrError};
 
 #[test]
@@ -218,10 +217,7 @@ fn a_rejected_change_is_dropped_if_no_attempt_is_outstanding() {
     replica.ack(TWO, 10);
     let change = replica.ack(THREE, 10).propose_isr.unwrap();
     replica.decide(&change, Err(IsrError::Refused(ErrorCode::IneligibleReplica)));
-    assert!(matches!(
-        replica.state.leader().unwrap().isr(),
-        IsrState::Committed { .. }
-    ));
+    assert!(!replica.state.leader().unwrap().isr().is_pending());
 }
 
 #[test]
