@@ -10,6 +10,7 @@ use storage::{AppendError, AppendMode, FullDisk, Log, ReadRequest, StorageError}
 
 use crate::{
     EpochLookup,
+    disk::DiskQueueFull,
     partition::{append_following, last_epoch},
 };
 
@@ -103,6 +104,9 @@ pub(crate) enum LogDirMoveError {
     /// The future log was damaged at this offset, and has been emptied.
     #[error("the copy was damaged at offset {0}, so the move starts again; check the target disk")]
     DamagedCopy(Offset),
+    /// The disk queue is full.
+    #[error(transparent)]
+    Busy(#[from] DiskQueueFull),
     /// The future log did not catch up with the current log even though writes to the replica were paused.
     #[error(
         "the future log did not catch up with the current log, although appends to the replica were paused for \
@@ -127,7 +131,7 @@ impl LogDirMoveError {
         match self {
             Self::Storage(StorageError::OffsetOutOfRange { .. } | StorageError::Damaged { .. }) => true,
             Self::Storage(error) => error.is_exhaustion(),
-            Self::Full(_) | Self::DamagedCopy(_) => true,
+            Self::Full(_) | Self::DamagedCopy(_) | Self::Busy(_) => true,
             Self::Append(_) | Self::Stuck => false,
         }
     }

@@ -3,7 +3,7 @@
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset};
 use storage::ReadRequest;
 
-use super::{Partition, read_guard::LogTruncated};
+use super::Partition;
 use crate::{
     BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerStatus,
     LeaderOffsets, PartitionEffects, PartitionReadError, RoleError,
@@ -148,21 +148,21 @@ impl Partition {
         };
         let read = ReadRequest::new(from..upper, max_bytes);
         match self.read_guarded(read_guard, move |log| log.read(read)).await {
-            Err(_busy) => Err(PartitionReadError::Busy.code()),
-            Ok(Err(LogTruncated)) => Ok(nothing),
-            Ok(Ok(Err(storage::StorageError::OffsetOutOfRange { .. })))
+            Err(PartitionReadError::Role(_)) => Ok(nothing),
+            Err(busy) => Err(busy.code()),
+            Ok(Err(storage::StorageError::OffsetOutOfRange { .. }))
                 if self.follower_skips_to_tiered_end(from) =>
             {
                 Err(ErrorCode::OffsetMovedToTieredStorage)
             }
-            Ok(Ok(Err(error))) => Err(self.map_read_error(from, &error).code()),
+            Ok(Err(error)) => Err(self.map_read_error(from, &error).code()),
             // Compaction has removed the batches before the range.
-            Ok(Ok(Ok(outcome)))
+            Ok(Ok(outcome))
                 if outcome.bytes.is_empty() && damaged.is_some_and(|range| range.start == upper) =>
             {
                 Err(ErrorCode::CorruptMessage)
             }
-            Ok(Ok(Ok(outcome))) => Ok(BatchesForFollower {
+            Ok(Ok(outcome)) => Ok(BatchesForFollower {
                 base: outcome.first.unwrap_or(from),
                 next: outcome.next_offset,
                 batches: outcome.bytes,

@@ -8,10 +8,7 @@ use storage::{
     TransferMode,
 };
 
-use super::{
-    Partition,
-    read_guard::{LogTruncated, TruncationGuard},
-};
+use super::{Partition, read_guard::TruncationGuard};
 use crate::{PartitionReadError, RepairState, RoleError};
 
 /// A consumer's isolation level.
@@ -106,12 +103,6 @@ struct ValidatedRead {
     read_guard: TruncationGuard,
     /// The partition's pointer, if the records are only in tiered storage.
     remote: Option<TierPointer>,
-}
-
-impl From<LogTruncated> for PartitionReadError {
-    fn from(_: LogTruncated) -> Self {
-        RoleError::NotLeader.into()
-    }
 }
 
 impl FetchIsolation {
@@ -338,7 +329,7 @@ impl Partition {
                 aborted: Vec::new(),
             }),
         });
-        let outcome = reading.await.map_err(|_busy| PartitionReadError::Busy)??;
+        let outcome = reading.await?;
         outcome.map_err(|error| self.map_read_error(read.from, &error))
     }
 
@@ -488,13 +479,9 @@ impl Partition {
             let committed = core.state.settled_high_watermark(requested)?;
             (isolation.end(&self.log.load(), committed), self.read_guard())
         };
-        match self.read_guarded(read_guard, search).await {
-            Err(_busy) => Err(PartitionReadError::Busy),
-            Ok(found) => match found? {
-                Ok(found) => Ok(found.filter(|found| found.offset < end)),
-                Err(error) => Err(self.map_read_error(end, &error)),
-            },
-        }
+        let found = self.read_guarded(read_guard, search).await?;
+        let found = found.map_err(|error| self.map_read_error(end, &error))?;
+        Ok(found.filter(|found| found.offset < end))
     }
 
     /// Returns the end offset of `epoch` in the leader's log (OffsetForLeaderEpoch), or `None` if the epoch is unknown.

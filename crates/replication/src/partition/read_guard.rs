@@ -9,7 +9,7 @@ use std::sync::Arc;
 use storage::{Log, PreparedLogRead, ReadRequest};
 
 use super::Partition;
-use crate::disk::DiskQueueFull;
+use crate::{PartitionReadError, RoleError};
 
 /// Detects whether a log was truncated after a read was validated. It holds the log and its generation (truncation
 /// counter) at that time.
@@ -28,10 +28,6 @@ impl TruncationGuard {
     }
 }
 
-/// The log was truncated after a read was validated. Only followers truncate, so the replica's role has changed too.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LogTruncated;
-
 impl Partition {
     /// Returns a guard that detects a truncation during a read. Take it under the partition's state lock, together with
     /// the offsets that validate the read. The records below those offsets stay the same until the log is truncated.
@@ -41,12 +37,13 @@ impl Partition {
         TruncationGuard { log, generation }
     }
 
-    /// Runs a read on a disk thread. The result is discarded if the log was truncated after the guard was taken.
+    /// Runs a read on a disk thread. If the log was truncated after the guard was taken, the result is discarded. Only
+    /// followers truncate, so the error is then a changed role.
     pub(crate) async fn read_guarded<T: Send + 'static>(
         &self,
         read_guard: TruncationGuard,
         read: impl FnOnce(&Log) -> T + Send + 'static,
-    ) -> Result<Result<T, LogTruncated>, DiskQueueFull> {
+    ) -> Result<T, PartitionReadError> {
         let TruncationGuard { log, generation } = read_guard;
         let outcome = self.shared.reads.run(move || {
             let outcome = read(&log);
@@ -54,10 +51,10 @@ impl Partition {
             if log.generation() == generation {
                 Ok(outcome)
             } else {
-                Err(LogTruncated)
+                Err(RoleError::NotLeader.into())
             }
         });
-        outcome.await
+        outcome.await.map_err(|_busy| PartitionReadError::Busy)?
     }
 }
 

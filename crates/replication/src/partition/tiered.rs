@@ -255,9 +255,8 @@ impl Partition {
         }
         let read = self
             .read_guarded(read_guard, move |log| log.producers_at(offset))
-            .await;
-        let producers = read.map_err(|_busy| PartitionReadError::Busy)??;
-        let producers = producers.map_err(|error| self.map_read_error(offset, &error))?;
+            .await?;
+        let producers = read.map_err(|error| self.map_read_error(offset, &error))?;
         Ok(TieredEnd { offset, producers })
     }
 

@@ -195,9 +195,7 @@ impl Partition {
                 let found = self
                     .read_guarded(guard, move |log| read(log, action, from, until))
                     .await;
-                let found = found
-                    .map_err(|busy| busy.to_string())?
-                    .map_err(|_| "the log was truncated")?;
+                let found = found.map_err(|_| "the disk queue is full, or the log was truncated")?;
                 reply = found.map_err(|error| error.to_string())?;
             }
         }

@@ -93,8 +93,7 @@ impl Partition {
         let Some(pointer) = self.tier_pointer().filter(|_| self.is_only_remote(range.start)) else {
             let read = self
                 .read_guarded(self.read_guard(), move |log| log.read(request))
-                .await;
-            let read = read.map_err(|_busy| PartitionReadError::Busy)??;
+                .await?;
             return read.map_err(|error| self.map_read_error(range.start, &error));
         };
         let reader = self

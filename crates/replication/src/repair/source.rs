@@ -21,8 +21,7 @@ impl Partition {
     ) -> Result<RepairCopy, PartitionReadError> {
         let (guard, from) = (self.read_guard(), range.start);
         let high_watermark = self.offsets().high_watermark.get();
-        let read = self.read_guarded(guard, move |log| read_log(log, &range)).await;
-        let copy = read.map_err(|_busy| PartitionReadError::Busy)??;
+        let copy = self.read_guarded(guard, move |log| read_log(log, &range)).await?;
         self.repair_if_damaged();
         let copy = copy.map_err(|error| self.map_read_error(from, &error))?;
         Ok(RepairCopy {

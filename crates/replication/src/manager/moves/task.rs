@@ -101,17 +101,16 @@ impl LogDirMoveTask {
             };
             // Other moves can use the permit during the pause.
             let pause = match self.fill_and_verify(&mut unsynced).await {
-                Ok(Ok(())) if self.signals.cancel.is_cancelled() => return LogDirMoveOutcome::Cancelled,
-                Ok(Ok(())) => match self.swap().await {
+                Ok(()) if self.signals.cancel.is_cancelled() => return LogDirMoveOutcome::Cancelled,
+                Ok(()) => match self.swap().await {
                     Some(end) => return end,
                     None => ASSIGN_RETRY_DELAY,
                 },
-                Ok(Err(error)) if error.is_retriable() => {
+                Err(error) if error.is_retriable() => {
                     tracing::warn!(tp = %self.replica.tp(), %error, "the log directory move is paused; retrying");
                     PAUSE
                 }
-                Ok(Err(error)) => return LogDirMoveOutcome::Failed(error),
-                Err(_busy) => PAUSE,
+                Err(error) => return LogDirMoveOutcome::Failed(error),
             };
             drop(turn);
             self.pause(pause).await;
@@ -120,39 +119,33 @@ impl LogDirMoveTask {
 
     /// Fills the future log, reads it back, and copies what has arrived meanwhile. A move can take days and span
     /// restarts, and the scrubber does not read future logs.
-    async fn fill_and_verify(
-        &self,
-        unsynced: &mut u32,
-    ) -> Result<Result<(), LogDirMoveError>, DiskQueueFull> {
-        if let Err(error) = self.fill(unsynced).await? {
-            return Ok(Err(error));
-        }
+    async fn fill_and_verify(&self, unsynced: &mut u32) -> Result<(), LogDirMoveError> {
+        self.fill(unsynced).await?;
         let mut next = Some(self.future.log_start_offset());
         while let Some(from) = next.filter(|_| !self.signals.cancel.is_cancelled()) {
             let future = Arc::clone(&self.future);
             let step = self.manager.shared.reads.run(move || verify_step(&future, from));
             match step.await {
-                Ok(Ok(rest)) => next = rest,
-                Ok(Err(error)) => return Ok(Err(error)),
+                Ok(rest) => next = rest?,
                 Err(_busy) => self.pause(PAUSE).await,
             }
         }
         if self.future.log_end_offset() == self.replica.log().log_end_offset() {
-            return Ok(Ok(()));
+            return Ok(());
         }
         self.fill(unsynced).await
     }
 
     /// Copies records to the future log until only a small remainder is not yet copied or flushed, or until the log
     /// directory move is cancelled.
-    async fn fill(&self, unsynced: &mut u32) -> Result<Result<(), LogDirMoveError>, DiskQueueFull> {
+    async fn fill(&self, unsynced: &mut u32) -> Result<(), LogDirMoveError> {
         loop {
             if let Some(full) = self.future.full_disk() {
-                return Ok(Err(LogDirMoveError::Full(full)));
+                return Err(LogDirMoveError::Full(full));
             }
             self.wait_for_throttle().await;
             if self.signals.cancel.is_cancelled() {
-                return Ok(Ok(()));
+                return Ok(());
             }
             let (current, future) = (self.replica.log(), Arc::clone(&self.future));
             let flush = *unsynced >= CHUNKS_PER_FLUSH;
@@ -162,10 +155,7 @@ impl LogDirMoveTask {
                 }
                 take_step(&current, &future)
             });
-            let progress = match step.await? {
-                Ok(progress) => progress,
-                Err(error) => return Ok(Err(error)),
-            };
+            let progress = step.await??;
             if flush {
                 *unsynced = 0;
             }
@@ -181,7 +171,7 @@ impl LogDirMoveTask {
                 FutureLogCopyProgress::Copied { .. } | FutureLogCopyProgress::Same if *unsynced > 0 => {
                     *unsynced = CHUNKS_PER_FLUSH;
                 }
-                FutureLogCopyProgress::Copied { .. } | FutureLogCopyProgress::Same => return Ok(Ok(())),
+                FutureLogCopyProgress::Copied { .. } | FutureLogCopyProgress::Same => return Ok(()),
             }
         }
     }
