@@ -149,7 +149,7 @@ impl ReplicaManager {
     /// Sets the fetcher for follower replicas. Call it once, before the first image is applied. The manager keeps only
     /// a weak reference, so the caller must keep the fetcher alive.
     pub fn set_fetcher(&self, followers: &Arc<dyn ReplicaFetcher>) {
-        let first = self.shared.set_fetcher(followers);
+        let first = self.shared.fetcher.set(Arc::downgrade(followers)).is_ok();
         debug_assert!(first, "the fetcher is set only once");
     }
 

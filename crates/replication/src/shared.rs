@@ -55,8 +55,9 @@ pub(crate) struct SharedReplicaContext {
     pub(crate) scrub: ScrubControl,
     my_epoch: AtomicI64,
     leases_ended: AtomicU64,
-    followers: OnceLock<Weak<dyn ReplicaFetcher>>,
-    directories: OnceLock<Arc<dyn LogDirAssignmentChannel>>,
+    pub(crate) fetcher: OnceLock<Weak<dyn ReplicaFetcher>>,
+    /// The channel for reporting log directories to the controller.
+    pub(crate) directories: OnceLock<Arc<dyn LogDirAssignmentChannel>>,
     /// Counts replicas and log directories that failed.
     pub(crate) failures: watch::Sender<u64>,
     /// Replicas that have failed. Some may have been replaced since. A replica is added after it fails and before
@@ -97,7 +98,7 @@ impl SharedReplicaContext {
             scrub: ScrubControl::default(),
             my_epoch: AtomicI64::new(-1),
             leases_ended: AtomicU64::new(0),
-            followers: OnceLock::new(),
+            fetcher: OnceLock::new(),
             directories: OnceLock::new(),
             failures: watch::Sender::default(),
             failed: Mutex::default(),
@@ -141,21 +142,6 @@ impl SharedReplicaContext {
     }
 
     pub(crate) fn followers(&self) -> Option<Arc<dyn ReplicaFetcher>> {
-        self.followers.get()?.upgrade()
-    }
-
-    /// Returns the channel for reporting log directories to the controller, if one is set.
-    pub(crate) fn directory_channel(&self) -> Option<Arc<dyn LogDirAssignmentChannel>> {
-        self.directories.get().cloned()
-    }
-
-    /// Sets the channel for reporting log directories to the controller. Returns false if one was already set.
-    pub(crate) fn set_directory_channel(&self, channel: Arc<dyn LogDirAssignmentChannel>) -> bool {
-        self.directories.set(channel).is_ok()
-    }
-
-    /// Sets the component that fetches for this broker's follower replicas. Returns false if one was already set.
-    pub(crate) fn set_fetcher(&self, followers: &Arc<dyn ReplicaFetcher>) -> bool {
-        self.followers.set(Arc::downgrade(followers)).is_ok()
+        self.fetcher.get()?.upgrade()
     }
 }

@@ -21,20 +21,6 @@ const CACHE_BYTES: u64 = 4 << 20;
 const FORMAT: &[u8] = b"hints-1";
 const FORMAT_KEY: &[u8] = b"format";
 
-/// An error of the store for last known high watermarks. The caller continues without the stored values.
-#[derive(Debug, thiserror::Error)]
-pub enum HighWatermarkCacheError {
-    /// sled reported an error.
-    #[error("hint store: {0}")]
-    Sled(#[from] sled::Error),
-    /// sled panicked while accessing the store.
-    #[error("the on-disk high watermark cache failed: its database (sled) panicked")]
-    Panicked,
-    /// The damaged store could not be removed.
-    #[error("the damaged on-disk high watermark cache cannot be removed: {0}")]
-    Remove(#[source] io::Error),
-}
-
 /// A saved high watermark, with the leader epoch of the record before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SavedHighWatermark {
@@ -106,10 +92,10 @@ impl Drop for Database {
 impl PersistentHighWatermarkCache {
     /// Opens or creates the store in `path`, a directory that nothing else uses. A store that fails to open or has
     /// another format is recreated.
-    pub fn open(path: &Path) -> Result<Self, HighWatermarkCacheError> {
+    pub fn open(path: &Path) -> io::Result<Self> {
         // sled may panic on damaged files, so a panic counts as a failure to open.
         match panic::catch_unwind(|| Self::open_existing(path))
-            .unwrap_or(Err(HighWatermarkCacheError::Panicked))
+            .unwrap_or_else(|_| Err(io::Error::other("sled panicked")))
         {
             Ok(Some(store)) => return Ok(store),
             Ok(None) => {
@@ -122,9 +108,7 @@ impl PersistentHighWatermarkCache {
             }
         }
         match fs::remove_dir_all(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(HighWatermarkCacheError::Remove(error));
-            }
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
         let db = open_db(path)?;
@@ -132,7 +116,7 @@ impl PersistentHighWatermarkCache {
         Ok(Self { db })
     }
 
-    fn open_existing(path: &Path) -> Result<Option<Self>, HighWatermarkCacheError> {
+    fn open_existing(path: &Path) -> io::Result<Option<Self>> {
         let db = open_db(path)?;
         if !db.was_recovered() {
             db.insert(FORMAT_KEY, FORMAT)?;
@@ -142,10 +126,7 @@ impl PersistentHighWatermarkCache {
     }
 
     /// The high watermark last noted for a partition.
-    pub fn get(
-        &self,
-        partition: TopicPartition,
-    ) -> Result<Option<SavedHighWatermark>, HighWatermarkCacheError> {
+    pub fn get(&self, partition: TopicPartition) -> io::Result<Option<SavedHighWatermark>> {
         let value = self.db.get(key(partition))?;
         Ok(value.and_then(|value| SavedHighWatermark::parse(&value)))
     }
@@ -155,7 +136,7 @@ impl PersistentHighWatermarkCache {
     pub fn set(
         &self,
         hints: impl IntoIterator<Item = (TopicPartition, SavedHighWatermark)>,
-    ) -> Result<(), HighWatermarkCacheError> {
+    ) -> io::Result<()> {
         for (partition, saved) in hints {
             self.db.insert(key(partition), saved.to_bytes())?;
         }
@@ -163,13 +144,13 @@ impl PersistentHighWatermarkCache {
     }
 
     /// Forgets a partition that is deleted.
-    pub fn remove(&self, partition: TopicPartition) -> Result<(), HighWatermarkCacheError> {
+    pub fn remove(&self, partition: TopicPartition) -> io::Result<()> {
         self.db.remove(key(partition))?;
         Ok(())
     }
 
     /// Flushes the cached high watermarks to disk, and blocks until sled has finished.
-    pub fn flush(&self) -> Result<(), HighWatermarkCacheError> {
+    pub fn flush(&self) -> io::Result<()> {
         self.db.flush()?;
         Ok(())
     }

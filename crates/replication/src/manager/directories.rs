@@ -1,12 +1,11 @@
 //! Log directories from the replicas' point of view: which have failed, which one holds each replica, and what they
 //! contain.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::{DirectoryId, ErrorCode, LeaderEpoch, Offset, TopicName, TopicPartition};
-use storage::{DirectorySpace, FullDisk, LogDirectory, ReplicaLogDescription, StorageError};
+use protocol::{DirectoryId, ErrorCode, Offset, TopicPartition};
+use storage::{LogDirectory, ReplicaLogDescription, StorageError};
 use tokio::sync::watch;
 
 use super::{HostedReplica, ReplicaManager};
@@ -19,7 +18,7 @@ impl ReplicaManager {
     /// Sets the channel for reporting log directories to the controller. Call it once, before the first image is
     /// applied.
     pub fn set_directory_channel(&self, channel: Arc<dyn LogDirAssignmentChannel>) {
-        let first = self.shared.set_directory_channel(channel);
+        let first = self.shared.directories.set(channel).is_ok();
         debug_assert!(first, "the directory channel is set only once");
     }
 
@@ -122,7 +121,7 @@ impl ReplicaManager {
     /// Reports to the controller that the replica is in a different log directory than the metadata says. Retries until
     /// the controller responds.
     pub(super) fn report_directory(&self, tp: TopicPartition) {
-        let Some(channel) = self.shared.directory_channel() else {
+        let Some(channel) = self.shared.directories.get().cloned() else {
             return;
         };
         if !self.reporting_directory.lock().insert(tp) {

@@ -147,6 +147,13 @@ impl ReplicaManager {
     }
 }
 
+/// Removes a partition's saved high watermark. Errors are only logged, because a value is checked against the log before its use.
+pub(super) fn remove_hint(store: Option<&PersistentHighWatermarkCache>, tp: TopicPartition) {
+    if let Some(Err(error)) = store.map(|store| store.remove(tp)) {
+        tracing::debug!(%error, "failed to remove the saved high watermark");
+    }
+}
+
 /// Saves high watermarks to their on-disk store. Losing them only delays a restarted broker slightly, so errors are
 /// only logged.
 pub(super) fn write_hints(
@@ -157,12 +164,9 @@ pub(super) fn write_hints(
     let Some(store) = store else {
         return;
     };
-    let written = if changes.is_empty() {
-        Ok(())
-    } else {
-        store.set(changes)
-    };
-    let written = written.and_then(|()| if flush { store.flush() } else { Ok(()) });
+    let written = store
+        .set(changes)
+        .and_then(|()| if flush { store.flush() } else { Ok(()) });
     if let Err(error) = written {
         tracing::debug!(%error, "cannot save the high watermarks");
     }

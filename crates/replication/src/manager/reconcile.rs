@@ -24,7 +24,7 @@ use metadata::{
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, TopicPartition};
 use storage::{Log, LogConfig, StorageError, StrayReason};
 
-use super::{HostedReplica, ReplicaManager, unassigned::keep_superseded};
+use super::{HostedReplica, ReplicaManager, maintenance::remove_hint, unassigned::keep_superseded};
 use crate::{
     LeadershipLease, Partition,
     partition::{RoleAssignment, ThrottleConfig},
@@ -389,9 +389,7 @@ impl ReplicaManager {
             let mut hints = hints;
             while is_superseded(reset, log.latest_epoch()) {
                 keep_superseded(&logs, tp)?;
-                if let Some(Err(error)) = hints.take().map(|hints| hints.remove(tp)) {
-                    tracing::debug!(%error, "failed to remove the saved high watermark");
-                }
+                remove_hint(hints.take().as_deref(), tp);
                 log = logs.create(tp, &name, home, config.clone())?;
             }
             let saved = hints.and_then(|hints| match hints.get(tp) {

@@ -7,8 +7,14 @@ use metadata::ClusterImage;
 use protocol::{DirectoryId, TopicId, TopicPartition};
 use storage::{LogManager, StorageError, StrayLog, StrayReason, hints::SavedHighWatermark};
 
-use super::{HostedReplica, ReplicaManager, maintenance::write_hints};
-use crate::replica_removal::{LocalReplicaCopy, ReplicaRemovalDecision, decide_copy, is_superseded};
+use super::{
+    HostedReplica, ReplicaManager,
+    maintenance::{remove_hint, write_hints},
+};
+use crate::{
+    disk::DiskQueueFull,
+    replica_removal::{LocalReplicaCopy, ReplicaRemovalDecision, decide_copy, is_superseded},
+};
 
 /// Renames a partition's old log and keeps it on disk as an unassigned (stray) replica, after an operator has forced
 /// the partition to restart with an empty log (`ottla partitions recover`). Blocking.
@@ -16,6 +22,15 @@ pub(super) fn keep_superseded(logs: &LogManager, tp: TopicPartition) -> Result<(
     tracing::warn!(%tp, "the partition was recovered with an empty log by `ottla partitions recover`; keeping the \
      old log on disk as a stray replica");
     logs.mark_stray(tp, StrayReason::Superseded)
+}
+
+fn log_failed_rename(tp: TopicPartition, outcome: Result<Result<(), StorageError>, DiskQueueFull>) {
+    let error = match outcome {
+        Ok(Ok(())) => return,
+        Ok(Err(error)) => error.to_string(),
+        Err(busy) => busy.to_string(),
+    };
+    tracing::error!(%tp, error, "cannot rename the directory of a replica that is no longer assigned to this broker");
 }
 
 /// The log directory and the partition of a stray, if they are known.
@@ -110,15 +125,7 @@ impl ReplicaManager {
             };
             logs.mark_stray(tp, reason)
         });
-        match kept.await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                tracing::error!(%tp, %error, "cannot rename the directory of a deleted topic's replica");
-            }
-            Err(busy) => {
-                tracing::error!(%tp, %busy, "cannot rename the directory of a deleted topic's replica");
-            }
-        }
+        log_failed_rename(tp, kept.await);
     }
 
     /// Deletes the log of a partition that is no longer assigned to this broker, or renames it and keeps it as a stray
@@ -145,11 +152,7 @@ impl ReplicaManager {
         };
         let is_reassigned = was_assigned && image.partition(tp).is_some();
         let released = self.shared.run_for_metadata(move || {
-            if let Some(hints) = hints
-                && let Err(error) = hints.remove(tp)
-            {
-                tracing::debug!(%error, "failed to remove the saved high watermark");
-            }
+            remove_hint(hints.as_deref(), tp);
             if decision.removes() {
                 tracing::info!(%tp, reason = ?decision, "deleting the replica");
                 logs.delete(tp)
@@ -164,17 +167,7 @@ impl ReplicaManager {
                 logs.mark_stray(tp, StrayReason::UnknownToMetadata)
             }
         });
-        match released.await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                tracing::error!(%tp, %error, "cannot rename the directory of a replica that is no longer \
-             assigned to this broker");
-            }
-            Err(busy) => {
-                tracing::error!(%tp, %busy, "cannot rename the directory of a replica that is no longer \
-             assigned to this broker");
-            }
-        }
+        log_failed_rename(tp, released.await);
     }
 
     /// The stray replicas, without those of deleted topics that can still be restored.
@@ -242,9 +235,7 @@ impl ReplicaManager {
         let removed = self.shared.run_for_metadata(move || {
             for topic in deleted_topics {
                 for index in logs.restorable_strays(topic).into_keys() {
-                    if let Some(Err(error)) = hints.as_ref().map(|hints| hints.remove(TopicPartition::new(topic, index))) {
-                        tracing::debug!(%error, "failed to remove the saved high watermark");
-                    }
+                    remove_hint(hints.as_deref(), TopicPartition::new(topic, index));
                 }
                 if let Err(error) = logs.topic_deleted(topic) {
                     tracing::error!(%topic, %error, "the stray replicas of a deleted topic could not be removed");

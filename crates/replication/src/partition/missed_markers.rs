@@ -1,8 +1,8 @@
 //! Ends the transactions of a restored topic that were committed or aborted while it was deleted.
 
 use protocol::batch::{EndMarker, TransactionOutcome, TransactionVersion};
-use protocol::{CoordinatorEpoch, LeaderEpoch, ProducerEpoch, wall_ms};
-use storage::{AppendOrigin, LeaderAppend};
+use protocol::{CoordinatorEpoch, LeaderEpoch, ProducerEpoch, ProducerId, wall_ms};
+use storage::{AppendError, AppendOrigin, AppendOutcome, LeaderAppend, Log};
 
 use super::{Partition, RoleAssignment};
 
@@ -43,18 +43,27 @@ impl Partition {
             let epoch = i16::try_from(missed.producer_epoch)
                 .map_or(open.epoch, ProducerEpoch)
                 .max(open.epoch);
-            let now_ms = wall_ms();
-            let appended = log.append_as_leader(LeaderAppend {
-                batches: marker.batch(producer, epoch, now_ms).into(),
-                leader_epoch,
-                now_ms,
-                log_append_time: None,
-                origin: AppendOrigin::Marker(TransactionVersion::V1),
-            });
-            if let Err(error) = appended {
+            if let Err(error) = append_marker(&log, (producer, epoch), marker, leader_epoch) {
                 tracing::error!(topic = %self.topic, partition = %self.tp.partition, %error, "cannot append a transaction marker that the restored topic missed");
                 return self.storage_failed();
             }
         }
     }
+}
+
+/// Ends a producer's transaction with a marker that no coordinator will send, before the replica leads in `leader_epoch`.
+pub(super) fn append_marker(
+    log: &Log,
+    (producer, epoch): (ProducerId, ProducerEpoch),
+    marker: EndMarker,
+    leader_epoch: LeaderEpoch,
+) -> Result<AppendOutcome, AppendError> {
+    let now_ms = wall_ms();
+    log.append_as_leader(LeaderAppend {
+        batches: marker.batch(producer, epoch, now_ms).into(),
+        leader_epoch,
+        now_ms,
+        log_append_time: None,
+        origin: AppendOrigin::Marker(TransactionVersion::V1),
+    })
 }

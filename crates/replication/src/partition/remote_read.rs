@@ -20,7 +20,7 @@ const MAX_DOWNLOADS: usize = 4096;
 const EPOCH_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Partition {
-    fn remote_reader(&self) -> Result<&Arc<dyn RemoteLogReader>, PartitionReadError> {
+    pub(crate) fn remote_reader(&self) -> Result<&Arc<dyn RemoteLogReader>, PartitionReadError> {
         self.shared
             .tier
             .reader

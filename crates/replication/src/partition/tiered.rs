@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use metadata::configs::SCHEMAS_TOPIC;
 use metadata::tiering::TierPointer;
-use protocol::batch::{BatchHeader, EndMarker, TransactionOutcome, TransactionVersion};
+use protocol::batch::{BatchHeader, EndMarker, TransactionOutcome};
 use protocol::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerId, wall_ms};
-use storage::{AppendOrigin, LeaderAppend, Log, ProducerState, ReadRequest, StorageError, StrayReason};
+use storage::{Log, ProducerState, ReadRequest, StorageError, StrayReason};
 use tokio::time::Instant;
 
-use super::{ActionsAfterUnlock, Partition, RoleAssignment};
+use super::{ActionsAfterUnlock, Partition, RoleAssignment, missed_markers::append_marker};
 use crate::{
     LogPosition, PartitionEffects, PartitionReadError, ReplicationError, Role, RoleError, TieredEnd,
 };
@@ -486,14 +486,7 @@ impl Partition {
                     .max(uploaded.coordinator_epoch())
                     .unwrap_or(CoordinatorEpoch(0)),
             };
-            let now_ms = wall_ms();
-            let appended = log.append_as_leader(LeaderAppend {
-                batches: marker.batch(open.producer_id, open.epoch, now_ms).into(),
-                leader_epoch: epoch,
-                now_ms,
-                log_append_time: None,
-                origin: AppendOrigin::Marker(TransactionVersion::V1),
-            });
+            let appended = append_marker(&log, (open.producer_id, open.epoch), marker, epoch);
             appended.map_err(|error| self.replica_error(&error))?;
         }
         self.take_role(&assignment, false);

@@ -74,12 +74,7 @@ impl Partition {
             .tier_pointer()
             .filter(|pointer| pointer.visible_start(start) < start)
         {
-            let reader = self
-                .shared
-                .tier
-                .reader
-                .get()
-                .ok_or(PartitionReadError::RemoteStorage)?;
+            let reader = self.remote_reader()?;
             starts.extend(reader.epochs(pointer).await?);
             starts.sort_unstable();
             starts.dedup_by_key(|(epoch, _)| *epoch);
@@ -96,12 +91,7 @@ impl Partition {
                 .await?;
             return read.map_err(|error| self.map_read_error(range.start, &error));
         };
-        let reader = self
-            .shared
-            .tier
-            .reader
-            .get()
-            .ok_or(PartitionReadError::RemoteStorage)?;
+        let reader = self.remote_reader()?;
         reader.download(pointer.clone(), range.start).await;
         Ok(reader
             .read_cached(&pointer, request)

@@ -41,12 +41,7 @@ impl Partition {
         }) else {
             return Ok(None);
         };
-        let reader = self
-            .shared()
-            .tier
-            .reader
-            .get()
-            .ok_or(PartitionReadError::RemoteStorage)?;
+        let reader = self.remote_reader()?;
         let upper = range.end.min(pointer.end());
         let (mut batches, mut next) = (Vec::new(), range.start);
         while next < upper && batches.len() < READ_BYTES {

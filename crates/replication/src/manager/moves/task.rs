@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::{LogDirMoveCancellationTokens, ReplicaManager};
 use crate::log_dir_move::{FutureLogCopyProgress, LogDirMoveError, settle, take_step, verify_step};
-use crate::{DirectoryAssignmentError, Partition, disk::DiskQueueFull};
+use crate::{DirectoryAssignmentError, Partition};
 
 /// The delay before a retry when disk space, file descriptors or disk threads are exhausted.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -276,7 +276,7 @@ impl LogDirMoveTask {
 
     /// Asks the controller to record the replica's directory, and retries until it responds.
     async fn assign(&self, directory: DirectoryId) -> DirectoryAssignmentOutcome {
-        let Some(channel) = self.manager.shared.directory_channel() else {
+        let Some(channel) = self.manager.shared.directories.get() else {
             return DirectoryAssignmentOutcome::Yes;
         };
         let mut is_retry = false;
