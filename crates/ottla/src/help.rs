@@ -20,7 +20,10 @@ const GROUPS: [(&str, &str); 7] = [
         "brokers quorum partitions leaders balance features",
     ),
     ("Control access", "users tokens acls quotas certificates"),
-    ("Copy and restore data", "mirror tier import export"),
+    (
+        "Copy and restore data",
+        "mirror tier import export replay-journal",
+    ),
     ("Set up this tool", "profiles completions man-pages"),
 ];
 

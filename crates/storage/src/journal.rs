@@ -14,6 +14,7 @@
 mod checkpoint;
 pub(crate) mod file;
 pub(crate) mod format;
+pub(crate) mod kept;
 mod maintenance;
 pub(crate) mod owner;
 pub(crate) mod replay;

@@ -84,6 +84,7 @@ pub use fs::durable_file::{
 };
 pub use fs::paced_file::IncrementallySyncedFile;
 pub use fs::pending_writes::longest_pending_write;
+pub use journal::kept::{KeptJournalReplay, replay_kept_journals};
 pub use log::{
     AbortedTransaction, AppendError, AppendInfo, AppendMode, AppendOutcome, CompactError,
     CompactionRunOptions, CompactionStats, FileRange, LeaderAppend, Log, OpenOptions, PreparedLogRead,

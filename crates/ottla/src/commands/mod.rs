@@ -21,6 +21,7 @@ mod initial_quorum;
 mod man_pages;
 mod quorum;
 mod quorum_recover;
+mod replay_journal;
 mod server;
 mod users;
 
@@ -171,6 +172,9 @@ pub(crate) enum Command {
     /// Print segment files of a log.
     #[command(after_help = "Example:\n  ottla dump-log --print-data-log orders-0/00000000000000000000.log")]
     DumpLog(dump_log::DumpLogArgs),
+    /// Append the records of a kept journal to a stopped broker's partitions.
+    #[command(after_help = "Example:\n  ottla replay-journal /var/lib/ottla/orders-0")]
+    ReplayJournal(replay_journal::ReplayJournalArgs),
     /// Check whether a node is ready.
     #[command(after_help = "Example:\n  ottla healthcheck --address localhost:9092 --wait 30000")]
     Healthcheck(healthcheck::HealthcheckArgs),
@@ -226,6 +230,7 @@ impl Command {
             Self::Schemas(command) => command.run(),
             Self::Profiles(command) => command.run(),
             Self::DumpLog(command) => command.run(),
+            Self::ReplayJournal(command) => command.run(),
             Self::Healthcheck(command) => command.run(),
             Self::Completions(command) => command.run(),
             Self::ManPages(command) => command.run(),

@@ -1,15 +1,18 @@
 //! Checks a `.log` file against the files around it, which show what its checksums cannot.
 
-use std::{io::Write, os::unix::fs::FileExt, path::Path};
+use std::{io::Write, path::Path};
 
 use protocol::Offset;
 
 use super::DumpError;
 use crate::error::StorageError;
 use crate::format::checkpoint::{RECOVERY_POINTS, read_offsets};
-use crate::format::{LOG_SUMMARY_FILE, OWN_CHECKPOINT_FILE, clean_shutdown};
+use crate::format::{FileKind, LOG_SUMMARY_FILE, OWN_CHECKPOINT_FILE, clean_shutdown};
 use crate::fs::disk;
-use crate::journal::format::{JournalFileId, JournalToken, groups};
+use crate::journal::{
+    format::{JournalFileId, JournalToken, groups},
+    kept,
+};
 use crate::manager::is_in_use;
 use crate::verify::{UNBOUNDED, offline};
 
@@ -45,7 +48,7 @@ pub(super) fn check(path: &Path, base: Offset, out: &mut dyn Write) -> Result<u6
             "The last batch ends at offset {end}, but the next segment begins at {next}"
         ));
     }
-    if let Some(end) = journaled_end(path, dir, base)? {
+    if let Some(end) = journaled_end(dir, base)? {
         if dir.parent().is_some_and(is_in_use) {
             writeln!(
                 out,
@@ -72,7 +75,7 @@ fn recovery_point(dir: &Path) -> Option<Offset> {
 }
 
 /// The end offset of the journal's batches for this segment that the segment does not have.
-fn journaled_end(path: &Path, dir: &Path, base: Offset) -> Result<Option<Offset>, StorageError> {
+fn journaled_end(dir: &Path, base: Offset) -> Result<Option<Offset>, StorageError> {
     let names = disk::list(dir)?.into_iter().map(|entry| entry.file_name());
     let tokens: Vec<_> = names
         .filter_map(|name| JournalToken::from_file_name(name.to_str()?))
@@ -80,7 +83,7 @@ fn journaled_end(path: &Path, dir: &Path, base: Offset) -> Result<Option<Offset>
     let Some(log_dir) = dir.parent().filter(|_| !tokens.is_empty()) else {
         return Ok(None);
     };
-    let (segment, mut end) = (disk::open(path)?, None);
+    let mut end = None;
     for file in disk::list(log_dir)? {
         let Some(id) = file.file_name().to_str().and_then(JournalFileId::from_file_name) else {
             continue;
@@ -90,12 +93,7 @@ fn journaled_end(path: &Path, dir: &Path, base: Offset) -> Result<Option<Offset>
         for entry in
             entries.filter(|entry| entry.header.segment == base && tokens.contains(&entry.header.token))
         {
-            let mut stored = vec![0; entry.batches.len()];
-            if segment
-                .read_exact_at(&mut stored, entry.header.position.into())
-                .is_err()
-                || stored != entry.batches
-            {
+            if !kept::is_stored(dir, &entry) {
                 end = end.max(Some(entry.header.end));
             }
         }

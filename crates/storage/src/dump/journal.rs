@@ -8,7 +8,7 @@ use super::batches::{print_header, print_records};
 use super::{DumpError, DumpOptions, DumpSummary};
 use crate::fs::disk;
 use crate::journal::format::{self, Entry, GroupHeader, JournalFileId, JournalToken};
-use crate::journal::{file, replay};
+use crate::journal::{file, kept, replay};
 
 /// Prints the groups that the file's own markers and groups do not show to be checkpointed. Other bytes are not reported,
 /// because a reused file is full of fragments. A gap between two sequence numbers counts as invalid.
@@ -23,7 +23,7 @@ pub(super) fn dump(
     let recorded = format::groups(id, &bytes).map(|group| group.header.replay_from);
     let replay_from = recorded.max().unwrap_or(1).max(1);
     writeln!(out, "Checkpointed below sequence: {replay_from}")?;
-    let logs = logs_beside(path);
+    let logs = logs_beside(path, id);
     let (mut summary, mut previous) = (DumpSummary::default(), None);
     for group in format::groups(id, &bytes).filter(|group| group.header.sequence >= replay_from) {
         let (GroupHeader { sequence, .. }, position) = (group.header, group.position);
@@ -97,10 +97,14 @@ fn print_batches(
 }
 
 /// The names of the partition directories next to a journal file, by their tokens. Unreadable ones are left out.
-fn logs_beside(path: &Path) -> HashMap<JournalToken, String> {
+fn logs_beside(path: &Path, id: JournalFileId) -> HashMap<JournalToken, String> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let mut logs = HashMap::new();
-    for entry in disk::list(parent.unwrap_or_else(|| Path::new("."))).unwrap_or_default() {
+    let dir = parent.unwrap_or_else(|| Path::new("."));
+    let kept = kept::logs(dir, id.journal()).into_iter();
+    let mut logs: HashMap<_, _> = kept
+        .filter_map(|(token, log)| Some((token, log.split_once(' ')?.0.to_owned())))
+        .collect();
+    for entry in disk::list(dir).unwrap_or_default() {
         for token in replay::tokens_in(&entry.path()).unwrap_or_default() {
             logs.insert(token, entry.file_name().to_string_lossy().into_owned());
         }

@@ -163,6 +163,7 @@ pub(super) fn remove_all(dir: &Path, journal: JournalId) -> Result<(), StorageEr
     for name in [
         format!("{list}{TEMP_SUFFIX}"),
         list,
+        format!("{}{TEMP_SUFFIX}", journal.kept_file_name()),
         journal.kept_file_name(),
         journal.sequence_file_name(),
     ] {

@@ -29,7 +29,7 @@ const GROUP_HEADER_LEN: usize = 36;
 /// The position in a group from which the checksum is computed.
 const CHECKED_FROM: usize = 8;
 const FILE_SUFFIX: &str = ".journal";
-const KEPT_SUFFIX: &str = ".journal-kept";
+pub(super) const KEPT_SUFFIX: &str = ".journal-kept";
 pub(super) const UNSYNCED_SUFFIX: &str = ".unsynced-writes";
 const LIST_SUFFIX: &str = ".journal-files";
 const TOKEN_SUFFIX: &str = ".journal-token";
@@ -59,7 +59,7 @@ impl JournalId {
         JournalToken(u64::from(self.0) << 32 | u64::from(serial))
     }
 
-    /// The name of the empty file which records that a startup could not replay the whole journal.
+    /// The name of the file which records that a startup could not replay the whole journal.
     pub(crate) fn kept_file_name(self) -> String {
         format!("{:08x}{KEPT_SUFFIX}", self.0)
     }

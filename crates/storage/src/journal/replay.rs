@@ -26,7 +26,7 @@ use super::format::{self, EntryHeader, JournalFileId, JournalId, JournalToken};
 use super::segment_replay::replay_segment;
 use super::sequence::SequenceFile;
 use super::unsynced_marker::{self, TokenStates};
-use super::{file, owner};
+use super::{file, kept, owner};
 use crate::error::StorageError;
 use crate::fs::{disk, syncfs};
 use crate::log::{loss, raise_recovery_point};
@@ -293,8 +293,8 @@ fn apply(
     // After a crash during the next step, the tokens that it has removed must not count as lost.
     let keeps = plan.keeps || fitted.contains(&false);
     if keeps {
-        disk::create(&dir.join(survey.id.kept_file_name()))?;
-        disk::sync_dir(dir)?;
+        let current = survey.members.iter().filter(|member| !member.is_stale);
+        kept::mark(dir, survey.id, current.map(|member| (member.token, &*member.log)))?;
     } else {
         unsynced_marker::remove(dir, survey.id)?;
     }

@@ -1,6 +1,7 @@
 //! Journals and tokens that were copied, removed or put back.
 
 use super::*;
+use crate::{replay_kept_journals, test_support};
 
 type SavedFiles = Vec<(PathBuf, Vec<u8>)>;
 
@@ -48,7 +49,7 @@ fn an_old_journal_changes_neither_a_recreated_nor_a_truncated_log() {
         fixture.manager.delete(fixture.ids[0]).expect("deletes");
         append(&create(&fixture.manager, partition(0), "t"), "other");
         fixture.logs[1].truncate_to(Offset(1)).expect("truncates");
-        crate::test_support::lead(&fixture.logs[1], crate::test_support::batch(1, 10), 7);
+        test_support::lead(&fixture.logs[1], test_support::batch(1, 10), 7);
         if is_clean {
             fixture.manager.close(None);
         }
@@ -77,6 +78,67 @@ fn a_journal_that_is_put_back_is_kept_and_changes_no_log() {
     assert_eq!(report.damaged, []);
     assert_eq!(manager.get(id).expect("opens").log_end_offset(), Offset(1));
     assert_eq!(manager.kept_journal_files().len(), 2);
+}
+
+/// The first start finds no journal file, and stops cleanly after `meanwhile`. The files are then put back.
+fn with_kept_journal(meanwhile: impl FnOnce(&Log)) -> (tempfile::TempDir, TopicPartition, PathBuf) {
+    let fixture = after_power_loss();
+    let (id, home) = (fixture.ids[0], fixture.logs[0].dir());
+    let journal = save(fixture.dir.path(), JOURNAL);
+    remove(&journal);
+    let (dir, manager, _) = fixture.crash();
+    let error = replay_kept_journals(&home).expect_err("the broker runs");
+    assert!(error.to_string().contains("the broker is running"), "{error}");
+    let log = manager.get(id).expect("opens");
+    log.assign_epoch_start(LeaderEpoch(9), log.log_end_offset());
+    meanwhile(&log);
+    manager.losses_are_known().expect("notes");
+    manager.close(None);
+    drop((log, manager));
+    put_back(&journal);
+    // A further start keeps the marker's list of logs.
+    open(dir.path()).0.close(None);
+    (dir, id, home)
+}
+
+#[test]
+fn an_operator_replays_a_kept_journal() {
+    let (dir, id, home) = with_kept_journal(|_| ());
+    let replay = || {
+        let replay = replay_kept_journals(&home).expect("replays");
+        (replay.start.0, replay.end.0, replay.unplaced_batches)
+    };
+    assert_eq!((replay(), replay()), ((1, 2, 0), (2, 2, 0)));
+    let (manager, report) = open(dir.path());
+    let log = manager.get(id).expect("opens");
+    assert_eq!((report.damaged, log.damaged_ranges()), (vec![], vec![]));
+    let read = log
+        .read(ReadRequest::new(Offset(1)..Offset(2), 1))
+        .expect("reads");
+    assert!(String::from_utf8_lossy(&read.bytes).contains("second"));
+    assert!(log.last_epoch() < Some(LeaderEpoch(9)));
+}
+
+#[test]
+fn a_kept_journal_replaces_no_newer_record() {
+    let (_dir, _, home) = with_kept_journal(|log| {
+        test_support::lead(log, test_support::batch(1, 8), 9);
+    });
+    let before = save(&home, ".log");
+    let replay = replay_kept_journals(&home).expect("replays");
+    assert_eq!(
+        (replay.start, replay.end, replay.unplaced_batches),
+        (Offset(2), Offset(2), 1)
+    );
+    assert_eq!(save(&home, ".log"), before);
+}
+
+#[test]
+fn a_kept_journal_is_not_replayed_into_another_topic_of_the_same_name() {
+    let (_dir, _, home) = with_kept_journal(|_| ());
+    partition_metadata::store(&home, TopicId::random()).expect("stores");
+    let replay = replay_kept_journals(&home).expect("replays");
+    assert_eq!((replay.end, replay.unplaced_batches), (Offset(1), 0));
 }
 
 #[test]

@@ -1,0 +1,164 @@
+//! Journals that a startup could not replay completely, and their replay by an operator.
+//!
+//! The startup removes the logs' tokens, so the journal's marker records which log each token belonged to. No later startup
+//! replays the journal, because only the operator knows that its records are wanted.
+
+use std::{collections::BTreeMap, io, os::unix::fs::FileExt, path::Path};
+
+use protocol::{Offset, batch::BatchIterator};
+
+use super::{
+    file,
+    format::{self, Entry, JournalId, JournalToken, KEPT_SUFFIX},
+    replay::tokens_in,
+};
+use crate::{
+    StorageError,
+    format::{FileKind, MAX_RELATIVE, log_summary::StoredEpochs, partition_metadata, properties},
+    fs::disk,
+    manager::is_in_use,
+    verify::{ScanItem, SegmentExpectations, UNBOUNDED, VerifyingScanner},
+};
+
+/// The log in `dir` as a marker names it. The topic id tells it from a later topic of the same name.
+fn identity(dir: &Path) -> Option<String> {
+    let topic_id = partition_metadata::load(dir).ok()??;
+    Some(format!("{} {topic_id}", dir.file_name()?.to_str()?))
+}
+
+/// The logs of a kept journal's tokens. A missing or damaged marker names none.
+pub(crate) fn logs(dir: &Path, journal: JournalId) -> BTreeMap<JournalToken, String> {
+    let bytes = std::fs::read(dir.join(journal.kept_file_name())).unwrap_or_default();
+    let pairs = properties::parse_checked(&bytes).unwrap_or_default().into_iter();
+    let log = |(token, log): (&str, &str)| Some((JournalToken::from_file_name(token)?, log.to_owned()));
+    pairs.filter_map(log).collect()
+}
+
+/// Durably marks a journal as kept, and adds these tokens and their logs' directories to the marker.
+pub(super) fn mark<'a>(
+    dir: &Path,
+    journal: JournalId,
+    tokens: impl Iterator<Item = (JournalToken, &'a Path)>,
+) -> Result<(), StorageError> {
+    let (path, mut known) = (dir.join(journal.kept_file_name()), logs(dir, journal));
+    let before = known.len();
+    known.extend(tokens.filter_map(|(token, log)| Some((token, identity(log)?))));
+    // A marker that could not be read must not be replaced with an empty list.
+    if known.len() == before && path.exists() {
+        return disk::sync_dir(dir);
+    }
+    let names: Vec<_> = known.keys().map(|token| token.file_name()).collect();
+    let pairs: Vec<_> = names
+        .iter()
+        .map(String::as_str)
+        .zip(known.into_values())
+        .collect();
+    match disk::replace_durably(&path, &properties::render_checked(&pairs)) {
+        // A startup needs only the name, which takes no space.
+        Err(error) if error.is_exhaustion() => {
+            if !path.exists() {
+                disk::create(&path)?;
+            }
+            disk::sync_dir(dir)
+        }
+        stored => stored,
+    }
+}
+
+/// What [`replay_kept_journals`] has done to a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeptJournalReplay {
+    /// The log end offset before the replay.
+    pub start: Offset,
+    /// The log end offset after it.
+    pub end: Offset,
+    /// The number of journaled batches that the log still lacks. It does not reach them, or has other records there.
+    pub unplaced_batches: usize,
+}
+
+/// Appends the batches that continue the log in the partition directory `dir`, from the journals that a startup has kept
+/// beside it. It changes no existing byte, so it can be repeated. The next startup verifies and indexes the batches. Fails if a
+/// broker uses the directory.
+pub fn replay_kept_journals(dir: &Path) -> Result<KeptJournalReplay, StorageError> {
+    let dir = &dir.canonicalize().map_err(StorageError::io("find", dir))?;
+    let reject = |reason: &str| StorageError::io("replay a journal into", dir)(io::Error::other(reason));
+    let (Some(log_dir), Some(log), Some(base)) =
+        (dir.parent(), identity(dir), FileKind::Log.list(dir)?.pop())
+    else {
+        return Err(reject(
+            "it is not a partition's directory, such as orders-0 in one of log.dirs",
+        ));
+    };
+    if is_in_use(log_dir) || !tokens_in(dir)?.is_empty() {
+        return Err(reject(
+            "the broker is running or has crashed; let it start, and stop it normally",
+        ));
+    }
+    // The log's entries, in the order of their end offsets.
+    let mut entries = BTreeMap::new();
+    for journal in file::list_marked(log_dir, KEPT_SUFFIX)? {
+        let logs = logs(log_dir, journal);
+        for id in file::list(log_dir)?
+            .into_iter()
+            .filter(|id| id.journal() == journal)
+        {
+            let bytes = file::read(&log_dir.join(id.file_name()))?;
+            for entry in format::groups(id, &bytes).flat_map(|group| group.entries) {
+                if logs.get(&entry.header.token) == Some(&log) && !is_stored(dir, &entry) {
+                    entries.insert((entry.header.end, entry.header.token), entry.batches.to_vec());
+                }
+            }
+        }
+    }
+    let path = FileKind::Log.path(dir, base);
+    let segment = disk::open_for_write(&path)?;
+    let mut size = segment.metadata().map_err(StorageError::io("stat", &path))?.len();
+    let mut epoch = StoredEpochs::load(dir)?.verified().epoch_at(Offset(base.0 - 1));
+    let mut scanner = VerifyingScanner::new(&segment, size, SegmentExpectations::ordered(base));
+    while let Some(item) = scanner.next_item().map_err(StorageError::io("read", &path))? {
+        if let ScanItem::Batch(header, _) = item {
+            epoch = Some(header.leader_epoch);
+        }
+    }
+    let start = scanner.next_offset();
+    if start == UNBOUNDED {
+        return Err(reject(
+            "its last segment has an invalid end; let the broker start, and stop it normally",
+        ));
+    }
+    let (mut end, mut unplaced_batches) = (start, 0);
+    for (header, batch) in entries
+        .into_values()
+        .flat_map(|bytes| BatchIterator::new(bytes.into()).map_while(Result::ok))
+    {
+        if header.base_offset == end
+            && Some(header.leader_epoch) >= epoch
+            && size + batch.len() as u64 <= MAX_RELATIVE
+        {
+            disk::overwrite(&segment, &path, &batch, size)?;
+            (size, end, epoch) = (
+                size + batch.len() as u64,
+                header.next_offset(),
+                Some(header.leader_epoch),
+            );
+        } else {
+            unplaced_batches += 1;
+        }
+    }
+    disk::sync_data(&segment, &path)?;
+    Ok(KeptJournalReplay {
+        start,
+        end,
+        unplaced_batches,
+    })
+}
+
+/// Whether the entry's segment in `dir` has its bytes.
+pub(crate) fn is_stored(dir: &Path, entry: &Entry<'_>) -> bool {
+    let mut stored = vec![0; entry.batches.len()];
+    let segment = disk::open(&FileKind::Log.path(dir, entry.header.segment));
+    segment.is_ok_and(|file| {
+        file.read_exact_at(&mut stored, entry.header.position.into())
+            .is_ok()
+    }) && stored == entry.batches
+}
