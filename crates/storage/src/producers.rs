@@ -311,11 +311,6 @@ impl ProducerState {
         }
     }
 
-    /// Applies an appended batch that is not a marker. See [`ProducerState::apply_batch`].
-    pub fn update(&mut self, header: &BatchHeader) {
-        self.apply_batch(header, None);
-    }
-
     /// Applies a batch that is in the log, after a leader or follower append or during replay. Batches must come in log
     /// order, and none is rejected. `marker` is a control batch's content ([`EndMarker::of`]). A control batch that
     /// compaction has emptied still ends a transaction.
@@ -367,11 +362,6 @@ impl ProducerState {
             });
         }
         None
-    }
-
-    /// Removes all producers, before a snapshot is loaded and the log is replayed after it.
-    pub fn clear(&mut self) {
-        *self = Self::new();
     }
 
     /// Removes the producers that have been idle for `after`, and returns how many. A producer with an open transaction

@@ -25,7 +25,7 @@ fn batch(producer: i64, epoch: i16, sequence: i32, count: i32, base_offset: i64)
 fn with(batches: &[BatchHeader]) -> ProducerState {
     let mut state = ProducerState::new();
     for header in batches {
-        state.update(header);
+        state.apply_batch(header, None);
     }
     state
 }
@@ -42,7 +42,7 @@ fn out_of_order(producer: i64, expected: i32, found: i32) -> SequenceError {
 fn producers_without_an_id_are_not_checked_or_kept() {
     let mut state = ProducerState::new();
     assert_eq!(state.check(&batch(-1, -1, -1, 3, 0)), Ok(SequenceCheck::New));
-    state.update(&batch(-1, -1, -1, 3, 0));
+    state.apply_batch(&batch(-1, -1, -1, 3, 0), None);
     assert!(state.is_empty());
 }
 
@@ -136,7 +136,7 @@ fn a_marker_ends_the_transaction_and_may_raise_the_epoch() {
             .and_then(ProducerEntry::transaction_start),
         Some(Offset(10))
     );
-    state.update(&marker);
+    state.apply_batch(&marker, None);
     let entry = state.get(ProducerId(1)).expect("known");
     assert_eq!(
         (entry.transaction_start(), entry.epoch(), entry.last_sequence()),
@@ -151,7 +151,7 @@ fn idle_producers_expire_by_the_monotonic_clock_not_their_timestamps() {
     let hour = Duration::from_secs(3600);
     let mut state = with(&[batch(1, 0, 0, 1, 0), batch(2, 0, 0, 1, 1)]);
     assert_eq!(state.expire(5_000_000, hour), 0);
-    state.update(&batch(2, 0, 1, 1, 2));
+    state.apply_batch(&batch(2, 0, 1, 1, 2), None);
     assert_eq!(state.expire(5_000_000 + 3_600_000, hour), 1);
     assert!(state.get(ProducerId(1)).is_none() && state.get(ProducerId(2)).is_some());
 
@@ -289,7 +289,7 @@ proptest! {
             if check == Ok(SequenceCheck::New) {
                 let placed = BatchHeader { base_offset: Offset(next_offset), ..header };
                 next_offset += i64::from(placed.record_count);
-                state.update(&placed);
+                state.apply_batch(&placed, None);
                 model.batches.push(placed);
             }
         }

@@ -8,20 +8,23 @@ use super::*;
 fn state(batches: i32) -> ProducerState {
     let mut state = ProducerState::new();
     for i in 0..batches {
-        state.update(&BatchHeader {
-            base_offset: Offset(100 + i64::from(i) * 2),
-            size: 100,
-            leader_epoch: LeaderEpoch(0),
-            crc: 0,
-            attributes: 0,
-            last_offset_delta: 1,
-            base_timestamp: 1_700_000_000_000,
-            max_timestamp: 1_700_000_000_000,
-            producer_id: Some(ProducerId(7)),
-            producer_epoch: ProducerEpoch(3),
-            base_sequence: i * 2,
-            record_count: 2,
-        });
+        state.apply_batch(
+            &BatchHeader {
+                base_offset: Offset(100 + i64::from(i) * 2),
+                size: 100,
+                leader_epoch: LeaderEpoch(0),
+                crc: 0,
+                attributes: 0,
+                last_offset_delta: 1,
+                base_timestamp: 1_700_000_000_000,
+                max_timestamp: 1_700_000_000_000,
+                producer_id: Some(ProducerId(7)),
+                producer_epoch: ProducerEpoch(3),
+                base_sequence: i * 2,
+                record_count: 2,
+            },
+            None,
+        );
     }
     state
 }
