@@ -56,7 +56,7 @@ pub(crate) fn run(binary: &Path, dir: &Path, acks: &str, recorder: &Arc<Recorder
         "pause followers {followers:?}, write with acks={acks}, kill -9 leader {leader}, continue the followers"
     ));
     for &follower in &followers {
-        cluster.broker(follower).pause()?;
+        cluster.broker(follower).pause();
     }
     let before = recorder.acknowledged();
     // Bootstraps from the leader only, because the client would wait for the paused brokers.
@@ -73,7 +73,7 @@ pub(crate) fn run(binary: &Path, dir: &Path, acks: &str, recorder: &Arc<Recorder
     ));
     cluster.broker(leader).kill()?;
     for &follower in &followers {
-        cluster.broker(follower).resume()?;
+        cluster.broker(follower).resume();
     }
     // With `acks=all` nothing is acknowledged, as expected, and the outcome of these sends is unknown.
     if acks == "1" {

@@ -266,7 +266,7 @@ pub(crate) fn run(
             recorder,
         ));
     }
-    happened.failures.extend(cluster.fallen()?);
+    happened.failures.extend(cluster.fallen());
     // An operator's mistakes may need an operator.
     if deck != Deck::Operator {
         let alarms = alarms::remaining(&cluster);
@@ -400,7 +400,7 @@ fn play(
             recorder.log_message(&format!("FAILURE: {error:#}"));
             happened.failures.push(format!("{}: {error:#}", episode.fault));
         }
-        for fallen in cluster.fallen()? {
+        for fallen in cluster.fallen() {
             recorder.log_message(&format!("FAILURE: {fallen}"));
             happened.failures.push(fallen);
         }

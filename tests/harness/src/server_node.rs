@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
 
 use super::{Client, dev_node::http_get};
 
@@ -100,13 +100,24 @@ impl ServerNode {
         Self::spawn_into(command, log, out, err)
     }
 
-    fn spawn_into(mut command: Command, log: PathBuf, out: File, err: File) -> Self {
+    /// Starts any `ottla` command with its output in these open files. [`Self::log`] reads the file `log`.
+    pub fn spawn_into(mut command: Command, log: PathBuf, out: File, err: File) -> Self {
         let process = command
             .stdout(out)
             .stderr(err)
             .spawn()
             .expect("the binary starts");
         Self { process, log }
+    }
+
+    /// The process's id.
+    pub fn pid(&self) -> u32 {
+        self.process.id()
+    }
+
+    /// The exit status, if the process has exited.
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
+        self.process.try_wait().unwrap()
     }
 
     /// The process's output so far.
@@ -129,7 +140,7 @@ impl ServerNode {
     fn expect(&mut self, within: Duration, what: &str, holds: impl Fn(&Self) -> bool) {
         let deadline = Instant::now() + within;
         while !holds(self) {
-            let ended = self.process.try_wait().unwrap();
+            let ended = self.exit_status();
             assert!(ended.is_none(), "{what}: it ended:\n{}", self.log());
             assert!(Instant::now() < deadline, "{what}: not in time:\n{}", self.log());
             thread::sleep(POLL_INTERVAL);
@@ -140,7 +151,7 @@ impl ServerNode {
     pub fn wait_for_exit(&mut self, within: Duration, what: &str) -> (ExitStatus, String) {
         let deadline = Instant::now() + within;
         loop {
-            if let Some(status) = self.process.try_wait().unwrap() {
+            if let Some(status) = self.exit_status() {
                 return (status, self.log());
             }
             assert!(Instant::now() < deadline, "{what}: it runs on:\n{}", self.log());
@@ -150,11 +161,15 @@ impl ServerNode {
 
     /// Sends a signal by its name, such as STOP.
     pub fn signal(&self, name: &str) {
-        let sent = Command::new("kill")
-            .arg(format!("-{name}"))
-            .arg(self.process.id().to_string())
-            .status();
-        assert!(sent.is_ok_and(|status| status.success()), "kill -{name}");
+        let signal = match name {
+            "INT" => Signal::INT,
+            "TERM" => Signal::TERM,
+            "KILL" => Signal::KILL,
+            "STOP" => Signal::STOP,
+            "CONT" => Signal::CONT,
+            _ => panic!("unknown signal {name}; use INT, TERM, KILL, STOP or CONT"),
+        };
+        kill_process(Pid::from_child(&self.process), signal).expect(name);
     }
 
     /// Changes the process's limit on open files.

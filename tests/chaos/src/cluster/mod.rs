@@ -3,8 +3,6 @@
 mod clock;
 mod forwarder;
 mod node;
-mod ports;
-mod properties;
 mod slow_disk;
 
 use std::{
@@ -14,11 +12,15 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use harness::{
+    free_port,
+    server_node::{broker_properties, controller_properties},
+};
 use uuid::Uuid;
 
 use crate::tool::Tool;
 
-use self::{forwarder::Forwarder, node::Blueprint, ports::Ports, properties::Properties};
+use self::{forwarder::Forwarder, node::Blueprint};
 
 pub(crate) use self::{node::Node, slow_disk::LateCalls};
 
@@ -65,41 +67,29 @@ pub(crate) struct Cluster {
     free_port: u16,
     bootstrap: String,
     forwarder: Option<Forwarder>,
-    _ports: Ports,
 }
 
 impl Cluster {
     /// Formats the controllers, starts all nodes and waits until they are ready.
     pub(crate) fn start(config: &ClusterConfig) -> anyhow::Result<Self> {
-        let mut ports = Ports::reserve()?;
-        let clients = ports.take(config.brokers);
-        let internals = ports.take(config.brokers);
-        let quorum = ports.take(config.controllers);
-        let voters: Vec<_> = (FIRST_CONTROLLER..).zip(quorum).collect();
+        let ports = |count| (0..count).map(|_| free_port()).collect::<Vec<_>>();
+        let (clients, internals) = (ports(config.brokers), ports(config.brokers));
+        let voters: Vec<_> = (FIRST_CONTROLLER..).zip(ports(config.controllers)).collect();
         // The ports through which brokers reach each other and the controllers.
         let (seen_internals, seen_voters) = if config.hinderable {
-            let quorum = ports.take(config.controllers);
-            (
-                ports.take(config.brokers),
-                (FIRST_CONTROLLER..).zip(quorum).collect(),
-            )
+            let quorum = ports(config.controllers);
+            (ports(config.brokers), (FIRST_CONTROLLER..).zip(quorum).collect())
         } else {
             (internals.clone(), voters.clone())
         };
-        let shared = config
-            .settings
-            .iter()
-            .fold(Properties::default(), |properties, (key, value)| {
-                properties.with(key, value)
-            });
-        let node = |id, name: &str, port, properties, disks| {
+        let node = |id, name: &str, port, own: Vec<_>, disks| {
             Node::new(Blueprint {
                 binary: &config.binary,
                 dir: &config.dir,
                 id,
                 name,
                 port,
-                properties,
+                properties: config.settings.iter().cloned().chain(own).collect(),
                 disks,
                 has_clock: config.hinderable,
             })
@@ -107,13 +97,7 @@ impl Cluster {
         let controllers = voters
             .iter()
             .map(|&(id, port)| {
-                let properties = shared
-                    .clone()
-                    .with("process.roles", "controller")
-                    .with("node.id", id)
-                    .with(VOTERS, voters_text(&voters))
-                    .with("controller.listener.names", "CONTROLLER")
-                    .with("listeners", format!("CONTROLLER://127.0.0.1:{port}"));
+                let properties = controller_properties(id as i32, port, &voters_text(&voters), &config.dir);
                 node(id, &format!("controller-{id}"), port, properties, 1)
             })
             .collect::<anyhow::Result<Vec<_>>>()?;
@@ -123,14 +107,10 @@ impl Cluster {
             .map(|((id, &client), (internal, seen))| {
                 let listeners =
                     |internal| format!("PLAINTEXT://127.0.0.1:{client},INTERNAL://127.0.0.1:{internal}");
-                let properties = shared
-                    .clone()
-                    .with("process.roles", "broker")
-                    .with("node.id", id)
-                    .with(VOTERS, voters_text(&seen_voters))
-                    .with("listeners", listeners(internal))
-                    .with("advertised.listeners", listeners(seen))
-                    .with("inter.broker.listener.name", "INTERNAL");
+                let mut properties =
+                    broker_properties(id as i32, client, &voters_text(&seen_voters), &config.dir);
+                properties.push(("listeners", listeners(internal)));
+                properties.push(("advertised.listeners", listeners(seen)));
                 node(id, &format!("broker-{id}"), client, properties, config.disks)
             })
             .collect::<anyhow::Result<Vec<_>>>()?;
@@ -155,11 +135,10 @@ impl Cluster {
             brokers,
             controllers,
             voters,
-            other_ports: ports.take(config.controllers),
-            free_port: ports.take(1)[0],
+            other_ports: ports(config.controllers),
+            free_port: free_port(),
             bootstrap: bootstrap.join(","),
             forwarder,
-            _ports: ports,
         };
         for controller in &cluster.controllers {
             cluster.format(controller)?;
@@ -181,7 +160,7 @@ impl Cluster {
         let voters = voters_text(&self.voters);
         for node in self.nodes() {
             assert!(!node.is_running(), "{} runs with the old addresses", node.name);
-            node.reconfigure(VOTERS, &voters)?;
+            node.reconfigure(VOTERS, voters.clone())?;
         }
         Ok(())
     }
@@ -323,7 +302,7 @@ impl Cluster {
     pub(crate) fn start_all(&mut self) -> anyhow::Result<()> {
         for node in self.nodes() {
             if node.is_paused() {
-                node.resume()?;
+                node.resume();
             }
             node.start()?;
         }
@@ -340,10 +319,10 @@ impl Cluster {
     }
 
     /// Describes the nodes that exited unexpectedly. [`Self::start_all`] restarts them.
-    pub(crate) fn fallen(&mut self) -> anyhow::Result<Vec<String>> {
+    pub(crate) fn fallen(&mut self) -> Vec<String> {
         let mut fallen = Vec::new();
         for node in self.nodes() {
-            if let Some(status) = node.ended()? {
+            if let Some(status) = node.ended() {
                 fallen.push(format!(
                     "{} ended by itself: {status}\n{}",
                     node.name,
@@ -351,7 +330,7 @@ impl Cluster {
                 ));
             }
         }
-        Ok(fallen)
+        fallen
     }
 
     /// Waits until every running node is ready.
@@ -359,7 +338,7 @@ impl Cluster {
         let deadline = Instant::now() + READY;
         for node in self.nodes() {
             while node.is_running() && !node.is_ready() {
-                if let Some(status) = node.ended()? {
+                if let Some(status) = node.ended() {
                     anyhow::bail!("{} ended: {status}\n{}", node.name, node.last_words());
                 }
                 ensure!(

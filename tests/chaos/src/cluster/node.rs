@@ -1,11 +1,12 @@
-//! One node: its files and its process.
+//! One node over all of its processes: its files, and the faults that are injected into it.
 
 use std::{
-    fs::{self, File, OpenOptions},
-    net::{Ipv4Addr, SocketAddr},
+    collections::BTreeMap,
+    fs::{self, OpenOptions},
+    net::SocketAddr,
     ops::RangeInclusive,
     path::{Path, PathBuf},
-    process::{Child, Command, ExitStatus, Stdio},
+    process::{Command, ExitStatus, Stdio},
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering},
@@ -14,12 +15,11 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
-use rustix::process::{Pid, Signal, kill_process};
+use harness::server_node::{ServerNode, loopback, properties};
 
 use super::{
     clock::Clock,
     forwarder::Party,
-    properties::Properties,
     slow_disk::{LateCalls, SlowDisk},
 };
 
@@ -33,6 +33,9 @@ const NOTICES_FENCING: Duration = Duration::from_secs(3);
 /// The prefix of the error message that a node prints when it cannot start.
 const REJECTION: &str = "ottla: ";
 
+/// A node's configuration.
+pub(crate) type Properties = BTreeMap<&'static str, String>;
+
 /// The parameters of a node.
 #[derive(Debug)]
 pub(crate) struct Blueprint<'a> {
@@ -44,7 +47,7 @@ pub(crate) struct Blueprint<'a> {
     pub(crate) name: &'a str,
     /// The port for its readiness check.
     pub(crate) port: u16,
-    /// Its configuration, without `log.dirs`.
+    /// Its configuration. `log.dirs` is replaced.
     pub(crate) properties: Properties,
     pub(crate) disks: usize,
     /// Whether its clock can be set.
@@ -66,7 +69,7 @@ pub(crate) struct Node {
     properties: Properties,
     log: PathBuf,
     binary: PathBuf,
-    child: Option<Child>,
+    child: Option<ServerNode>,
     /// The child's pid, or 0.
     process: Arc<AtomicU32>,
     paused: bool,
@@ -93,12 +96,12 @@ impl Node {
         let clock = blueprint
             .has_clock
             .then(|| Clock::new(dir.join(format!("{name}.clock"))));
-        let node = Self {
+        let mut node = Self {
             id: blueprint.id,
             name: name.to_owned(),
-            address: (Ipv4Addr::LOCALHOST, blueprint.port).into(),
+            address: loopback(blueprint.port),
             config: dir.join(format!("{name}.properties")),
-            properties: blueprint.properties.with("log.dirs", list(&disks)),
+            properties: blueprint.properties,
             disks,
             folder,
             clock: clock.transpose()?,
@@ -112,24 +115,31 @@ impl Node {
             late_calls: 0,
             failures: Vec::new(),
         };
-        node.configure()?;
+        node.reconfigure("log.dirs", list(&node.disks))?;
         Ok(node)
     }
 
     /// Writes the correct configuration file.
     pub(crate) fn configure(&self) -> anyhow::Result<()> {
-        self.properties.write(&self.config)
+        self.write_config(self.properties.clone())
+    }
+
+    fn write_config(&self, entries: Properties) -> anyhow::Result<()> {
+        fs::write(&self.config, properties(&Vec::from_iter(entries)))
+            .with_context(|| format!("cannot write {}", self.config.display()))
     }
 
     /// Changes a value in the configuration file permanently.
-    pub(crate) fn reconfigure(&mut self, key: &str, value: impl ToString) -> anyhow::Result<()> {
-        self.properties = std::mem::take(&mut self.properties).with(key, value);
+    pub(crate) fn reconfigure(&mut self, key: &'static str, value: String) -> anyhow::Result<()> {
+        self.properties.insert(key, value);
         self.configure()
     }
 
     /// Changes a value in the configuration file until the node is [configured](Self::configure) again.
-    pub(crate) fn misconfigure(&self, key: &str, value: impl ToString) -> anyhow::Result<()> {
-        self.properties.clone().with(key, value).write(&self.config)
+    pub(crate) fn misconfigure(&self, key: &'static str, value: String) -> anyhow::Result<()> {
+        let mut entries = self.properties.clone();
+        entries.insert(key, value);
+        self.write_config(entries)
     }
 
     /// Temporarily configures only these log directories.
@@ -158,22 +168,18 @@ impl Node {
         if self.child.is_some() || self.is_lost {
             return Ok(());
         }
-        let log = open_log(&self.log)?;
+        let log = OpenOptions::new().create(true).append(true).open(&self.log);
+        let log = log.with_context(|| format!("cannot open {}", self.log.display()))?;
         let mut command = Command::new(&self.binary);
         command
-            .arg("server")
-            .arg("--config")
+            .args(["server", "--config"])
             .arg(&self.config)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log);
+            .stdin(Stdio::null());
         if let Some(clock) = &self.clock {
             clock.give_to(&mut command);
         }
-        let child = command
-            .spawn()
-            .with_context(|| format!("cannot start {}", self.binary.display()))?;
-        self.process.store(child.id(), Ordering::Relaxed);
+        let child = ServerNode::spawn_into(command, self.log.clone(), log.try_clone()?, log);
+        self.process.store(child.pid(), Ordering::Relaxed);
         self.child = Some(child);
         Ok(())
     }
@@ -185,15 +191,11 @@ impl Node {
             return Ok(());
         };
         self.begin_failure();
-        child
-            .kill()
-            .with_context(|| format!("cannot kill {}", self.name))?;
+        child.signal("KILL");
         // The process dies during a delayed call, but if strace holds it there, only once strace detaches.
         self.disk_is_well()?;
-        child
-            .wait()
-            .with_context(|| format!("cannot wait for {}", self.name))?;
-        self.has_ended(child.id());
+        child.kill();
+        self.has_ended(child.pid());
         Ok(())
     }
 
@@ -207,7 +209,7 @@ impl Node {
             "the disk of {} is slow already",
             self.name
         );
-        let slow = SlowDisk::attach(child.id(), calls, self.log.with_extension("strace"))?;
+        let slow = SlowDisk::attach(child.pid(), calls, self.log.with_extension("strace"))?;
         self.slow_disk = Some(slow);
         Ok(())
     }
@@ -262,9 +264,9 @@ impl Node {
             std::thread::sleep(LOOK);
         }
         self.begin_failure();
-        self.signal(Signal::TERM)?;
+        self.signal("TERM");
         while self.child.is_some() {
-            if let Some(status) = self.ended()? {
+            if let Some(status) = self.ended() {
                 return Ok(Some(status));
             }
             if Instant::now() > deadline {
@@ -280,17 +282,16 @@ impl Node {
         Ok(None)
     }
 
-    pub(crate) fn pause(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn pause(&mut self) {
         self.begin_failure();
-        self.signal(Signal::STOP)?;
+        self.signal("STOP");
         self.paused = self.child.is_some();
-        Ok(())
     }
 
-    pub(crate) fn resume(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn resume(&mut self) {
         self.paused = false;
         self.extend_failure(Instant::now() + NOTICES_FENCING);
-        self.signal(Signal::CONT)
+        self.signal("CONT");
     }
 
     /// Removes all of the node's data. The node must be stopped.
@@ -313,16 +314,12 @@ impl Node {
     }
 
     /// The exit status, if the process has exited.
-    pub(crate) fn ended(&mut self) -> anyhow::Result<Option<ExitStatus>> {
-        let Some(child) = &mut self.child else {
-            return Ok(None);
-        };
-        let (status, pid) = (child.try_wait()?, child.id());
-        if status.is_some() {
-            self.child = None;
-            self.has_ended(pid);
-        }
-        Ok(status)
+    pub(crate) fn ended(&mut self) -> Option<ExitStatus> {
+        let child = self.child.as_mut()?;
+        let (status, pid) = (child.exit_status()?, child.pid());
+        self.child = None;
+        self.has_ended(pid);
+        Some(status)
     }
 
     /// The reason that the process printed when it refused to start or continue. Any exit other than code 1 with a
@@ -357,12 +354,10 @@ impl Node {
     }
 
     /// Signals only a child that has not been reaped, so its pid cannot belong to another process.
-    fn signal(&self, signal: Signal) -> anyhow::Result<()> {
-        let Some(child) = &self.child else {
-            return Ok(());
-        };
-        kill_process(Pid::from_child(child), signal)
-            .with_context(|| format!("cannot send {signal:?} to {}", self.name))
+    fn signal(&self, name: &str) {
+        if let Some(child) = &self.child {
+            child.signal(name);
+        }
     }
 }
 
@@ -380,17 +375,9 @@ fn list(disks: &[PathBuf]) -> String {
     disks.join(",")
 }
 
-fn open_log(path: &Path) -> anyhow::Result<File> {
-    OpenOptions::new()
-        .create(true)
-        .append(true)
-        .open(path)
-        .with_context(|| format!("cannot open {}", path.display()))
-}
-
 /// Whether the process has a handler for SIGTERM (bit 14 of the mask in `/proc`). Also true if it has exited.
-fn handles_sigterm(child: &Child) -> bool {
-    let Ok(status) = fs::read_to_string(format!("/proc/{}/status", child.id())) else {
+fn handles_sigterm(child: &ServerNode) -> bool {
+    let Ok(status) = fs::read_to_string(format!("/proc/{}/status", child.pid())) else {
         return true;
     };
     let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));

@@ -81,11 +81,11 @@ impl<'a> Injector<'a> {
             Fault::Pause { victims, for_ms } => {
                 let victims = self.resolve(cluster, victims);
                 for &victim in &victims {
-                    node(cluster, victim).pause()?;
+                    node(cluster, victim).pause();
                 }
                 wait(*for_ms);
                 for &victim in &victims {
-                    node(cluster, victim).resume()?;
+                    node(cluster, victim).resume();
                 }
             }
             Fault::PauseAndKill {
@@ -183,7 +183,7 @@ impl<'a> Injector<'a> {
         let paused = self.resolve(cluster, [&paused]);
         let killed = self.resolve(cluster, [&killed]);
         for &victim in &paused {
-            node(cluster, victim).pause()?;
+            node(cluster, victim).pause();
         }
         wait(for_ms / 3);
         for &victim in killed.difference(&paused) {
@@ -195,7 +195,7 @@ impl<'a> Injector<'a> {
         }
         wait(for_ms - for_ms / 3 * 2);
         for &victim in &paused {
-            node(cluster, victim).resume()?;
+            node(cluster, victim).resume();
         }
         Ok(())
     }

@@ -85,10 +85,10 @@ impl Injector<'_> {
     /// Stops a node that was started with a mistake, unless it has refused to start.
     fn end_mistake(&mut self, node: &mut Node, mistake: Mistake, how: End) -> anyhow::Result<()> {
         let deadline = Instant::now() + REJECTED;
-        let mut ended = node.ended()?;
+        let mut ended = node.ended();
         while ended.is_none() && mistake.must_be_rejected() && Instant::now() < deadline {
             std::thread::sleep(LOOK);
-            ended = node.ended()?;
+            ended = node.ended();
         }
         let ran = ended.is_none();
         if ran {
