@@ -250,6 +250,6 @@ def migrations():
 
 
 def quick_rows():
-    """Undisturbed: each client, in each protocol that it knows, and all of them together."""
-    clients = (CONFLUENT, KAFKA_PYTHON, AIOKAFKA, JAVA)
-    return [*(_row(COME_AND_GO, kind) for client in clients for kind in kinds(client)), mixed()]
+    """Undisturbed: all clients together in the classic protocol, and each that knows KIP-848 alone in that."""
+    rows = [_row(COME_AND_GO, kind) for client in (CONFLUENT, JAVA) for kind in kinds(client) if kind.protocol == CONSUMER]
+    return [*rows, mixed()]

@@ -10,6 +10,7 @@ import socket
 import subprocess
 import tempfile
 import time
+import unittest
 import urllib.request
 from pathlib import Path
 
@@ -23,6 +24,7 @@ GROUP_TIMES = (
 )
 # The full form is for a machine that has nothing else to do.
 FULL = bool(os.environ.get("CLIENTS_FULL"))
+only_full = unittest.skipUnless(FULL, "only in the full form: tests/clients/run.sh --full")
 # No client sees how many there are, and three unoptimised ones keep a fifth of a core busy with their heartbeats.
 CONTROLLERS = 3 if FULL else 1
 _PATIENCE = 120.0

@@ -7,6 +7,7 @@ import tempfile
 
 import java_tools
 from cluster import BOOTSTRAP, PATIENCE, CODECS, LARGEST_VALUE, ClusterTest, create_topic, recreate_topic, unused_name
+from own_cluster import only_full
 
 # Fields are separated by tabs: headers, key, value.
 LINES = [
@@ -110,6 +111,7 @@ class JavaToolsTest(ClusterTest):
         self.assertEqual(consume_lines(topic, "earliest", count), expected)
         self.assertEqual(consume_lines(topic, str(count - 7), 7), expected[-7:])
 
+    @only_full
     def test_offsets_and_deletion_of_records(self):
         # Its records are old: retention would have them.
         topic = create_topic(partitions=2, config={"retention.ms": "-1"})
@@ -135,6 +137,7 @@ class JavaToolsTest(ClusterTest):
             self.assertIn("low_watermark: 4", tool("kafka-delete-records", "--offset-json-file", request.name))
         self.assertEqual(self.offsets(topic, "earliest")[full], 4)
 
+    @only_full
     def test_configs(self):
         def entity(kind, name):
             return ["--entity-type", kind, *(["--entity-default"] if name is None else ["--entity-name", name])]
@@ -159,6 +162,7 @@ class JavaToolsTest(ClusterTest):
         wrong = ["--entity-type", "topics", "--entity-name", topic, "--alter", "--add-config", "retention.ms=soon"]
         self.assertIn("InvalidConfigurationException", fails("kafka-configs", *wrong))
 
+    @only_full
     def test_the_cluster(self):
         self.assertRegex(java_tools.output("kafka-cluster", "cluster-id", "--bootstrap-server", BOOTSTRAP), r"Cluster ID: \S{22}\n")
         versions = tool("kafka-broker-api-versions")
@@ -168,6 +172,7 @@ class JavaToolsTest(ClusterTest):
         election = ["--election-type", "preferred", "--topic", topic, "--partition", "0"]
         self.assertIn("already elected", tool("kafka-leader-election", *election))
 
+    @only_full
     def test_log_directories(self):
         topic = create_topic(partitions=2)
         produce_lines(topic, LINES)
@@ -198,6 +203,7 @@ class JavaToolsTest(ClusterTest):
         self.assertIn("30000 records sent", tool("kafka-producer-perf-test", "--topic", topic, *size))
         self.assertEqual(sum(self.offsets(topic, "latest").values()), 30000)
 
+    @only_full
     def test_the_largest_record(self):
         topic = create_topic()
         for size, sent in [(LARGEST_VALUE, "1 records sent"), (LARGEST_VALUE + 1, "0 records sent")]:
@@ -219,6 +225,7 @@ class JavaToolsTest(ClusterTest):
         patience = ["--max-messages", "2000", "--timeout-ms", str(int(PATIENCE * 1000))]
         self.assertEqual(len(tool("kafka-console-consumer", "--topic", topic, *committed, *patience).split()), 2000)
 
+    @only_full
     def test_a_topic_deleted_and_created_again_under_its_users(self):
         topic = create_topic()
         place = ["--bootstrap-server", BOOTSTRAP, "--topic", topic]

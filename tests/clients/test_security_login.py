@@ -31,7 +31,7 @@ from identity_provider import AUDIENCE, ISSUER, LIFETIME, IdentityProvider
 from kafka import KafkaProducer
 from kafka.errors import KafkaError as KafkaPythonError
 from kafka.net.sasl.oauth import AbstractTokenProvider as KafkaPythonTokens
-from own_cluster import OwnCluster
+from own_cluster import OwnCluster, only_full
 
 _TOPIC = "t"
 _PASSWORD = "the password, of alice"
@@ -294,6 +294,7 @@ class LoginTest(unittest.TestCase):
         self.assertEqual(code, 0, said)
         self.assertIn(_TOPIC, said.splitlines())
 
+    @only_full
     def test_java(self) -> None:
         for mechanism in _WITH_PASSWORDS:
             with self.subTest(mechanism):
@@ -371,7 +372,7 @@ class LoginTest(unittest.TestCase):
                 self.assertEqual(found, -1, text[max(found - 300, 0) : found + 100])
 
 
-@unittest.skipUnless(os.environ.get("CLIENTS_FULL"), "only in the full form: tests/clients/run.sh --full")
+@only_full
 class LoginOverTlsTest(LoginTest):
     """All of it again, at a listener that has a certificate."""
 
