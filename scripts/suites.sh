@@ -1,11 +1,11 @@
 # shellcheck shell=bash disable=SC2034,SC2154  # It shares variables with scripts/test.sh and scripts/requirements.sh.
-# The suites of scripts/test.sh, in the order in which they run.
+# The suites of scripts/test.sh, by stage. Within a stage, they run in this order.
 
 suites=()
 declare -A suite_set suite_tools suite_description suite_stage
 
 # suite NAME default|full|extra TOOLS DESCRIPTION: declares the suite that the function suite_NAME runs. TOOLS lists everything that
-# its scripts require, so that one check at the start finds all that is missing. `stage` says what may run beside it.
+# its scripts require, so that one check at the start finds all that is missing. scripts/test.sh schedules it by its `stage`.
 suite() {
   suites+=("$1")
   suite_set[$1]=$2 suite_tools[$1]=$3 suite_description[$1]=$4 suite_stage[$1]=$stage
@@ -13,6 +13,9 @@ suite() {
 
 target=${CARGO_TARGET_DIR:-$PWD/target}
 given_binary=${OTTLA_BIN:-}
+
+# Maven never runs long enough to gain from the optimising compiler.
+export MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS:-}"
 
 python_tools="python3 python3-venv"
 client_tools="$python_tools kcat curl openssl java javac mvn krb5kdc kadmin.local libsasl2-modules-gssapi-mit"
@@ -25,8 +28,13 @@ enforces_rust_lints() {
 }
 
 # The default suites test the development build, with its assertions. The long ones would take many times as long with it.
+# scripts/chaos.sh asks for the same targets, so that cargo reuses this build.
+build_release() {
+  [ -n "$given_binary${release_is_built:-}" ] || cargo build --quiet --locked --release --workspace --bin ottla --bin chaos
+  release_is_built=true
+}
 use_release_build() {
-  [ -n "$given_binary" ] || cargo build --quiet --locked --release --workspace --bin ottla --bin chaos
+  build_release
   export OTTLA_BIN=${given_binary:-$target/release/ottla}
 }
 
@@ -105,28 +113,32 @@ suite_clients() { tests/clients/run.sh; }
 suite browser default "node chromium kill" "the console in a browser"
 suite_browser() { tests/console/run.sh --short; }
 
-# A run of all suites starts these at a low priority: clippy after the Rust tests are compiled, and the simulator after clippy.
-stage=background
+# This runs in the background, after the Rust tests are compiled.
+stage=lints
 
 suite clippy default clippy "Rust lints"
 suite_clippy() {
   local level=--cap-lints=warn
   if enforces_rust_lints; then level=--deny=warnings; fi
-  nice -n 19 cargo clippy --workspace --all-targets --locked --quiet -- $level
+  cargo clippy --workspace --all-targets --locked --quiet -- $level
 }
 
-suite simulator default "glibc nm git python3" "some seeds of the simulator, its C library imports, and that its mutations apply"
+# This runs in the background, beside the next stage.
+stage=simulator
+
+suite simulator default "glibc nm git python3" "two seeds of the simulator, its C library imports, and that its mutations apply"
 suite_simulator() {
   # An optimised build would take longer than the seeds.
   local sim=$target/debug/sim
   [ -n "${binaries_are_built:-}" ] || cargo build --locked "${as_tested[@]}" --bin sim
   scripts/simulator-imports.sh "$sim"
+  # One seed has random faults, and the other has the scripted episodes. Each run takes about 100 s of CPU time.
   nice -n 10 "$sim" --seeds 1 --twice
-  nice -n 10 "$sim" --from 7 --seeds 5
+  nice -n 10 "$sim" --from 11 --seeds 1
   scripts/mutations.py --check
 }
 
-# These need the lock on the build directory, and run beside the simulator.
+# These need the lock on the build directory.
 stage=cargo
 
 suite applications default "go java javac mvn $python_tools" "the example programs, and the fixtures for pytest, JUnit and Go"
@@ -135,20 +147,32 @@ suite_applications() { tests/system/manual/applications.sh; }
 suite s3 default "weed curl" "tiered storage on an S3 server"
 suite_s3() { scripts/with-s3.sh cargo test --workspace --locked --test tiered_storage -- --ignored; }
 
+# Only --full runs these. Each takes long, and a shorter test of the same feature remains.
+long_rust_tests=(
+  a_broker_finishes_the_cleanup_of_moved_replicas_after_crashes
+  a_cluster_migrates_to_tls_in_three_rolling_restarts
+  a_slow_topic_leaves_few_files_and_an_idle_table_writes_nothing
+  many_clients_that_never_read_use_bounded_memory
+  nodes_with_their_own_scram_users_bootstrap_and_restart
+  partitions_that_cannot_move_do_not_hide_those_that_can
+  three_controllers_are_replaced_under_load
+)
+
 suite rust default "kcat kill faketime openssl java" "the tests of every crate"
 suite_rust() {
-  local status=0 cargo_test=(cargo test --workspace --locked --no-fail-fast)
+  local status=0 cargo_test=(cargo test --workspace --locked --no-fail-fast) skips=()
+  if ! $full; then
+    export PROPTEST_CASES=${PROPTEST_CASES:-24}
+    skips=("${long_rust_tests[@]/#/--skip=}")
+  fi
   "${cargo_test[@]}" --no-run
   # Two halves run at a time, because many tests mostly wait.
-  "${cargo_test[@]}" --test '[!a-g]*' >"$work/rust.second-half" 2>&1 &
-  "${cargo_test[@]}" --lib --bins --test '[a-g]*' || status=$?
+  "${cargo_test[@]}" --test '[!a-g]*' -- "${skips[@]}" >"$work/rust.second-half" 2>&1 &
+  "${cargo_test[@]}" --lib --bins --test '[a-g]*' -- "${skips[@]}" || status=$?
   wait $! || status=$?
   cat "$work/rust.second-half"
   return $status
 }
-
-# These have the machine to themselves.
-stage=alone
 
 suite chaos default "" "30 seconds of faults, and a loss that the checker must notice"
 suite_chaos() {
@@ -164,36 +188,37 @@ suite_rustdoc() {
   cargo test --workspace --locked --doc
 }
 
-suite minimum-rust full rustup "the oldest supported Rust compiles everything"
-suite_minimum_rust() { rustup run --install "$rust_needed" cargo check --workspace --all-targets --locked; }
+# The rest of --full begins with three stages at a time. This one only computes, at the lowest priority, and `build_ahead` follows it.
+stage=computing
 
-suite simulation full glibc "ten minutes of the optimised simulator, and more seeds of the mirror model"
+suite simulation full glibc "120 seeds of the optimised simulator, and more seeds of the mirror model"
 suite_simulation() {
   scripts/simulate.sh --seeds 10 --twice
-  scripts/simulate.sh --from 10 --seconds 600
+  scripts/simulate.sh --from 10 --seeds 110
   OTTLA_MODEL_SEEDS=1000 cargo test --workspace --locked --lib no_history_skips_resurrects_or_exposes_anything
 }
 
-suite chart full helm "the Helm chart's rendering, its errors for invalid values, and its archive"
-suite_chart() {
-  deploy/check.sh chart
-  tests/deploy/chart-archive.sh
+suite minimum-rust full rustup "the oldest supported Rust compiles everything"
+suite_minimum_rust() {
+  # Another compiler reuses nothing, and would only lock the usual directory.
+  rustup run --install "$rust_needed" cargo check --workspace --all-targets --locked --target-dir "$target/minimum-rust"
 }
 
-suite packages full "root debootstrap ip lintian systemd-analyze git strip dpkg-deb" "the .deb, the tarball and cargo install"
-suite_packages() {
-  tests/deploy/packages.sh deb
-  tests/deploy/packages.sh tarball
-  # `cargo install` cannot reuse another build, and the optimised one takes twice as long.
-  tests/deploy/packages.sh cargo --debug
+# Makes the builds that later suites need, so that they do not occupy the machine alone. `packages` and `images` share theirs.
+build_ahead() {
+  if is_wanted upgrade; then build_earlier_releases; fi
+  if is_wanted packages || is_wanted images; then deploy/build-image.sh --binary; fi
+  if is_wanted arm64; then DEPLOY_BINARY='' DEPLOY_ARCH=arm64 DEPLOY_PROFILE=${DEPLOY_PROFILE:-dev} deploy/build-image.sh --binary; fi
 }
 
-suite images full "root docker docker-compose ip iptables kcat curl readelf busybox nc.openbsd pgrep javac mvn $python_tools" \
-  "both images with Compose and Testcontainers"
-suite_images() { deploy/test.sh; }
+# The two lanes test the release build, and mostly wait. The ports of tests/system are apart from those of all other tests.
+stage=system-lane
 
-# These also test the release build.
-stage=optimized
+suite tables full "weed curl java javac mvn $python_tools" "Iceberg tables in four engines, on a folder and on SeaweedFS, also after kills"
+suite_tables() {
+  cargo test --workspace --locked --test writer -- --ignored --nocapture
+  slow_tests tables
+}
 
 suite schemas full "$python_tools" "the registry's compatibility verdicts, against independent libraries"
 suite_schemas() { slow_tests schemas; }
@@ -216,12 +241,6 @@ suite_tiering() {
   tests/system/run.sh --isolated
 }
 
-suite tables full "weed curl java javac mvn $python_tools" "Iceberg tables in four engines, on a folder and on SeaweedFS, also after kills"
-suite_tables() {
-  cargo test --workspace --locked --test writer -- --ignored --nocapture
-  slow_tests tables
-}
-
 suite storage full "strace $python_tools" "elections, copies and removed directories after damage"
 suite_storage() { slow_tests storage; }
 
@@ -234,33 +253,8 @@ suite_matrix_full() {
 suite rest full "nginx java javac mvn $python_tools" "HTTP consumers behind a load balancer while brokers are killed"
 suite_rest() { slow_tests rest; }
 
-suite clients-full full "go $client_tools" "every client scenario, and the comparisons with Kafka"
-suite_clients_full() {
-  tests/clients/run.sh --full
-  tests/clients/run.sh --script tests/clients/mirror_settings.py
-}
-
-suite conformance full "java javac mvn python3 openssl ip user-namespaces" "Apache Kafka's published integration tests"
-suite_conformance() { tests/conformance/run.sh --full; }
-
-suite browser-full full "node chromium kill" "every page of the console in a browser"
-suite_browser_full() { tests/console/run.sh --full; }
-
-suite upgrade full "history kcat $python_tools" "rolling upgrades from 0.3.0 and 0.2.0, and back"
-suite_upgrade() {
-  local commit releases=$target/releases
-  for commit in "$last_release" "$oldest_tested_release"; do
-    if [ ! -x "$releases/ottla-$commit" ]; then
-      # The releases share their dependencies' builds. New modification times make cargo build their own crates again.
-      mkdir -p "$releases/$commit"
-      git archive "$commit" | tar -x --touch -C "$releases/$commit"
-      cargo build --locked --manifest-path "$releases/$commit/Cargo.toml" --target-dir "$releases/target" --package ottla
-      cp "$releases/target/debug/ottla" "$releases/ottla-$commit"
-    fi
-    tests/upgrade/run.sh --from "$releases/ottla-$commit"
-  done
-  OTTLA_RELEASED_BIN=$releases/ottla-$oldest_tested_release tests/system/run.sh -m release
-}
+# The suites that call cargo come first, because `build_ahead` later locks its directories for a long time.
+stage=client-lane
 
 suite chaos-full full "strace faketime" "two minutes of each set of faults"
 suite_chaos_full() {
@@ -271,11 +265,14 @@ suite_chaos_full() {
 suite chaos-tiered full "weed curl" "two minutes of faults with an object store"
 suite_chaos_tiered() { scripts/chaos.sh --deck tiered --minutes 2 --seed 1; }
 
-suite power-loss full "root losetup mkfs.ext4 mkfs.xfs $python_tools" "power losses on ext4 and XFS"
-suite_power_loss() {
-  tests/power-loss/run.sh
-  tests/power-loss/journal.sh
+suite clients-full full "go $client_tools" "every client scenario, and the comparisons with Kafka"
+suite_clients_full() {
+  tests/clients/run.sh --full
+  tests/clients/run.sh --script tests/clients/mirror_settings.py
 }
+
+suite browser-full full "node chromium kill" "every page of the console in a browser"
+suite_browser_full() { tests/console/run.sh --full; }
 
 suite alerts full "root ip strace faketime $python_tools" "each alert with a real fault and Prometheus"
 suite_alerts() { tests/deploy/run.sh alerts; }
@@ -286,15 +283,67 @@ suite_kafka_metrics() {
   tests/deploy/kafka-metrics.sh alerts
 }
 
-suite kubernetes full "root cgroup-v1 history micromamba dpkg-deb ip nft openssl strip $python_tools" "the Helm chart on a real Kubernetes"
-suite_kubernetes() { tests/kubernetes/run.sh; }
+# These have the machine to themselves, and test the static build.
+stage=packaging
+
+suite chart full helm "the Helm chart's rendering, its errors for invalid values, and its archive"
+suite_chart() {
+  deploy/check.sh chart
+  tests/deploy/chart-archive.sh
+}
+
+suite packages full "root debootstrap ip lintian systemd-analyze git strip dpkg-deb" "the .deb, the tarball and cargo install"
+suite_packages() {
+  tests/deploy/packages.sh deb
+  tests/deploy/packages.sh tarball
+  # `cargo install` cannot reuse another build, and the optimised one takes twice as long.
+  tests/deploy/packages.sh cargo --debug
+}
+
+suite images full "root docker docker-compose ip iptables kcat curl readelf busybox nc.openbsd pgrep javac mvn $python_tools" \
+  "both images with Compose and Testcontainers"
+suite_images() { deploy/test.sh; }
+
+# These have the machine to themselves, and test the release build.
+stage=alone
+
+suite upgrade full "history kcat $python_tools" "rolling upgrades from 0.3.0 and 0.2.0, and back"
+suite_upgrade() {
+  build_earlier_releases
+  tests/upgrade/run.sh --from "$target/releases/ottla-$last_release"
+  tests/upgrade/run.sh --from "$target/releases/ottla-$oldest_tested_release"
+  OTTLA_RELEASED_BIN=$target/releases/ottla-$oldest_tested_release tests/system/run.sh -m release
+}
+build_earlier_releases() {
+  local commit releases=$target/releases
+  for commit in "$last_release" "$oldest_tested_release"; do
+    [ ! -x "$releases/ottla-$commit" ] || continue
+    # The releases share their dependencies' builds. New modification times make cargo build their own crates again.
+    mkdir -p "$releases/$commit"
+    git archive "$commit" | tar -x --touch -C "$releases/$commit"
+    cargo build --locked --manifest-path "$releases/$commit/Cargo.toml" --target-dir "$releases/target" --package ottla
+    cp "$releases/target/debug/ottla" "$releases/ottla-$commit"
+  done
+}
+
+suite power-loss full "root losetup mkfs.ext4 mkfs.xfs $python_tools" "power losses on ext4 and XFS"
+suite_power_loss() {
+  tests/power-loss/run.sh
+  tests/power-loss/journal.sh
+}
 
 suite arm64 full "root x86-64 ip python3 readelf dpkg-deb qemu-aarch64 aarch64-linux-gnu-g++ rust-arm64" \
   "the arm64 packages and images, and an emulated arm64 broker among x86-64 brokers"
 suite_arm64() { env -u DEPLOY_BINARY tests/deploy/arm64.sh; }
 
+suite kubernetes full "root cgroup-v1 history micromamba dpkg-deb ip nft openssl strip $python_tools" "the Helm chart on a real Kubernetes"
+suite_kubernetes() { tests/kubernetes/run.sh; }
+
+suite conformance full "java javac mvn python3 openssl ip user-namespaces" "Apache Kafka's published integration tests"
+suite_conformance() { tests/conformance/run.sh --full; }
+
 # These test the tests, or search without an end, so they are not a part of any run.
-stage=alone
+stage=by-name
 
 suite mutations extra "glibc git python3" "the simulator catches each mutation of the real code; this takes hours"
 suite_mutations() { scripts/mutations.py; }

@@ -3,7 +3,7 @@
 #
 #   scripts/test.sh                  the default suites
 #   scripts/test.sh --full           also the long suites, and those that need root or Docker; resumes this commit's run
-#   scripts/test.sh [--full] NAME…   only these suites; exits 2 if one is skipped
+#   scripts/test.sh [--full] NAME…   only these suites; exits 2 if one is skipped; --full selects the long form of `rust`
 #   scripts/test.sh --list           the names of all suites; those marked "extra" run only by name
 #
 # A suite is skipped if it needs a tool that Debian does not supply. With --strict, which CI uses, that is a failure, and so
@@ -116,7 +116,7 @@ run_suite() {
   (
     set -e
     trap end_jobs EXIT
-    if [ "${suite_stage[$1]}" = optimized ]; then use_release_build; fi
+    case ${suite_stage[$1]} in *-lane | alone) use_release_build ;; esac
     "suite_${1//-/_}"
   ) > >(tee "$work/$1.output") 2>&1
   [ $? -eq 0 ] || outcome=FAILED
@@ -149,41 +149,68 @@ finish_job() {
   unset "background_jobs[$1]"
   return $status
 }
+# Only for a background job, whose process keeps the priority.
+at_low_priority() {
+  renice -n 19 -p $BASHPID >/dev/null
+  "$@"
+}
+# Runs the wanted suites of a stage of scripts/suites.sh, one after the other.
+run_stage() {
+  local name
+  for name in "${selected[@]}"; do
+    if [ "${suite_stage[$name]}" = "$1" ] && is_wanted "$name"; then run_suite "$name"; fi
+  done
+}
 compile_tests_and_lint() {
   # After a compile error, the suite `rust` fails too.
-  nice -n 19 cargo test --workspace --locked --no-run || true
-  if is_wanted clippy; then run_suite clippy; fi
+  cargo test --workspace --locked --no-run || true
+  run_stage lints
 }
-# Begins the stage of scripts/suites.sh that has this name.
-begin_stage() {
-  case $1 in
-    sources)
-      echo "test: building the binaries in the background"
-      in_background binaries cargo build --locked "${as_tested[@]}" --bin ottla --bin chaos --bin sim
-      ;;
-    binary)
-      finish_job binaries
-      binaries_are_built=true
-      export OTTLA_BIN=${OTTLA_BIN:-$target/debug/ottla}
-      in_background compiler compile_tests_and_lint
-      ;;
-    cargo)
-      finish_job compiler || true
-      if is_wanted simulator; then in_background simulator run_suite simulator; fi
-      ;;
-    alone) finish_job simulator || true ;;
-  esac
+compute_and_build() {
+  run_stage computing
+  build_ahead
 }
 
-stage=
-for name in "${selected[@]}"; do
-  if [ "$named" -eq 0 ]; then
-    [ "${suite_stage[$name]}" != background ] || continue
-    [ "${suite_stage[$name]}" = "$stage" ] || begin_stage "${suite_stage[$name]}"
-    stage=${suite_stage[$name]}
-  fi
-  [ -n "${result[$name]:-}" ] || run_suite "$name"
-done
+run_default_stages() {
+  echo "test: building the binaries in the background"
+  in_background binaries cargo build --locked "${as_tested[@]}" --bin ottla --bin chaos --bin sim
+  run_stage sources
+  finish_job binaries
+  binaries_are_built=true
+  export OTTLA_BIN=${OTTLA_BIN:-$target/debug/ottla}
+
+  in_background compiler at_low_priority compile_tests_and_lint
+  run_stage binary
+  finish_job compiler || true
+
+  in_background simulator run_stage simulator
+  run_stage cargo
+  finish_job simulator || true
+}
+
+run_long_stages() {
+  echo "test: building the release binaries"
+  build_release
+
+  in_background computing at_low_priority compute_and_build
+  in_background client-lane run_stage client-lane
+  run_stage system-lane
+  finish_job client-lane || true
+  # A suite repeats its build if that has failed here, and then fails itself.
+  finish_job computing || true
+
+  run_stage packaging
+  run_stage alone
+}
+
+if [ "$named" -gt 0 ]; then
+  for name in "${selected[@]}"; do
+    [ -n "${result[$name]:-}" ] || run_suite "$name"
+  done
+else
+  run_default_stages
+  if $full; then run_long_stages; fi
+fi
 
 # A CI service may keep only the end of the output.
 for name in "${selected[@]}"; do

@@ -42,7 +42,8 @@ enum DisabledRule {
 
 #[test]
 fn offsets_match_the_log() {
-    for seed in 0..300 {
+    let seeds = std::env::var("PROPTEST_CASES").map_or(300, |seeds| seeds.parse().unwrap());
+    for seed in 0..seeds {
         assert_eq!(lives::live(seed, None), Ok(()), "seed {seed}");
     }
 }
