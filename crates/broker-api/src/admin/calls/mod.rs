@@ -12,21 +12,36 @@ mod tiering;
 mod topics;
 mod transactions;
 
+use futures::future::BoxFuture;
 use protocol::grpc::v1::{self, admin_server::Admin};
 use tonic::{Request, Response, Status};
 
 use super::AdminService;
 use broker::service::MissingPermission;
 
+type Call<'a, T> = BoxFuture<'a, Result<Response<T>, Status>>;
+
 /// Implements each method with the function of the same name, because one `impl` block cannot span several files.
+///
+/// The methods have the signature that `async_trait` generates, but box their futures in a function without its lifetime
+/// bounds. With those bounds, the compiler cannot cache its proof that the broker's state is `Sync`, and repeats it for each
+/// method.
 macro_rules! route {
     ($($module:ident::$name:ident($request:ident) $(.$wait:tt)? -> $response:ident;)*) => {
-        #[tonic::async_trait]
         impl Admin for AdminService {
-            $(async fn $name(&self, mut request: Request<v1::$request>) -> Result<Response<v1::$response>, Status> {
-                let missing = MissingPermission::of(&mut request);
-                let result = $module::$name(self, request)$(.$wait)?;
-                result.map_err(|status| missing.explain_status(status))
+            $(fn $name<'admin, 'call>(&'admin self, request: Request<v1::$request>) -> Call<'call, v1::$response>
+            where
+                'admin: 'call,
+                Self: 'call,
+            {
+                fn call(admin: &AdminService, mut request: Request<v1::$request>) -> Call<'_, v1::$response> {
+                    Box::pin(async move {
+                        let missing = MissingPermission::of(&mut request);
+                        let result = $module::$name(admin, request)$(.$wait)?;
+                        result.map_err(|status| missing.explain_status(status))
+                    })
+                }
+                call(self, request)
             })*
         }
     };
