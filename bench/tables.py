@@ -4,7 +4,8 @@
     bench/tables.py --store FOLDER [--ottla target/release/ottla] [--megabytes 1500] [--seconds 10] [--rounds 3]
 
 One controller and one broker. The CPU time is that of the broker and its schema workers. The producer writes 1,000 records a second
-to another topic, in turns alone and beside a backfill. A run takes about three minutes. It needs Linux, and the Python environment of tests/system/run.sh.
+to another topic, in turns alone, beside an empty loop at the backfill's priority, and beside a backfill. The loop shows what any busy core costs
+on this machine. A run takes about four minutes. It needs Linux, and the Python environment of tests/system/run.sh.
 """
 
 import argparse
@@ -14,9 +15,12 @@ import os
 import random
 import string
 import struct
+import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -109,13 +113,28 @@ def measure_backfill(cluster: Any, records: int, record_bytes: float) -> float:
     return seconds
 
 
+@contextmanager
+def busy_core() -> Iterator[None]:
+    with subprocess.Popen(["nice", "-n", "19", "sh", "-c", "while :; do :; done"]) as loop:
+        try:
+            yield
+        finally:
+            loop.kill()
+
+
+def stolen_seconds() -> float:
+    """The time for which a virtual machine's host has kept its cores waiting."""
+    return int(Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK")
+
+
 def measure_producer(cluster: Any, seconds: float, situation: str) -> float:
     """Prints and returns the p99. The broker's load shows whether a backfill was running."""
     pid = cluster.processes[1].pid
-    cpu_before, began = rest_proxy.cpu_seconds(pid), time.monotonic()
+    cpu_before, stolen_before, began = rest_proxy.cpu_seconds(pid), stolen_seconds(), time.monotonic()
     p99: float = security.percentile(security.paced({"bootstrap.servers": cluster.bootstrap}, seconds + 1), 0.99)
-    cores = (rest_proxy.cpu_seconds(pid) - cpu_before) / (time.monotonic() - began)
-    print(f"a producer's p99 {situation}: {p99:.2f} ms in {seconds:.0f} s, while the broker used {cores:.2f} cores", flush=True)
+    elapsed = time.monotonic() - began
+    cores, stolen = (rest_proxy.cpu_seconds(pid) - cpu_before) / elapsed, (stolen_seconds() - stolen_before) / elapsed
+    print(f"a producer's p99 {situation}: {p99:.2f} ms in {seconds:.0f} s; the broker used {cores:.2f} cores, the host {stolen:.2f}", flush=True)
     return p99
 
 
@@ -140,17 +159,21 @@ def main() -> None:
         fill(cluster.bootstrap, values, records)
         # A later backfill must outlast the measurement. The first may have waited five seconds for its last commit.
         seconds = max(1, min(options.seconds, measure_backfill(cluster, records, record_bytes) - 5 - WARM_UP_SECONDS))
-        alone, beside = [], []
+        alone, busy, beside = [], [], []
         for _ in range(options.rounds):
             set_mode(cluster, "disabled")
             cluster.ottla("tables", "delete", TOPIC, "--yes")
             os.sync()
             alone.append(measure_producer(cluster, seconds, "alone"))
+            with busy_core():
+                busy.append(measure_producer(cluster, seconds, "beside a busy core"))
             set_mode(cluster, "value_schema_id_prefix")
             beside.append(measure_producer(cluster, seconds, "during a backfill"))
             if describe(cluster)["rows"] == records:
                 print("the backfill ended before the measurement; raise --megabytes")
-        print(f"a backfill changes the median p99 from {median(alone):.2f} ms by {median(beside) / median(alone) - 1:+.0%}")
+        for situation, rounds in (("alone", alone), ("beside a busy core", busy), ("during a backfill", beside)):
+            change = median(rounds) / median(alone) - 1
+            print(f"median p99 {situation}: {median(rounds):.2f} ms ({min(rounds):.2f} to {max(rounds):.2f}), {change:+.0%}")
 
 
 if __name__ == "__main__":
