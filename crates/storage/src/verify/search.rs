@@ -57,7 +57,8 @@ pub(super) fn next_batch(
         // A record value may itself be a batch, but the bytes after it are not.
         let is_in_order = |next: BatchHeader| next.base_offset >= header.next_offset();
         let is_followed = after == bytes.end || headers.header_at(after)?.is_some_and(is_in_order);
-        if !is_followed || !budget.take(header.size as u64) {
+        let is_delimited = is_followed || is_between_holes(file, invalid..bytes.end, position..after)?;
+        if !is_delimited || !budget.take(header.size as u64) {
             return Ok(false);
         }
         match BatchScanner::new(file, position, after).next_verified() {
@@ -93,6 +94,18 @@ pub(super) fn next_batch(
         }
     }
     Ok(None)
+}
+
+/// Whether `searched` begins with zeroes, and has zeroes on both sides of `batch`. Two damaged journal groups leave such
+/// holes. A batch that is a record's value follows the value's length instead.
+fn is_between_holes(file: &File, searched: Range<u64>, batch: Range<u64>) -> io::Result<bool> {
+    let len = HEADER_LEN as u64;
+    let is_hole = |at| {
+        let mut bytes = [0; HEADER_LEN];
+        read_exact_at(file, &mut bytes, at).map(|()| bytes == [0; HEADER_LEN])
+    };
+    let has_room = searched.start + len <= batch.start && batch.end + len <= searched.end;
+    Ok(has_room && is_hole(searched.start)? && is_hole(batch.start - len)? && is_hole(batch.end)?)
 }
 
 /// Reads invalid bytes for [`is_one_batch`]. Returns none if they are too many to be one batch.

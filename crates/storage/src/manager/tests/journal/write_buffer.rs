@@ -231,7 +231,7 @@ fn the_records_after_a_damaged_group_survive_a_crash_between_replay_and_recovery
 }
 
 #[test]
-fn a_single_batch_between_two_damaged_groups_joins_their_range() {
+fn a_single_batch_between_two_damaged_groups_is_not_damaged() {
     let fixture = with_buffered_record();
     for value in ["between the holes", "the second hole", "after the damage"] {
         assert_eq!(fixture.write(value), 0);
@@ -243,8 +243,8 @@ fn a_single_batch_between_two_damaged_groups_joins_their_range() {
     let id = fixture.ids[0];
     let (_dir, manager, _) = fixture.crash();
     let ranges = manager.get(id).expect("opens").damaged_ranges();
-    let offsets: Vec<_> = ranges.iter().map(|range| (range.start.0, range.end.0)).collect();
-    assert_eq!(offsets, [(2, 5)]);
+    let offsets: Vec<_> = ranges.iter().map(|range| range.start.0..range.end.0).collect();
+    assert_eq!(offsets, [2..3, 4..5]);
 }
 
 #[test]
