@@ -30,7 +30,7 @@ enforces_rust_lints() {
 # The default suites test the development build, with its assertions. The long ones would take many times as long with it.
 # scripts/chaos.sh asks for the same targets, so that cargo reuses this build.
 build_release() {
-  [ -n "$given_binary${release_is_built:-}" ] || cargo build --quiet --locked --release --workspace --bin ottla --bin chaos
+  [ -n "$given_binary${release_is_built:-}" ] || cargo build --quiet --locked --release --workspace --bin ottla --bin chaos || return
   release_is_built=true
 }
 use_release_build() {
@@ -126,14 +126,15 @@ suite_clippy() {
 # This runs in the background, beside the next stage.
 stage=simulator
 
-suite simulator default "glibc nm git python3" "two seeds of the simulator, its C library imports, and that its mutations apply"
+suite simulator default "glibc nm git python3" "three seeds of the simulator, its C library imports, and that its mutations apply"
 suite_simulator() {
   # An optimised build would take longer than the seeds.
   local sim=$target/debug/sim
   [ -n "${binaries_are_built:-}" ] || cargo build --locked "${as_tested[@]}" --bin sim
   scripts/simulator-imports.sh "$sim"
-  # One seed has random faults, and the other has the scripted episodes. Each run takes about 100 s of CPU time.
+  # The seeds have random faults, tiered topics with tables, and the scripted episodes. Each run takes about 100 s of CPU time.
   nice -n 10 "$sim" --seeds 1 --twice
+  nice -n 10 "$sim" --from 8 --seeds 1
   nice -n 10 "$sim" --from 11 --seeds 1
   scripts/mutations.py --check
 }

@@ -190,7 +190,8 @@ run_default_stages() {
 
 run_long_stages() {
   echo "test: building the release binaries"
-  build_release
+  # After a failure, each suite repeats the build and fails.
+  build_release || true
 
   in_background computing at_low_priority compute_and_build
   in_background client-lane run_stage client-lane
