@@ -55,7 +55,7 @@ mod strays;
 pub use background::CleanupBounds;
 pub use deletion_clock::RetentionClock;
 pub use describe::{DirectorySpace, LogDirectory, ReplicaLogDescription};
-pub(crate) use directory::is_in_use;
+pub(crate) use directory::{acquire_lock, is_in_use};
 pub use error::OpenError;
 pub use log_dir_move::LogDirLookup;
 pub use new_logs::LogCreationRequest;

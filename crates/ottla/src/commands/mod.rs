@@ -230,7 +230,7 @@ impl Command {
             Self::Schemas(command) => command.run(),
             Self::Profiles(command) => command.run(),
             Self::DumpLog(command) => command.run(),
-            Self::ReplayJournal(command) => command.run(),
+            Self::ReplayJournal(command) => Ok(command.run()),
             Self::Healthcheck(command) => command.run(),
             Self::Completions(command) => command.run(),
             Self::ManPages(command) => command.run(),

@@ -1,11 +1,14 @@
 //! `ottla replay-journal`: returns a kept journal's records to the partitions of a stopped broker.
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use storage::{KeptJournalReplay, replay_kept_journals};
 
 /// Append the records of a kept journal to a stopped broker's partitions.
-/// The exit code is 1 if some records do not continue their partition.
+/// The exit code is 1 if a partition may still lack some of them.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ReplayJournalArgs {
     /// The partitions' directories, next to the journal's files.
@@ -14,29 +17,47 @@ pub(crate) struct ReplayJournalArgs {
 }
 
 impl ReplayJournalArgs {
-    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(self) -> ExitCode {
         let mut code = ExitCode::SUCCESS;
         for directory in &self.directories {
-            // Its text already names the directory and the cause.
-            let KeptJournalReplay {
-                start,
-                end,
-                unplaced_batches,
-            } = replay_kept_journals(directory).map_err(anyhow::Error::msg)?;
-            let name = directory.display();
-            if start < end {
-                println!("{name}: appended the offsets {start} up to {end}.");
-            } else {
-                println!("{name}: no kept journal has a batch that continues this partition.");
-            }
-            if unplaced_batches > 0 {
+            let is_complete = match replay_kept_journals(directory) {
+                Ok(replay) => report(directory, replay),
+                Err(error) => {
+                    // Its text already names the directory and the cause.
+                    eprintln!("ottla: {error}");
+                    false
+                }
+            };
+            if !is_complete {
                 code = ExitCode::FAILURE;
-                println!(
-                    "{name}: {unplaced_batches} batches do not continue the partition. Put back \
-                     any missing journal files, or read the batches with `ottla dump-log` and produce them again."
-                );
             }
         }
-        Ok(code)
+        code
     }
+}
+
+/// Prints the result, and returns whether the partition now has all its journaled records.
+fn report(directory: &Path, replay: KeptJournalReplay) -> bool {
+    let KeptJournalReplay {
+        start,
+        end,
+        unplaced_batches,
+        mut problems,
+    } = replay;
+    let name = directory.display();
+    if start < end {
+        println!("{name}: appended the offsets {start} up to {end}.");
+    } else {
+        println!("{name}: appended nothing.");
+    }
+    if unplaced_batches > 0 {
+        problems.push(format!(
+            "{unplaced_batches} batches do not continue the partition. Read them with `ottla dump-log`, and produce \
+             them again if you need them."
+        ));
+    }
+    for problem in &problems {
+        eprintln!("ottla: {name}: {problem}");
+    }
+    problems.is_empty()
 }

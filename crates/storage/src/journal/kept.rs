@@ -16,7 +16,7 @@ use crate::{
     StorageError,
     format::{FileKind, MAX_RELATIVE, log_summary::StoredEpochs, partition_metadata, properties},
     fs::disk,
-    manager::is_in_use,
+    manager::{OpenError, acquire_lock},
     verify::{ScanItem, SegmentExpectations, UNBOUNDED, VerifyingScanner},
 };
 
@@ -66,7 +66,7 @@ pub(super) fn mark<'a>(
 }
 
 /// What [`replay_kept_journals`] has done to a log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeptJournalReplay {
     /// The log end offset before the replay.
     pub start: Offset,
@@ -74,6 +74,8 @@ pub struct KeptJournalReplay {
     pub end: Offset,
     /// The number of journaled batches that the log still lacks. It does not reach them, or has other records there.
     pub unplaced_batches: usize,
+    /// Why the journals may have more of the log's records than the replay has found.
+    pub problems: Vec<String>,
 }
 
 /// Appends the batches that continue the log in the partition directory `dir`, from the journals that a startup has kept
@@ -89,19 +91,42 @@ pub fn replay_kept_journals(dir: &Path) -> Result<KeptJournalReplay, StorageErro
             "it is not a partition's directory, such as orders-0 in one of log.dirs",
         ));
     };
-    if is_in_use(log_dir) || !tokens_in(dir)?.is_empty() {
+    // A broker that started during the replay would write to the same positions.
+    let _lock = acquire_lock(log_dir).map_err(|error| match error {
+        OpenError::InUse(_) => reject("the broker is running; stop it normally"),
+        error => reject(&error.to_string()),
+    })?;
+    // A directory that was absent during the startup still has its token.
+    let (journals, tokens) = (file::list_marked(log_dir, KEPT_SUFFIX)?, tokens_in(dir)?);
+    if tokens.iter().any(|token| !journals.contains(&token.journal())) {
         return Err(reject(
-            "the broker is running or has crashed; let it start, and stop it normally",
+            "the broker has crashed; stop the partition's producers, start the broker, and stop it normally",
+        ));
+    }
+    if journals.is_empty() {
+        return Err(reject(
+            "its log directory has no kept journal; `ottla doctor` names the brokers that have one",
         ));
     }
     // The log's entries, in the order of their end offsets.
-    let mut entries = BTreeMap::new();
-    for journal in file::list_marked(log_dir, KEPT_SUFFIX)? {
-        let logs = logs(log_dir, journal);
-        for id in file::list(log_dir)?
-            .into_iter()
-            .filter(|id| id.journal() == journal)
-        {
+    let (mut entries, mut problems) = (BTreeMap::new(), Vec::new());
+    for journal in journals {
+        let mut logs = logs(log_dir, journal);
+        let own_tokens = tokens.iter().filter(|token| token.journal() == journal);
+        logs.extend(own_tokens.map(|&token| (token, log.clone())));
+        let mut files = file::list(log_dir)?;
+        files.retain(|id| id.journal() == journal);
+        let marker = journal.kept_file_name();
+        if files.is_empty() || file::lacks_listed_file(log_dir, journal)? {
+            problems.push(format!(
+                "The journal of {marker} lacks files. Put them back, and repeat the command."
+            ));
+        } else if logs.is_empty() {
+            problems.push(format!(
+                "{marker} does not name the journal's partitions. Read the journal with `ottla dump-log`."
+            ));
+        }
+        for id in files {
             let bytes = file::read(&log_dir.join(id.file_name()))?;
             for entry in format::groups(id, &bytes).flat_map(|group| group.entries) {
                 if logs.get(&entry.header.token) == Some(&log) && !is_stored(dir, &entry) {
@@ -113,7 +138,8 @@ pub fn replay_kept_journals(dir: &Path) -> Result<KeptJournalReplay, StorageErro
     let path = FileKind::Log.path(dir, base);
     let segment = disk::open_for_write(&path)?;
     let mut size = segment.metadata().map_err(StorageError::io("stat", &path))?.len();
-    let mut epoch = StoredEpochs::load(dir)?.verified().epoch_at(Offset(base.0 - 1));
+    let epochs = StoredEpochs::load(dir)?.verified();
+    let mut epoch = epochs.epoch_at(Offset(base.0 - 1));
     let mut scanner = VerifyingScanner::new(&segment, size, SegmentExpectations::ordered(base));
     while let Some(item) = scanner.next_item().map_err(StorageError::io("read", &path))? {
         if let ScanItem::Batch(header, _) = item {
@@ -123,7 +149,7 @@ pub fn replay_kept_journals(dir: &Path) -> Result<KeptJournalReplay, StorageErro
     let start = scanner.next_offset();
     if start == UNBOUNDED {
         return Err(reject(
-            "its last segment has an invalid end; let the broker start, and stop it normally",
+            "its last segment has an invalid end; stop its producers, start the broker, and stop it normally",
         ));
     }
     let (mut end, mut unplaced_batches) = (start, 0);
@@ -142,7 +168,11 @@ pub fn replay_kept_journals(dir: &Path) -> Result<KeptJournalReplay, StorageErro
                 Some(header.leader_epoch),
             );
         } else {
-            unplaced_batches += 1;
+            // The log has had a batch if it has the same leader epoch there. Retention or compaction has removed it since.
+            let stored_epoch = epochs.epoch_at(header.base_offset);
+            let was_stored = header.next_offset() <= start
+                && stored_epoch.is_none_or(|stored| stored == header.leader_epoch);
+            unplaced_batches += usize::from(!was_stored);
         }
     }
     disk::sync_data(&segment, &path)?;
@@ -150,6 +180,7 @@ pub fn replay_kept_journals(dir: &Path) -> Result<KeptJournalReplay, StorageErro
         start,
         end,
         unplaced_batches,
+        problems,
     })
 }
 

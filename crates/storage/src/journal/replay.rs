@@ -313,7 +313,7 @@ fn apply(
         tracing::warn!(
             files = ?survey.paths,
             "keeping a journal that could not be replayed completely; read it with `ottla dump-log`, and remove the \
-             files if no records are missing"
+             files if no records are missing. Otherwise, `ottla replay-journal` appends them"
         );
         report.kept.extend_from_slice(&survey.paths);
     }

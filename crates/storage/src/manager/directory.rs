@@ -636,7 +636,8 @@ pub(crate) fn is_in_use(dir: &Path) -> bool {
     })
 }
 
-fn acquire_lock(dir: &Path) -> Result<File, OpenError> {
+/// Locks the log directory against brokers and commands, until the file is closed.
+pub(crate) fn acquire_lock(dir: &Path) -> Result<File, OpenError> {
     let path = dir.join(LOCK_FILE);
     let file = File::options()
         .create(true)

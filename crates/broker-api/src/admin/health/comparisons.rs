@@ -86,7 +86,8 @@ impl Situation {
                     "The last records of {which} may have been lost on {brokers}, and no other replica is known to have them."
                 ),
                 "The broker's log names the missing files or offsets. If you have the files, stop the broker and put them \
-                 back before clients write again. That does not restore records that are only in a kept journal. This warning ends when the broker restarts.",
+                 back before clients write again. If those are journal files, then run `ottla replay-journal` on the partitions' directories. \
+                 This warning ends when the broker restarts.",
             ),
         }
     }

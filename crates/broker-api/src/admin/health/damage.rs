@@ -105,7 +105,7 @@ fn kept_journal(broker: &BrokerIntegrity) -> HealthProblem {
             broker.broker_id
         ),
         "The files may hold acknowledged records. Read them with `ottla dump-log FILE`, and remove them if no records are missing. \
-         No later start replays them. To get missing records back, stop the broker, put back any missing journal files, and run \
-         `ottla replay-journal PARTITION_DIRECTORY`.",
+         No later start replays them. To get missing records back, stop the brokers of all the partition's replicas, put back any \
+         missing files, and run `ottla replay-journal PARTITION_DIRECTORY` on each.",
     )
 }

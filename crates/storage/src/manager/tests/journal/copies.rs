@@ -106,6 +106,7 @@ fn an_operator_replays_a_kept_journal() {
     let (dir, id, home) = with_kept_journal(|_| ());
     let replay = || {
         let replay = replay_kept_journals(&home).expect("replays");
+        assert_eq!(replay.problems, [""; 0]);
         (replay.start.0, replay.end.0, replay.unplaced_batches)
     };
     assert_eq!((replay(), replay()), ((1, 2, 0), (2, 2, 0)));
@@ -117,6 +118,53 @@ fn an_operator_replays_a_kept_journal() {
         .expect("reads");
     assert!(String::from_utf8_lossy(&read.bytes).contains("second"));
     assert!(log.last_epoch() < Some(LeaderEpoch(9)));
+}
+
+#[test]
+fn a_replay_says_what_it_could_not_read() {
+    let (dir, _, home) = with_kept_journal(|_| ());
+    let problems = || replay_kept_journals(&home).expect("replays").problems.concat();
+    let (mut journal, marker) = (save(dir.path(), JOURNAL), save(dir.path(), ".journal-kept"));
+    journal.retain(|file| !marker.contains(file));
+    remove(&journal);
+    assert!(problems().contains("lacks files"));
+    put_back(&journal);
+    fs::write(&marker[0].0, "").expect("empties");
+    assert!(problems().contains("does not name"));
+    remove(&marker);
+    let error = replay_kept_journals(&home).expect_err("no journal is kept");
+    assert!(error.to_string().contains("no kept journal"), "{error}");
+}
+
+#[test]
+fn a_partition_that_is_put_back_is_replayed_before_the_next_start() {
+    let fixture = after_power_loss();
+    let (id, home) = (fixture.ids[0], fixture.logs[0].dir());
+    let elsewhere = tempfile::tempdir().expect("a folder");
+    let saved = elsewhere.path().join("saved");
+    fs::rename(&home, &saved).expect("moves");
+    let (dir, manager, _) = fixture.crash();
+    manager.close(None);
+    drop(manager);
+    fs::rename(&saved, &home).expect("moves");
+    let replay = replay_kept_journals(&home).expect("replays");
+    assert_eq!((replay.start, replay.end), (Offset(1), Offset(2)));
+    let log = open(dir.path()).0.get(id).expect("opens");
+    assert_eq!(log.log_end_offset(), Offset(2));
+}
+
+#[test]
+fn records_that_were_deleted_since_are_not_missing() {
+    let fixture = after_power_loss();
+    let (id, home) = (fixture.ids[0], fixture.logs[0].dir());
+    fs::remove_dir_all(fixture.logs[1].dir()).expect("removes");
+    let (_dir, manager, _) = fixture.crash();
+    let log = manager.get(id).expect("opens");
+    log.truncate_fully_and_start_at(Offset(2)).expect("deletes");
+    manager.close(None);
+    drop((log, manager));
+    let replay = replay_kept_journals(&home).expect("replays");
+    assert_eq!((replay.end, replay.unplaced_batches), (Offset(2), 0));
 }
 
 #[test]
