@@ -10,7 +10,7 @@ use protocol::{Offset, batch::BatchIterator};
 use super::{
     file,
     format::{self, Entry, JournalId, JournalToken, KEPT_SUFFIX},
-    replay::tokens_in,
+    replay::{current_tokens, lacks_groups},
 };
 use crate::{
     StorageError,
@@ -78,15 +78,58 @@ pub struct KeptJournalReplay {
     pub problems: Vec<String>,
 }
 
+/// What the kept journals have for one log.
+#[derive(Default)]
+struct Findings {
+    /// The batches that the segments lack, in the order of their entries' end offsets.
+    entries: BTreeMap<(Offset, JournalToken), Vec<u8>>,
+    problems: Vec<String>,
+}
+
+impl Findings {
+    /// Adds a journal's entries for the log with this directory and identity. `logs` are the identities of the known tokens.
+    fn read(
+        &mut self,
+        log_dir: &Path,
+        journal: JournalId,
+        logs: &BTreeMap<JournalToken, String>,
+        (dir, log): (&Path, &str),
+    ) -> Result<(), StorageError> {
+        let (mut files, mut has_unknown_token) = (file::list(log_dir)?, false);
+        files.retain(|id| id.journal() == journal);
+        for &id in &files {
+            let bytes = file::read(&log_dir.join(id.file_name()))?;
+            for entry in format::groups(id, &bytes).flat_map(|group| group.entries) {
+                let (end, token) = (entry.header.end, entry.header.token);
+                has_unknown_token |= !logs.contains_key(&token);
+                if logs.get(&token).is_some_and(|known| known == log) && !is_stored(dir, &entry) {
+                    self.entries.insert((end, token), entry.batches.to_vec());
+                }
+            }
+        }
+        let problem = if files.is_empty() || file::lacks_listed_file(log_dir, journal)? {
+            "lacks files. Put them back and repeat the command, or remove this marker if you have removed them on purpose"
+        } else if lacks_groups(log_dir, journal, &files)? {
+            "is damaged, so it may have lost records of this partition. Compare the partition with your producers' records"
+        } else if has_unknown_token && !logs.values().any(|known| known == log) {
+            "has records whose partition is unknown. Read them with `ottla dump-log`"
+        } else {
+            return Ok(());
+        };
+        self.problems
+            .push(format!("The journal of {} {problem}.", journal.kept_file_name()));
+        Ok(())
+    }
+}
+
 /// Appends the batches that continue the log in the partition directory `dir`, from the journals that a startup has kept
 /// beside it. It changes no existing byte, so it can be repeated. The next startup verifies and indexes the batches. Fails if a
 /// broker uses the directory.
 pub fn replay_kept_journals(dir: &Path) -> Result<KeptJournalReplay, StorageError> {
     let dir = &dir.canonicalize().map_err(StorageError::io("find", dir))?;
     let reject = |reason: &str| StorageError::io("replay a journal into", dir)(io::Error::other(reason));
-    let (Some(log_dir), Some(log), Some(base)) =
-        (dir.parent(), identity(dir), FileKind::Log.list(dir)?.pop())
-    else {
+    let segments = FileKind::Log.list(dir)?;
+    let (Some(log_dir), Some(log), Some(&base)) = (dir.parent(), identity(dir), segments.last()) else {
         return Err(reject(
             "it is not a partition's directory, such as orders-0 in one of log.dirs",
         ));
@@ -97,7 +140,7 @@ pub fn replay_kept_journals(dir: &Path) -> Result<KeptJournalReplay, StorageErro
         error => reject(&error.to_string()),
     })?;
     // A directory that was absent during the startup still has its token.
-    let (journals, tokens) = (file::list_marked(log_dir, KEPT_SUFFIX)?, tokens_in(dir)?);
+    let (journals, tokens) = (file::list_marked(log_dir, KEPT_SUFFIX)?, current_tokens(dir)?);
     if tokens.iter().any(|token| !journals.contains(&token.journal())) {
         return Err(reject(
             "the broker has crashed; stop the partition's producers, start the broker, and stop it normally",
@@ -108,43 +151,32 @@ pub fn replay_kept_journals(dir: &Path) -> Result<KeptJournalReplay, StorageErro
             "its log directory has no kept journal; `ottla doctor` names the brokers that have one",
         ));
     }
-    // The log's entries, in the order of their end offsets.
-    let (mut entries, mut problems) = (BTreeMap::new(), Vec::new());
+    let mut found = Findings::default();
     for journal in journals {
         let mut logs = logs(log_dir, journal);
         let own_tokens = tokens.iter().filter(|token| token.journal() == journal);
         logs.extend(own_tokens.map(|&token| (token, log.clone())));
-        let mut files = file::list(log_dir)?;
-        files.retain(|id| id.journal() == journal);
-        let marker = journal.kept_file_name();
-        if files.is_empty() || file::lacks_listed_file(log_dir, journal)? {
-            problems.push(format!(
-                "The journal of {marker} lacks files. Put them back, and repeat the command."
-            ));
-        } else if logs.is_empty() {
-            problems.push(format!(
-                "{marker} does not name the journal's partitions. Read the journal with `ottla dump-log`."
-            ));
-        }
-        for id in files {
-            let bytes = file::read(&log_dir.join(id.file_name()))?;
-            for entry in format::groups(id, &bytes).flat_map(|group| group.entries) {
-                if logs.get(&entry.header.token) == Some(&log) && !is_stored(dir, &entry) {
-                    entries.insert((entry.header.end, entry.header.token), entry.batches.to_vec());
-                }
-            }
-        }
+        found.read(log_dir, journal, &logs, (dir, &log))?;
     }
+    let Findings {
+        entries,
+        mut problems,
+    } = found;
     let path = FileKind::Log.path(dir, base);
     let segment = disk::open_for_write(&path)?;
     let mut size = segment.metadata().map_err(StorageError::io("stat", &path))?.len();
     let epochs = StoredEpochs::load(dir)?.verified();
     let mut epoch = epochs.epoch_at(Offset(base.0 - 1));
     let mut scanner = VerifyingScanner::new(&segment, size, SegmentExpectations::ordered(base));
+    let mut is_damaged = false;
     while let Some(item) = scanner.next_item().map_err(StorageError::io("read", &path))? {
-        if let ScanItem::Batch(header, _) = item {
-            epoch = Some(header.leader_epoch);
+        match item {
+            ScanItem::Batch(header, _) => epoch = Some(header.leader_epoch),
+            ScanItem::Damage(_) => is_damaged = true,
         }
+    }
+    if is_damaged {
+        problems.push("The last segment is damaged, and a replay overwrites nothing. `ottla dump-log` names the offsets.".to_owned());
     }
     let start = scanner.next_offset();
     if start == UNBOUNDED {
@@ -169,9 +201,10 @@ pub fn replay_kept_journals(dir: &Path) -> Result<KeptJournalReplay, StorageErro
             );
         } else {
             // The log has had a batch if it has the same leader epoch there. Retention or compaction has removed it since.
-            let stored_epoch = epochs.epoch_at(header.base_offset);
-            let was_stored = header.next_offset() <= start
-                && stored_epoch.is_none_or(|stored| stored == header.leader_epoch);
+            let was_stored = match epochs.epoch_at(header.base_offset) {
+                Some(stored) => stored == header.leader_epoch && header.next_offset() <= start,
+                None => header.next_offset() <= segments[0],
+            };
             unplaced_batches += usize::from(!was_stored);
         }
     }

@@ -370,6 +370,22 @@ pub(crate) fn remove_leftovers(dir: &Path, logs: impl Iterator<Item = PathBuf>) 
     .map(drop)
 }
 
+/// The tokens whose entries belong to a log. One that was copied from another topic's directory does not count.
+pub(super) fn current_tokens(log: &Path) -> Result<Vec<JournalToken>, StorageError> {
+    let current = memberships(log)?.into_iter().filter(|member| !member.is_stale);
+    Ok(current.map(|member| member.token).collect())
+}
+
+/// Whether one of the groups that a journal needs is damaged or missing in its `files`.
+pub(super) fn lacks_groups(
+    dir: &Path,
+    journal: JournalId,
+    files: &[JournalFileId],
+) -> Result<bool, StorageError> {
+    let paths: Vec<_> = files.iter().map(|file| dir.join(file.file_name())).collect();
+    Ok(scan(files, &paths, SequenceFile::new(dir, journal).read())?.missing_groups > 0)
+}
+
 fn memberships(log: &Path) -> Result<Vec<Member>, StorageError> {
     let (files, owner) = (tokens_in(log)?, owner::load(log));
     let tokens: BTreeSet<_> = files

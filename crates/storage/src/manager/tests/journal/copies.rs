@@ -129,8 +129,17 @@ fn a_replay_says_what_it_could_not_read() {
     remove(&journal);
     assert!(problems().contains("lacks files"));
     put_back(&journal);
+    for (path, bytes) in &journal {
+        if let Some(at) = bytes.windows(6).position(|window| window == b"second") {
+            let mut flipped = bytes.clone();
+            flipped[at] ^= 1;
+            fs::write(path, flipped).expect("damages");
+        }
+    }
+    assert!(problems().contains("is damaged"), "{}", problems());
+    put_back(&journal);
     fs::write(&marker[0].0, "").expect("empties");
-    assert!(problems().contains("does not name"));
+    assert!(problems().contains("partition is unknown"));
     remove(&marker);
     let error = replay_kept_journals(&home).expect_err("no journal is kept");
     assert!(error.to_string().contains("no kept journal"), "{error}");
@@ -151,6 +160,21 @@ fn a_partition_that_is_put_back_is_replayed_before_the_next_start() {
     assert_eq!((replay.start, replay.end), (Offset(1), Offset(2)));
     let log = open(dir.path()).0.get(id).expect("opens");
     assert_eq!(log.log_end_offset(), Offset(2));
+}
+
+#[test]
+fn a_token_from_another_topic_gets_no_records_from_a_kept_journal() {
+    let fixture = after_power_loss();
+    let home = fixture.logs[0].dir();
+    let elsewhere = tempfile::tempdir().expect("a folder");
+    let saved = elsewhere.path().join("saved");
+    fs::rename(&home, &saved).expect("moves");
+    let (_dir, manager, _) = fixture.crash();
+    manager.close(None);
+    drop(manager);
+    fs::rename(&saved, &home).expect("moves");
+    partition_metadata::store(&home, TopicId::random()).expect("stores");
+    assert_eq!(replay_kept_journals(&home).expect("replays").end, Offset(1));
 }
 
 #[test]
