@@ -5,6 +5,7 @@ use std::{
     process::ExitCode,
 };
 
+use cli::printable::{eprint_line, print_line};
 use storage::{KeptJournalReplay, replay_kept_journals};
 
 /// Append the records of a kept journal to a stopped broker's partitions.
@@ -24,7 +25,7 @@ impl ReplayJournalArgs {
                 Ok(replay) => report(directory, replay),
                 Err(error) => {
                     // Its text already names the directory and the cause.
-                    eprintln!("ottla: {error}");
+                    eprint_line!("ottla: {error}");
                     false
                 }
             };
@@ -46,9 +47,9 @@ fn report(directory: &Path, replay: KeptJournalReplay) -> bool {
     } = replay;
     let name = directory.display();
     if start < end {
-        println!("{name}: appended the offsets {start} up to {end}.");
+        print_line!("{name}: appended the offsets {start} up to {end}.");
     } else {
-        println!("{name}: appended nothing.");
+        print_line!("{name}: appended nothing.");
     }
     if unplaced_batches > 0 {
         problems.push(format!(
@@ -57,7 +58,7 @@ fn report(directory: &Path, replay: KeptJournalReplay) -> bool {
         ));
     }
     for problem in &problems {
-        eprintln!("ottla: {name}: {problem}");
+        eprint_line!("ottla: {name}: {problem}");
     }
     problems.is_empty()
 }

@@ -86,7 +86,7 @@ impl Situation {
                     "The last records of {which} may have been lost on {brokers}, and no other replica is known to have them."
                 ),
                 "The broker's log names the missing files or offsets. If you have the files, stop the broker and put them \
-                 back before clients write again. If those are journal files, then run `ottla replay-journal` on the partitions' directories. \
+                 back before clients write again. If those are journal files, then run `ottla replay-journal DIRECTORY` for each partition. \
                  This warning ends when the broker restarts.",
             ),
         }
