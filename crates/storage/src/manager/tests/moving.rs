@@ -438,7 +438,7 @@ fn an_unpaired_future_log_is_kept_and_not_replaced_by_an_empty_log() {
     ground
         .manager
         .mark_stray(ground.partition, StrayReason::Damaged)
-        .expect("nobody counts on it");
+        .expect("the replica becomes a stray");
     ground.manager.remove_due(Instant::now());
     let kept = ground.dir.path().join("b");
     assert_eq!((ground.futures(), ending_with(&kept, "-stray")), (0, 1));

@@ -455,7 +455,7 @@ fn a_missing_partition_is_not_replaced_by_an_empty_one_while_needed() {
             .expect_err("still missed");
         manager
             .mark_stray(partition, StrayReason::Damaged)
-            .expect("nobody counts on it any more");
+            .expect("the replica becomes a stray");
         assert_eq!(
             create(&manager, partition, "orders").log_end_offset(),
             Offset::ZERO
@@ -594,7 +594,7 @@ fn a_partition_with_an_unreadable_topic_id_stays_in_place() {
     assert!(dir.path().join("orders-0").exists());
     manager
         .mark_stray(partition, StrayReason::Damaged)
-        .expect("nobody counts on it");
+        .expect("the replica becomes a stray");
     create().expect("recreated");
     assert_eq!(ending_with(dir.path(), "-stray"), 1);
 }
