@@ -1,4 +1,4 @@
-//! Checks that a cluster whose nodes have all returned needs no operator: no stray is left, and `ottla doctor` exits 0.
+//! Checks that a cluster whose nodes have all returned needs no operator: no stray is left, and `ottla doctor` finds no problem.
 
 use std::{
     fs,

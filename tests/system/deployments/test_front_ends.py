@@ -191,7 +191,7 @@ class OwnClusters(unittest.TestCase):
                 (102, "delay_enter=3200ms", "has waited .* for a write to its disk"),
                 (103, "error=EIO", "cannot write to .* Input/output error"),
             ):
-                wait_for("a healthy cluster", lambda: doctor().returncode == 0)
+                wait_for("a healthy cluster", lambda: cluster.is_healthy("--before-restart"))
                 pid = cluster.processes[node].pid
                 fault = ["strace", "-f", "-qq", "-o", os.devnull, "--trace=fsync", f"--inject=fsync:{effect}", "-p", str(pid)]
                 with subprocess.Popen(fault) as strace:

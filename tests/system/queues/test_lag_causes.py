@@ -97,10 +97,10 @@ def check(cluster: Cluster) -> None:
         return {row["group"]: row["cause"] for row in cluster.rows("groups", "lag")}
 
     assert poll(lambda: causes() == expected, TIMEOUT), causes()
-    table, report = ottla(cluster, "groups lag"), ottla(cluster, "doctor")
+    table, report = ottla(cluster, "groups lag"), ottla(cluster, "doctor", check=False)
     print(table, report, sep="\n")
     assert "orders-1 has stayed at offset 7" in table and "client billing-1 on " in table
-    assert "Group billing is" in report
+    assert "Group billing is" in report and cluster.is_healthy()
 
 
 def test_each_cause_of_lag_is_named() -> None:

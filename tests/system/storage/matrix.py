@@ -187,7 +187,7 @@ class RoundRunner:
         if not poll(lambda: not self.unrepaired_topics(), timeout):
             doctor = self.cluster.ottla("doctor", check=False)
             for topic in self.unrepaired_topics():
-                named = f"{topic}-0" in doctor.stdout or (self.plan.scope != "replica" and doctor.returncode != 0)
+                named = f"{topic}-0" in doctor.stdout or (self.plan.scope != "replica" and not self.cluster.is_healthy())
                 self.record({topic: ("reported" if named else "unnoticed", "the replica is incomplete or out of sync")})
             self.workload.topics = [topic for topic in self.workload.topics if topic not in self.failures]
         # Without one healthy peer, the damaged node serves every partition or is needed for the quorum.

@@ -17,7 +17,7 @@ def strays(cluster):
 
 
 def wait_until_healthy(cluster):
-    wait_for("doctor to find no problem", lambda: cluster.ottla("doctor", check=False).returncode == 0)
+    wait_for("doctor to find no problem", cluster.is_healthy)
 
 
 class OrdinaryFaultsTest(unittest.TestCase):
@@ -67,7 +67,7 @@ class OrdinaryFaultsTest(unittest.TestCase):
             cluster.start(1)
             cluster.wait_for_state("orders", isr=[1, 2])
             wait_until_healthy(cluster)
-            self.assertIn("Broker 1 truncated records", cluster.ottla("doctor").stdout)
+            self.assertIn("Broker 1 truncated records", cluster.ottla("doctor", check=False).stdout)
             cluster.ottla("configs", "alter", "--cluster", "--set", f"ottla.disk.reserve.bytes={1 << 60}")
             wait_for("the removal of the copy", lambda: not strays(cluster))
 

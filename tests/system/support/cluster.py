@@ -128,6 +128,11 @@ class Cluster(Launcher):
         """The rows of a command's table, whatever its exit code."""
         return json.loads(self.ottla(*arguments, "--output", "json", check=False).stdout or "[]")
 
+    def is_healthy(self, *options: str) -> bool:
+        """Whether `ottla doctor` runs every check and finds no problem. Low free space depends on the machine, and is ignored."""
+        report = json.loads(self.ottla("doctor", "--json", *options, check=False).stdout)
+        return not report["unchecked"] and all(found["problem"].endswith("% free.") for found in report["findings"])
+
     def request(self, broker, request):
         """Sends a request of kafka-python. Returns None if there is no such broker or no response."""
         if not self.is_running(broker):

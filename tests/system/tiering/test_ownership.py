@@ -116,7 +116,7 @@ class Clones(OwnershipTest):
         cluster = self.rebooted()
         self.assertEqual(cluster.ottla("topics", "delete", "--purge", "orders").stderr, "")
         wait_for("the purge", lambda: not self.objects("segment"))
-        wait_for("a healthy cluster", lambda: cluster.ottla("doctor", "--interval", 1, check=False).returncode == 0)
+        wait_for("a healthy cluster", lambda: cluster.is_healthy("--interval=1"))
 
     @pytest.mark.slow
     def test_manifests_do_not_list_all_earlier_ones_until_the_claim(self):

@@ -199,9 +199,15 @@ impl Cluster {
         )?)?)
     }
 
-    /// Fails with the report unless `ottla doctor` finds no problem.
+    /// Fails with the report if `ottla doctor` finds a problem, or cannot run a check.
     pub(crate) fn doctor(&self) -> anyhow::Result<()> {
-        ottla(&self.binary, &["doctor", "--bootstrap-server", &self.bootstrap]).map(drop)
+        let output = Command::new(&self.binary)
+            .args(["doctor", "--json", "--bootstrap-server", &self.bootstrap])
+            .output()?;
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout)
+            .with_context(|| format!("ottla doctor printed no report: {output:?}"))?;
+        ensure!(is_healthy(&report), "ottla doctor reports {report:#}");
+        Ok(())
     }
 
     /// Retries a command that creates a topic until it succeeds. On a busy machine a broker may be fenced for a while,
@@ -369,6 +375,19 @@ fn ottla(binary: &Path, arguments: &[&str]) -> anyhow::Result<String> {
         String::from_utf8_lossy(&output.stderr).trim()
     );
     String::from_utf8(output.stdout).context("ottla printed something that is no text")
+}
+
+/// Ignores low free space, which depends on the machine that runs the test. A disk that rejects writes still counts.
+fn is_healthy(report: &serde_json::Value) -> bool {
+    let is_low_space = |found: &serde_json::Value| {
+        found["problem"]
+            .as_str()
+            .is_some_and(|problem| problem.ends_with("% free."))
+    };
+    report["unchecked"].as_array().is_some_and(Vec::is_empty)
+        && report["findings"]
+            .as_array()
+            .is_some_and(|findings| findings.iter().all(is_low_space))
 }
 
 /// Formats voters for `controller.quorum.voters`.
