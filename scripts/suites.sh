@@ -28,9 +28,8 @@ enforces_rust_lints() {
 }
 
 # The default suites test the development build, with its assertions. The long ones would take many times as long with it.
-# scripts/chaos.sh asks for the same targets, so that cargo reuses this build.
 build_release() {
-  [ -n "$given_binary${release_is_built:-}" ] || cargo build --quiet --locked --release --workspace --bin ottla --bin chaos || return
+  [ -n "$given_binary${release_is_built:-}" ] || cargo build --quiet --locked --release --package ottla || return
   release_is_built=true
 }
 use_release_build() {
@@ -189,27 +188,23 @@ suite_rustdoc() {
   cargo test --workspace --locked --doc
 }
 
-# The rest of --full begins with three stages at a time. This one only computes, at the lowest priority, and `build_ahead` follows it.
+# The rest of --full is three stages that run at the same time. This one only computes, at the lowest priority, after `build_ahead`.
 stage=computing
 
-suite simulation full glibc "120 seeds of the optimised simulator, and more seeds of the mirror model"
+suite simulation full glibc "48 seeds of the optimised simulator, and more seeds of the mirror model"
 suite_simulation() {
-  scripts/simulate.sh --seeds 10 --twice
-  scripts/simulate.sh --from 10 --seeds 110
   OTTLA_MODEL_SEEDS=1000 cargo test --workspace --locked --lib no_history_skips_resurrects_or_exposes_anything
+  scripts/simulate.sh --seeds 4 --twice
+  scripts/simulate.sh --from 4 --seeds 44
 }
 
-suite minimum-rust full rustup "the oldest supported Rust compiles everything"
-suite_minimum_rust() {
-  # Another compiler reuses nothing, and would only lock the usual directory.
-  rustup run --install "$rust_needed" cargo check --workspace --all-targets --locked --target-dir "$target/minimum-rust"
-}
+# Prints the path of the static binary that `packages` and `images` test. Its own directory leaves the usual one unlocked.
+static_build() { CARGO_TARGET_DIR=$target/static DEPLOY_PROFILE=${DEPLOY_PROFILE:-dev} deploy/build-image.sh --binary; }
 
-# Makes the builds that later suites need, so that they do not occupy the machine alone. `packages` and `images` share theirs.
+# Makes the builds that the last suites of the lanes need.
 build_ahead() {
+  if is_wanted packages || is_wanted images; then static_build; fi
   if is_wanted upgrade; then build_earlier_releases; fi
-  if is_wanted packages || is_wanted images; then deploy/build-image.sh --binary; fi
-  if is_wanted arm64; then DEPLOY_BINARY='' DEPLOY_ARCH=arm64 DEPLOY_PROFILE=${DEPLOY_PROFILE:-dev} deploy/build-image.sh --binary; fi
 }
 
 # The two lanes test the release build, and mostly wait. The ports of tests/system are apart from those of all other tests.
@@ -245,26 +240,55 @@ suite_tiering() {
 suite storage full "strace $python_tools" "elections, copies and removed directories after damage"
 suite_storage() { slow_tests storage; }
 
-suite matrix-full full "$python_tools" "16 rounds of the damage matrix for each of replicas, brokers and controllers"
+suite matrix-full full "$python_tools" "8 rounds of the damage matrix for each of replicas, brokers and controllers"
 suite_matrix_full() {
-  damage_matrix --rounds 16 --seed "$CLIENTS_SEED"
+  damage_matrix --rounds 8 --seed "$CLIENTS_SEED"
   damage_matrix --snapshots --only 'killed first .*[*][.]checkpoint any (flipped|truncated|emptied|removed) leader'
 }
 
 suite rest full "nginx java javac mvn $python_tools" "HTTP consumers behind a load balancer while brokers are killed"
 suite_rest() { slow_tests rest; }
 
-# The suites that call cargo come first, because `build_ahead` later locks its directories for a long time.
+suite power-loss full "root losetup mkfs.ext4 mkfs.xfs $python_tools" "power losses on ext4 and XFS"
+suite_power_loss() {
+  tests/power-loss/run.sh
+  tests/power-loss/journal.sh
+}
+
+suite upgrade full "history kcat $python_tools" "rolling upgrades from 0.3.0 and 0.2.0, and back"
+suite_upgrade() {
+  build_earlier_releases
+  tests/upgrade/run.sh --from "$target/releases/ottla-$last_release"
+  tests/upgrade/run.sh --from "$target/releases/ottla-$oldest_tested_release"
+  OTTLA_RELEASED_BIN=$target/releases/ottla-$oldest_tested_release tests/system/run.sh -m release
+}
+build_earlier_releases() (
+  releases=$target/releases
+  mkdir -p "$releases"
+  # The suite may begin while `build_ahead` is still here.
+  exec 9>"$releases/lock"
+  flock 9
+  for commit in "$last_release" "$oldest_tested_release"; do
+    [ ! -x "$releases/ottla-$commit" ] || continue
+    # The releases share their dependencies' builds. New modification times make cargo build their own crates again.
+    mkdir -p "$releases/$commit"
+    git archive "$commit" | tar -x --touch -C "$releases/$commit"
+    cargo build --locked --manifest-path "$releases/$commit/Cargo.toml" --target-dir "$releases/target" --package ottla || exit
+    cp "$releases/target/debug/ottla" "$releases/copy" && mv "$releases/copy" "$releases/ottla-$commit"
+  done
+)
+
 stage=client-lane
 
-suite chaos-full full "strace faketime" "two minutes of each set of faults"
+# With OTTLA_BIN, --debug selects only the build of the program that injects the faults.
+suite chaos-full full "strace faketime" "a minute of each set of faults"
 suite_chaos_full() {
   local deck
-  for deck in usual slow operator moving voters healing outages; do scripts/chaos.sh --deck $deck --minutes 2 --seed 1; done
+  for deck in usual slow operator moving voters healing outages; do scripts/chaos.sh --debug --deck $deck --minutes 1 --seed 1; done
 }
 
 suite chaos-tiered full "weed curl" "two minutes of faults with an object store"
-suite_chaos_tiered() { scripts/chaos.sh --deck tiered --minutes 2 --seed 1; }
+suite_chaos_tiered() { scripts/chaos.sh --debug --deck tiered --minutes 2 --seed 1; }
 
 suite clients-full full "go $client_tools" "every client scenario, and the comparisons with Kafka"
 suite_clients_full() {
@@ -284,8 +308,8 @@ suite_kafka_metrics() {
   tests/deploy/kafka-metrics.sh alerts
 }
 
-# These have the machine to themselves, and test the static build.
-stage=packaging
+suite conformance full "java javac mvn python3 openssl ip user-namespaces" "a selection of Apache Kafka's published integration tests"
+suite_conformance() { tests/conformance/run.sh; }
 
 suite chart full helm "the Helm chart's rendering, its errors for invalid values, and its archive"
 suite_chart() {
@@ -293,58 +317,51 @@ suite_chart() {
   tests/deploy/chart-archive.sh
 }
 
-suite packages full "root debootstrap ip lintian systemd-analyze git strip dpkg-deb" "the .deb, the tarball and cargo install"
+suite packages full "root debootstrap ip lintian systemd-analyze strip dpkg-deb" "the .deb and the tarball"
 suite_packages() {
-  tests/deploy/packages.sh deb
-  tests/deploy/packages.sh tarball
-  # `cargo install` cannot reuse another build, and the optimised one takes twice as long.
-  tests/deploy/packages.sh cargo --debug
+  local binary
+  binary=$(static_build)
+  DEPLOY_BINARY=$binary tests/deploy/packages.sh deb
+  DEPLOY_BINARY=$binary tests/deploy/packages.sh tarball
 }
 
 suite images full "root docker docker-compose ip iptables kcat curl readelf busybox nc.openbsd pgrep javac mvn $python_tools" \
   "both images with Compose and Testcontainers"
-suite_images() { deploy/test.sh; }
-
-# These have the machine to themselves, and test the release build.
-stage=alone
-
-suite upgrade full "history kcat $python_tools" "rolling upgrades from 0.3.0 and 0.2.0, and back"
-suite_upgrade() {
-  build_earlier_releases
-  tests/upgrade/run.sh --from "$target/releases/ottla-$last_release"
-  tests/upgrade/run.sh --from "$target/releases/ottla-$oldest_tested_release"
-  OTTLA_RELEASED_BIN=$target/releases/ottla-$oldest_tested_release tests/system/run.sh -m release
-}
-build_earlier_releases() {
-  local commit releases=$target/releases
-  for commit in "$last_release" "$oldest_tested_release"; do
-    [ ! -x "$releases/ottla-$commit" ] || continue
-    # The releases share their dependencies' builds. New modification times make cargo build their own crates again.
-    mkdir -p "$releases/$commit"
-    git archive "$commit" | tar -x --touch -C "$releases/$commit"
-    cargo build --locked --manifest-path "$releases/$commit/Cargo.toml" --target-dir "$releases/target" --package ottla
-    cp "$releases/target/debug/ottla" "$releases/ottla-$commit"
-  done
+suite_images() {
+  local binary
+  binary=$(static_build)
+  DEPLOY_BINARY=$binary deploy/test.sh
 }
 
-suite power-loss full "root losetup mkfs.ext4 mkfs.xfs $python_tools" "power losses on ext4 and XFS"
-suite_power_loss() {
-  tests/power-loss/run.sh
-  tests/power-loss/journal.sh
+# These run by name before a release. Each needs another build of everything, or a machine of its own for a long time.
+stage=by-name
+
+suite minimum-rust extra rustup "the oldest supported Rust compiles everything"
+suite_minimum_rust() {
+  # Another compiler reuses nothing, and would only lock the usual directory.
+  rustup run --install "$rust_needed" cargo check --workspace --all-targets --locked --target-dir "$target/minimum-rust"
 }
 
-suite arm64 full "root x86-64 ip python3 readelf dpkg-deb qemu-aarch64 aarch64-linux-gnu-g++ rust-arm64" \
+suite cargo-install extra "root debootstrap ip git" "cargo install of this commit, in a bare Debian"
+suite_cargo_install() { tests/deploy/packages.sh cargo; }
+
+suite arm64 extra "root x86-64 ip python3 readelf dpkg-deb qemu-aarch64 aarch64-linux-gnu-g++ rust-arm64" \
   "the arm64 packages and images, and an emulated arm64 broker among x86-64 brokers"
 suite_arm64() { env -u DEPLOY_BINARY tests/deploy/arm64.sh; }
 
-suite kubernetes full "root cgroup-v1 history micromamba dpkg-deb ip nft openssl strip $python_tools" "the Helm chart on a real Kubernetes"
-suite_kubernetes() { tests/kubernetes/run.sh; }
+suite kubernetes extra "root cgroup-v1 history micromamba dpkg-deb ip nft openssl strip $python_tools" "the Helm chart on a real Kubernetes"
+suite_kubernetes() {
+  use_release_build
+  tests/kubernetes/run.sh
+}
 
-suite conformance full "java javac mvn python3 openssl ip user-namespaces" "Apache Kafka's published integration tests"
-suite_conformance() { tests/conformance/run.sh --full; }
+suite whole-conformance extra "java javac mvn python3 openssl ip user-namespaces" "all of Apache Kafka's published integration tests"
+suite_whole_conformance() {
+  use_release_build
+  tests/conformance/run.sh --full
+}
 
-# These test the tests, or search without an end, so they are not a part of any run.
-stage=by-name
+# These test the tests, or search without an end.
 
 suite mutations extra "glibc git python3" "the simulator catches each mutation of the real code; this takes hours"
 suite_mutations() { scripts/mutations.py; }

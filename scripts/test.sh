@@ -21,7 +21,7 @@ for argument in "$@"; do
     --full) full=true ;;
     --strict) strict=true ;;
     --list)
-      for name in "${suites[@]}"; do printf '%-16s %-8s %s\n' "$name" "${suite_set[$name]}" "${suite_description[$name]}"; done
+      for name in "${suites[@]}"; do printf '%-17s %-8s %s\n' "$name" "${suite_set[$name]}" "${suite_description[$name]}"; done
       exit
       ;;
     -* | "") sed -n '2,10s/^# \{0,1\}//p' scripts/test.sh >&2 && exit 2 ;;
@@ -116,7 +116,7 @@ run_suite() {
   (
     set -e
     trap end_jobs EXIT
-    case ${suite_stage[$1]} in *-lane | alone) use_release_build ;; esac
+    case ${suite_stage[$1]} in *-lane) use_release_build ;; esac
     "suite_${1//-/_}"
   ) > >(tee "$work/$1.output") 2>&1
   [ $? -eq 0 ] || outcome=FAILED
@@ -166,9 +166,10 @@ compile_tests_and_lint() {
   cargo test --workspace --locked --no-run || true
   run_stage lints
 }
-compute_and_build() {
+build_and_compute() {
+  # A suite repeats its build if that has failed here, and then fails itself.
+  build_ahead || true
   run_stage computing
-  build_ahead
 }
 
 run_default_stages() {
@@ -189,19 +190,15 @@ run_default_stages() {
 }
 
 run_long_stages() {
-  echo "test: building the release binaries"
+  echo "test: building the release binary"
   # After a failure, each suite repeats the build and fails.
   build_release || true
 
-  in_background computing at_low_priority compute_and_build
+  in_background computing at_low_priority build_and_compute
   in_background client-lane run_stage client-lane
   run_stage system-lane
   finish_job client-lane || true
-  # A suite repeats its build if that has failed here, and then fails itself.
   finish_job computing || true
-
-  run_stage packaging
-  run_stage alone
 }
 
 if [ "$named" -gt 0 ]; then
