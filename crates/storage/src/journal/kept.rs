@@ -34,6 +34,17 @@ pub(crate) fn logs(dir: &Path, journal: JournalId) -> BTreeMap<JournalToken, Str
     pairs.filter_map(log).collect()
 }
 
+/// The tokens that are still in the logs of `log_dir`, and those logs. A directory that cannot be read adds none.
+fn logs_with_tokens(log_dir: &Path) -> Result<BTreeMap<JournalToken, String>, StorageError> {
+    let entries = std::fs::read_dir(log_dir).map_err(StorageError::io("list", log_dir))?;
+    let tokens = entries.flatten().flat_map(|entry| {
+        let dir = entry.path();
+        let tokens = current_tokens(&dir).unwrap_or_default().into_iter();
+        tokens.filter_map(move |token| Some((token, identity(&dir)?)))
+    });
+    Ok(tokens.collect())
+}
+
 /// Durably marks a journal as kept, and adds these tokens and their logs' directories to the marker.
 pub(super) fn mark<'a>(
     dir: &Path,
@@ -152,8 +163,10 @@ pub fn replay_kept_journals(dir: &Path) -> Result<KeptJournalReplay, StorageErro
         ));
     }
     let mut found = Findings::default();
+    let returned = logs_with_tokens(log_dir)?;
     for journal in journals {
-        let mut logs = logs(log_dir, journal);
+        let mut logs = returned.clone();
+        logs.extend(self::logs(log_dir, journal));
         let own_tokens = tokens.iter().filter(|token| token.journal() == journal);
         logs.extend(own_tokens.map(|&token| (token, log.clone())));
         found.read(log_dir, journal, &logs, (dir, &log))?;

@@ -163,6 +163,26 @@ fn a_partition_that_is_put_back_is_replayed_before_the_next_start() {
 }
 
 #[test]
+fn an_idle_partition_lacks_none_of_the_records_of_one_that_is_put_back() {
+    let fixture = after_power_loss();
+    let home = fixture.logs[0].dir();
+    let elsewhere = tempfile::tempdir().expect("a folder");
+    let saved = elsewhere.path().join("saved");
+    fs::rename(&home, &saved).expect("moves");
+    let (dir, manager, _) = fixture.crash();
+    manager.close(None);
+    drop(manager);
+    let idle = dir.path().join("idle-0");
+    fs::create_dir(&idle).expect("creates");
+    fs::write(idle.join("00000000000000000000.log"), "").expect("creates");
+    partition_metadata::store(&idle, TopicId::random()).expect("stores");
+    let problems = || replay_kept_journals(&idle).expect("replays").problems.concat();
+    assert!(problems().contains("partition is unknown"));
+    fs::rename(&saved, &home).expect("moves");
+    assert_eq!(problems(), "");
+}
+
+#[test]
 fn a_token_from_another_topic_gets_no_records_from_a_kept_journal() {
     let fixture = after_power_loss();
     let home = fixture.logs[0].dir();
