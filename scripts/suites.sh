@@ -11,6 +11,12 @@ suite() {
   suite_set[$1]=$2 suite_tools[$1]=$3 suite_description[$1]=$4 suite_stage[$1]=$stage
 }
 
+# Names that a release has had, and the suites that now have their tests.
+declare -A former_suites=(
+  [backup]=system [released-data]=system [serializers]=system [damage]="matrix system storage"
+  [backup-full]=tiering [damage-full]="whole-matrix matrix-full" [front-ends]=deployments [schema-verdicts]=schemas
+)
+
 target=${CARGO_TARGET_DIR:-$PWD/target}
 given_binary=${OTTLA_BIN:-}
 
@@ -207,7 +213,7 @@ build_ahead() {
   if is_wanted upgrade; then build_earlier_releases; fi
 }
 
-# The two lanes test the release build, and mostly wait. The ports of tests/system are apart from those of all other tests.
+# The two lanes test the release build, and mostly wait. Most tests of one lane use another range of ports than those of the other.
 stage=system-lane
 
 suite tables full "weed curl java javac mvn $python_tools" "Iceberg tables in four engines, on a folder and on SeaweedFS, also after kills"
@@ -219,7 +225,7 @@ suite_tables() {
 suite schemas full "$python_tools" "the registry's compatibility verdicts, against independent libraries"
 suite_schemas() { slow_tests schemas; }
 
-suite deployments full "root ip strace openssl busybox nc.openbsd pgrep $python_tools" "the image's scripts, and what the commands report and advise"
+suite deployments full "ip strace openssl busybox nc.openbsd pgrep $python_tools" "the image's scripts, and what the commands report and advise"
 suite_deployments() { slow_tests deployments; }
 
 suite queues full "java javac mvn $python_tools" "share groups and streams groups with killed clients and brokers"
@@ -355,8 +361,8 @@ suite_kubernetes() {
   tests/kubernetes/run.sh
 }
 
-suite whole-conformance extra "java javac mvn python3 openssl ip user-namespaces" "all of Apache Kafka's published integration tests"
-suite_whole_conformance() {
+suite conformance-full extra "java javac mvn python3 openssl ip user-namespaces" "all of Apache Kafka's published integration tests"
+suite_conformance_full() {
   use_release_build
   tests/conformance/run.sh --full
 }

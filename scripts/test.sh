@@ -26,8 +26,11 @@ for argument in "$@"; do
       ;;
     -* | "") sed -n '2,10s/^# \{0,1\}//p' scripts/test.sh >&2 && exit 2 ;;
     *)
-      [ -n "${suite_set[$argument]:-}" ] || { echo "test: unknown suite \"$argument\"; --list prints the names" >&2 && exit 2; }
-      selected+=("$argument")
+      read -ra names <<<"${former_suites[$argument]:-$argument}"
+      for name in "${names[@]}"; do
+        [ -n "${suite_set[$name]:-}" ] || { echo "test: unknown suite \"$name\"; --list prints the names" >&2 && exit 2; }
+        [[ " ${selected[*]} " == *" $name "* ]] || selected+=("$name")
+      done
       ;;
   esac
 done
@@ -70,7 +73,8 @@ results_folder() {
   echo "${CARGO_TARGET_DIR:-$PWD/target}/test-results/$(git rev-parse HEAD)-$PROPTEST_RNG_SEED-$CLIENTS_SEED${STRICT_TESTS:+-strict}"
 }
 recorded=
-if $full && [ -z "${OTTLA_BIN:-}" ] && recorded=$(results_folder); then
+overrides=$(compgen -e | grep -xE 'OTTLA_(BIN|BOOTSTRAP)|DEPLOY_(BINARY|PROFILE)|PROPTEST_CASES' | paste -sd ' ') || true
+if $full && [ -z "$overrides" ] && recorded=$(results_folder); then
   mkdir -p "$recorded"
   echo "test: recording the results in $recorded; remove it to run every suite again"
   for name in "${selected[@]}"; do
@@ -79,7 +83,7 @@ if $full && [ -z "${OTTLA_BIN:-}" ] && recorded=$(results_folder); then
     fi
   done
 elif $full; then
-  echo "test: this run cannot be resumed, because the sources are not those of a commit or OTTLA_BIN is set" >&2
+  echo "test: this run cannot be resumed, because ${overrides:+the environment sets }${overrides:-the sources are not those of a commit}" >&2
 fi
 
 # What may explain a failure later.
@@ -116,7 +120,10 @@ run_suite() {
   (
     set -e
     trap end_jobs EXIT
-    case ${suite_stage[$1]} in *-lane) use_release_build ;; esac
+    case ${suite_stage[$1]}/$1 in
+      */chart | */packages | */images) ;;
+      *-lane/*) use_release_build ;;
+    esac
     "suite_${1//-/_}"
   ) > >(tee "$work/$1.output") 2>&1
   [ $? -eq 0 ] || outcome=FAILED
