@@ -95,6 +95,8 @@ finish() {
     kill "$engine" 2>/dev/null || true
     wait "$engine" 2>/dev/null || true
   fi
+  # The engine leaves this mounted after a container with --network=host.
+  umount "$work/engine-run/netns/default" 2>/dev/null || true
   rm -rf "$work"
   exit $status
 }

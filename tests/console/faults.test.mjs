@@ -18,7 +18,9 @@ test("a leader that dies is named within five seconds", async (t) => {
     await page.getByRole("link", { name: "watched 6 partitions: all in sync" }).waitFor();
     const start = performance.now();
     kill(victim);
-    await page.getByRole("main").getByText(new RegExp(`broker ${victim}\\b`, "i")).first().waitFor();
+    const mentions = page.getByRole("main").getByText(new RegExp(`broker ${victim}\\b`, "i"));
+    // A machine with little free space has a warning for each broker already.
+    await mentions.filter({ hasNotText: /% free|Largest topic/ }).first().waitFor();
     const took = performance.now() - start;
     t.diagnostic(`broker ${victim} was named after ${Math.round(took)} ms`);
     assert.ok(took < SOON_MS, `${took} ms`);

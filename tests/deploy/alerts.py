@@ -1,6 +1,7 @@
 """Causes each fault of faults.py on a cluster of its own that a Prometheus watches, and reports which alerts fired."""
 
 import re
+import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -20,6 +21,9 @@ _AT_A_TIME = 4
 def cause(name: str, work: Path) -> int:
     """Succeeds if the fault's alerts are silent before it and fire after it."""
     fault, expected = FAULTS[name]
+    if "DiskFillsUp" in expected:
+        # The alert would fire before the fault on a machine whose own disk is nearly full.
+        subprocess.run(["mount", "-t", "tmpfs", "empty", work], check=True)
     cluster = Cluster(work)
     prometheus.start(work)
     before = prometheus.firing()

@@ -4,6 +4,7 @@ import base64
 import json
 import os
 import ssl
+import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -64,6 +65,12 @@ class Release:
 
     def rows(self, arguments: str) -> Any:
         return json.loads(self.ottla(f"{arguments} --output json"))
+
+    def assert_healthy(self) -> None:
+        """Low free space depends on the machine, and is ignored."""
+        command = [os.environ["OTTLA_BIN"], "doctor", "--json", *self.connection]
+        report = json.loads(subprocess.run(command, stdout=subprocess.PIPE, timeout=300, check=False).stdout)
+        assert not report["unchecked"] and all(found["problem"].endswith("% free.") for found in report["findings"]), report
 
     def write(self, topic: str, count: int) -> None:
         self.ottla(f"produce {topic} --key-separator :", "".join(f"{number}:{number}\n" for number in range(count)))

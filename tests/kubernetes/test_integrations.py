@@ -24,7 +24,7 @@ def test_generated_credentials_work_on_a_node_port_and_change_without_a_restart(
     release.install(SINGLE, SECURED, NODE_PORTS)
     release.shell(CLIENT_FILE)
     release.connect(9096)
-    assert release.rows("doctor")["status"] == "healthy"
+    release.assert_healthy()
     release.ottla("topics create orders")
     release.write("orders", 10)
     with pytest.raises(ConnectionRefusedError):

@@ -65,7 +65,7 @@ def test_no_record_is_lost_from_the_previous_chart_to_a_secured_cluster(release:
     until("only the added brokers have stopped", lambda: release.ready() == before)
     assert release.read("plain") == list(range(plain.sent))
     assert release.read("secured") == list(range(secured.sent))
-    assert release.rows("doctor")["status"] == "healthy"
+    release.assert_healthy()
     print(f"\nall {plain.sent + secured.sent} records were read once")
 
 
