@@ -296,9 +296,9 @@ suite_chaos_full() {
 suite chaos-tiered full "weed curl" "two minutes of faults with an object store"
 suite_chaos_tiered() { scripts/chaos.sh --debug --deck tiered --minutes 2 --seed 1; }
 
-suite clients-full full "go $client_tools" "every client scenario, and the comparisons with Kafka"
+suite clients-full full "go $client_tools" "every client test, with 16 rows of each table of scenarios"
 suite_clients_full() {
-  tests/clients/run.sh --full
+  CLIENTS_ROWS=${CLIENTS_ROWS:-16} tests/clients/run.sh --full
   tests/clients/run.sh --script tests/clients/mirror_settings.py
 }
 
@@ -365,6 +365,12 @@ suite conformance-full extra "java javac mvn python3 openssl ip user-namespaces"
 suite_conformance_full() {
   use_release_build
   tests/conformance/run.sh --full
+}
+
+suite whole-clients extra "go $client_tools" "every client test, with every scenario of groups and transactions"
+suite_whole_clients() {
+  use_release_build
+  tests/clients/run.sh --full
 }
 
 # These test the tests, or search without an end.

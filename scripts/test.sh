@@ -73,7 +73,7 @@ results_folder() {
   echo "${CARGO_TARGET_DIR:-$PWD/target}/test-results/$(git rev-parse HEAD)-$PROPTEST_RNG_SEED-$CLIENTS_SEED${STRICT_TESTS:+-strict}"
 }
 recorded=
-overrides=$(compgen -e | grep -xE 'OTTLA_(BIN|BOOTSTRAP)|DEPLOY_(BINARY|PROFILE)|PROPTEST_CASES' | paste -sd ' ') || true
+overrides=$(compgen -e | grep -xE 'OTTLA_(BIN|BOOTSTRAP)|DEPLOY_(BINARY|PROFILE)|PROPTEST_CASES|CLIENTS_(ROWS|ONLY)' | paste -sd ' ') || true
 if $full && [ -z "$overrides" ] && recorded=$(results_folder); then
   mkdir -p "$recorded"
   echo "test: recording the results in $recorded; remove it to run every suite again"

@@ -19,6 +19,7 @@ from group_crowd import Crowd
 from group_run import ClusterUnderTest, Run
 from group_scenarios import every_row, quick_rows
 from own_cluster import FULL
+from sampling import sampled
 
 SEED = int(os.environ.get("CLIENTS_SEED") or random.randrange(1_000_000))
 ONLY = re.compile(os.environ.get("CLIENTS_ONLY") or "")
@@ -41,7 +42,7 @@ class LifeTest(unittest.TestCase):
         The quick form gives a group that stood still, without a broken promise, two more chances: a machine that has much
         else to do takes their sessions from brokers and members.
         """
-        rows = [row for row in rows if ONLY.search(str(row))]
+        rows = sampled([row for row in rows if ONLY.search(str(row))])
         if not rows:
             return
         with ThreadPoolExecutor(_SIDE_BY_SIDE) as pool:

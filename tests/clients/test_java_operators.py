@@ -34,7 +34,7 @@ class JavaOperatorsTest(WaitingTest):
             levels[said["Feature"]] = said["SupportedMaxVersion"]
             self.assertEqual(said["FinalizedVersionLevel"], said["SupportedMaxVersion"], feature)
         # From level 7 on, the tool prints the name that Kafka gives to that number.
-        numbers = {"3.3-IV3": "7", "3.4-IV0": "8", "3.5-IV0": "9", "3.5-IV1": "10", "3.5-IV2": "11"}
+        numbers = {"3.3-IV3": "7", "3.4-IV0": "8", "3.5-IV0": "9", "3.5-IV1": "10", "3.5-IV2": "11", "3.6-IV0": "12"}
         highest = numbers.get(levels["metadata.version"], levels["metadata.version"])
         self.tool("kafka-features", "upgrade", "--feature", f"metadata.version={highest}")
         self.assertIn("upgrade it first", self.refusal("kafka-features", "upgrade", "--feature", "metadata.version=99"))

@@ -10,6 +10,7 @@ import re
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
+from sampling import sampled
 from transaction_scenarios import every_row, played, quick_rows
 from transaction_stage import PLACE, Stage
 from transactional_programs import FRANZ_GO
@@ -23,7 +24,7 @@ class TransactionsTest(unittest.TestCase):
     def test_every_row(self) -> None:
         rows = every_row() if _FULL or _ONLY else quick_rows()
         rows = [row for row in rows if re.search(_ONLY or "", str(row))]
-        rows = [row for row in rows if row.kind.client != FRANZ_GO or "FRANZ_GO" in os.environ]
+        rows = sampled([row for row in rows if row.kind.client != FRANZ_GO or "FRANZ_GO" in os.environ])
         problems = []
         with Stage(on_kafka=PLACE == "kafka") as stage, ThreadPoolExecutor(_SIDE_BY_SIDE) as pool:
             for problem, evidence in pool.map(lambda row: played(row, stage), rows):
