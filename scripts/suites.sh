@@ -194,7 +194,7 @@ suite_rustdoc() {
   cargo test --workspace --locked --doc
 }
 
-# The rest of --full is three stages that run at the same time. This one only computes, at the lowest priority, after `build_ahead`.
+# This only computes. It follows `build_ahead` at the lowest priority, beside the next stage.
 stage=computing
 
 suite simulation full glibc "48 seeds of the optimised simulator, and more seeds of the mirror model"
@@ -207,14 +207,14 @@ suite_simulation() {
 # Prints the path of the static binary that `packages` and `images` test. Its own directory leaves the usual one unlocked.
 static_build() { CARGO_TARGET_DIR=$target/static DEPLOY_PROFILE=${DEPLOY_PROFILE:-dev} deploy/build-image.sh --binary; }
 
-# Makes the builds that the last suites of the lanes need.
+# Makes the builds that the last suites of the next stage need.
 build_ahead() {
   if is_wanted packages || is_wanted images; then static_build; fi
   if is_wanted upgrade; then build_earlier_releases; fi
 }
 
-# The two lanes test the release build, and mostly wait. Most tests of one lane use another range of ports than those of the other.
-stage=system-lane
+# These test the release build. Two at a time would take as long on two cores, and their clients would time out.
+stage=long
 
 suite tables full "weed curl java javac mvn $python_tools" "Iceberg tables in four engines, on a folder and on SeaweedFS, also after kills"
 suite_tables() {
@@ -260,31 +260,6 @@ suite_power_loss() {
   tests/power-loss/run.sh
   tests/power-loss/journal.sh
 }
-
-suite upgrade full "history kcat $python_tools" "rolling upgrades from 0.3.0 and 0.2.0, and back"
-suite_upgrade() {
-  build_earlier_releases
-  tests/upgrade/run.sh --from "$target/releases/ottla-$last_release"
-  tests/upgrade/run.sh --from "$target/releases/ottla-$oldest_tested_release"
-  OTTLA_RELEASED_BIN=$target/releases/ottla-$oldest_tested_release tests/system/run.sh -m release
-}
-build_earlier_releases() (
-  releases=$target/releases
-  mkdir -p "$releases"
-  # The suite may begin while `build_ahead` is still here.
-  exec 9>"$releases/lock"
-  flock 9
-  for commit in "$last_release" "$oldest_tested_release"; do
-    [ ! -x "$releases/ottla-$commit" ] || continue
-    # The releases share their dependencies' builds. New modification times make cargo build their own crates again.
-    mkdir -p "$releases/$commit"
-    git archive "$commit" | tar -x --touch -C "$releases/$commit"
-    cargo build --locked --manifest-path "$releases/$commit/Cargo.toml" --target-dir "$releases/target" --package ottla || exit
-    cp "$releases/target/debug/ottla" "$releases/copy" && mv "$releases/copy" "$releases/ottla-$commit"
-  done
-)
-
-stage=client-lane
 
 # With OTTLA_BIN, --debug selects only the build of the program that injects the faults.
 suite chaos-full full "strace faketime" "a minute of each set of faults"
@@ -338,6 +313,29 @@ suite_images() {
   binary=$(static_build)
   DEPLOY_BINARY=$binary deploy/test.sh
 }
+
+suite upgrade full "history kcat $python_tools" "rolling upgrades from 0.3.0 and 0.2.0, and back"
+suite_upgrade() {
+  build_earlier_releases
+  tests/upgrade/run.sh --from "$target/releases/ottla-$last_release"
+  tests/upgrade/run.sh --from "$target/releases/ottla-$oldest_tested_release"
+  OTTLA_RELEASED_BIN=$target/releases/ottla-$oldest_tested_release tests/system/run.sh -m release
+}
+build_earlier_releases() (
+  releases=$target/releases
+  mkdir -p "$releases"
+  # The suite may begin while `build_ahead` is still here.
+  exec 9>"$releases/lock"
+  flock 9
+  for commit in "$last_release" "$oldest_tested_release"; do
+    [ ! -x "$releases/ottla-$commit" ] || continue
+    # The releases share their dependencies' builds. New modification times make cargo build their own crates again.
+    mkdir -p "$releases/$commit"
+    git archive "$commit" | tar -x --touch -C "$releases/$commit"
+    cargo build --locked --manifest-path "$releases/$commit/Cargo.toml" --target-dir "$releases/target" --package ottla || exit
+    cp "$releases/target/debug/ottla" "$releases/copy" && mv "$releases/copy" "$releases/ottla-$commit"
+  done
+)
 
 # These run by name before a release. Each needs another build of everything, or a machine of its own for a long time.
 stage=by-name

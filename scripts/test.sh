@@ -122,7 +122,7 @@ run_suite() {
     trap end_jobs EXIT
     case ${suite_stage[$1]}/$1 in
       */chart | */packages | */images) ;;
-      *-lane/*) use_release_build ;;
+      long/*) use_release_build ;;
     esac
     "suite_${1//-/_}"
   ) > >(tee "$work/$1.output") 2>&1
@@ -202,9 +202,7 @@ run_long_stages() {
   build_release || true
 
   in_background computing at_low_priority build_and_compute
-  in_background client-lane run_stage client-lane
-  run_stage system-lane
-  finish_job client-lane || true
+  run_stage long
   finish_job computing || true
 }
 
