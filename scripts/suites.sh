@@ -302,6 +302,8 @@ suite packages full "root debootstrap ip lintian systemd-analyze strip dpkg-deb"
 suite_packages() {
   local binary
   binary=$(static_build)
+  # The usual compression of the development build takes minutes for each package.
+  export DPKG_DEB_COMPRESSOR_LEVEL=0
   DEPLOY_BINARY=$binary tests/deploy/packages.sh deb
   DEPLOY_BINARY=$binary tests/deploy/packages.sh tarball
 }
