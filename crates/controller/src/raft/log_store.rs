@@ -21,12 +21,13 @@ use parking_lot::Mutex;
 use protocol::Offset;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
-use storage::{Log, LogConfig, OpenOptions, ReadRequest};
+use storage::{Log, LogConfig, OpenOptions, ReadRequest, StorageError};
 
 use super::codec;
 use super::exhaustion::is_exhaustion;
 use super::log_writer::{LogWriter, LogWriterJob, offset_after, purge_log};
 use super::quorum_state::{QuorumState, QuorumStateError, StoredVoterDirectoryId};
+use super::start_error::DAMAGE_ADVICE;
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
 
 /// The lock file that prevents a second process from opening the log.
@@ -63,13 +64,15 @@ pub(crate) enum LogStoreError {
     /// Entries that this controller had acknowledged are gone. Voting without them could undo what
     /// the quorum committed.
     #[error(
-        "metadata log in {directory} has lost acknowledged entries, and a controller must not vote without them. \
-         Restore the original disk, or leave this controller stopped while the others keep running",
+        "metadata log in {directory} has lost acknowledged entries: {what}. A controller must not vote without them. \
+         {DAMAGE_ADVICE}",
         directory = directory.display()
     )]
     Lost {
         /// The log's directory.
         directory: PathBuf,
+        /// A description of the damage.
+        what: String,
     },
 }
 
@@ -183,9 +186,16 @@ fn weight(entry: &Entry) -> usize {
 impl LogStore {
     /// Opens the log in `directory`, which is created if it is absent. Blocking.
     pub(crate) fn open(directory: &Path, now_ms: i64) -> Result<Self, LogStoreError> {
-        let failed = |source: io::Error| LogStoreError::Log {
+        let lost = |what: String| LogStoreError::Lost {
             directory: directory.to_owned(),
-            source,
+            what,
+        };
+        let failed = |source: io::Error| match source.get_ref().and_then(|error| error.downcast_ref()) {
+            Some(StorageError::Corrupt { .. } | StorageError::Damaged { .. }) => lost(source.to_string()),
+            _ => LogStoreError::Log {
+                directory: directory.to_owned(),
+                source,
+            },
         };
         storage::create_dir_durably(directory).map_err(failed)?;
         let lock = lock(directory)?;
@@ -205,9 +215,7 @@ impl LogStore {
         let (log, report) =
             Log::open(directory, log_config(), options).map_err(|e| failed(io::Error::other(e)))?;
         if report.lost {
-            return Err(LogStoreError::Lost {
-                directory: directory.to_owned(),
-            });
+            return Err(lost("the end of the log is missing".to_owned()));
         }
         if let Some(purged) = state.purged
             && log.log_start_offset() <= offset_after(purged).map_err(failed)?

@@ -21,6 +21,7 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use storage::format::framing::Framing;
 
+use super::start_error::DAMAGE_ADVICE;
 use super::types::{LogId, Vote};
 
 /// The file's name, as in KRaft.
@@ -44,7 +45,10 @@ pub(crate) enum QuorumStateError {
         source: io::Error,
     },
     /// The file is damaged. A controller that has lost its vote could vote twice, so it must not start.
-    #[error("{path} is damaged: {what}; a controller must not start without its stored vote", path = path.display())]
+    #[error(
+        "{path} is damaged: {what}; a controller must not start without its stored vote. {DAMAGE_ADVICE}",
+        path = path.display()
+    )]
     Damaged {
         /// The file.
         path: PathBuf,

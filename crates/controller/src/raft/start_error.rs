@@ -7,6 +7,11 @@ use protocol::{BrokerId, DirectoryId};
 use super::bootstrap::ids;
 use super::log_store::LogStoreError;
 
+/// The next step for a controller whose metadata log or vote is damaged.
+pub(super) const DAMAGE_ADVICE: &str = "Restore the original disk, or replace this controller as if its disk were lost \
+    (docs/recovery.md). If there is no majority of controllers without it, move __cluster_metadata-0 out of its log \
+    directory, and run `ottla quorum recover` (docs/operations.md)";
+
 /// Why a controller's Raft could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum RaftStartError {
@@ -33,7 +38,7 @@ pub enum RaftStartError {
     /// Entries are missing between the snapshot and the log, or committed entries are missing at its end.
     #[error(
         "{directory} has lost entries of the metadata log: {what}. A controller must not vote without them. \
-         Restore the original disk, or leave this controller stopped while the others keep running",
+         {DAMAGE_ADVICE}",
         directory = directory.display()
     )]
     Lost {

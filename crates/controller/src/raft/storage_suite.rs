@@ -146,6 +146,31 @@ async fn a_crash_during_snapshot_installation_is_recovered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_flipped_bit_stops_every_start_and_truncates_nothing() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let mut store = LogStore::open(dir.path(), 0).expect("opens");
+    for index in 0..10 {
+        store
+            .blocking_append([command(1, index, 100)])
+            .await
+            .expect("appended");
+    }
+    store.close().await.expect("closed");
+    let segment = dir.path().join(format!("{:020}.log", 0));
+    let intact = std::fs::read(&segment).expect("read");
+    for position in [intact.len() / 2 + 100, intact.len() - 10] {
+        let mut damaged = intact.clone();
+        damaged[position] ^= 1;
+        std::fs::write(&segment, &damaged).expect("written");
+        for _ in 0..2 {
+            let error = LogStore::open(dir.path(), 0).expect_err("damaged").to_string();
+            assert!(error.contains("ottla quorum recover"), "{error}");
+            assert!(std::fs::read(&segment).expect("read") == damaged, "truncated");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_second_process_cannot_open_the_log() {
     let dir = tempfile::tempdir().expect("temp dir");
     let store = LogStore::open(dir.path(), 0).expect("opens");

@@ -116,9 +116,10 @@ pub(super) struct Tail {
 pub(super) enum TailVerdict {
     /// It was never complete, so it was never acknowledged. It is truncated.
     Torn,
-    /// It may have been acknowledged. It is truncated and reported as a loss, and a replica keeps the bytes.
+    /// It may have been acknowledged. The replica reports a loss, keeps the bytes in another file, and truncates them.
     Lost,
-    /// No crash explains it, and a truncation would remove other records. The log does not open.
+    /// No crash explains it, and a truncation would remove other records, or a standalone log's only evidence of the loss.
+    /// The log does not open.
     Corrupt,
 }
 
@@ -177,12 +178,13 @@ impl LastRun {
             }
             None => is_in_last_segment,
         };
-        if !may_truncate {
-            TailVerdict::Corrupt
-        } else if !is_synced && tail.later_bytes == 0 && (has_hole || tail.is_incomplete) {
+        let is_torn = !is_synced && tail.later_bytes == 0 && (has_hole || tail.is_incomplete);
+        if may_truncate && is_torn {
             TailVerdict::Torn
-        } else {
+        } else if may_truncate && !is_alone {
             TailVerdict::Lost
+        } else {
+            TailVerdict::Corrupt
         }
     }
 
@@ -245,7 +247,7 @@ mod tests {
                 },
                 [Lost, Torn, Torn],
             ),
-            (invalid, [Lost, Lost, Lost]),
+            (invalid, [Lost, Lost, Corrupt]),
             (
                 Tail {
                     start: Offset(9),
@@ -253,7 +255,7 @@ mod tests {
                 },
                 [Lost, Lost, Corrupt],
             ),
-            (followed(incomplete), [Lost, Lost, Lost]),
+            (followed(incomplete), [Lost, Lost, Corrupt]),
             (followed(invalid), [Lost, Lost, Corrupt]),
         ] {
             assert_eq!(runs.map(|run| run.judge_tail(tail)), verdicts, "{tail:?}");

@@ -389,7 +389,7 @@ impl LogRecovery {
         let cut = segment.size() - valid + tail.later_bytes;
         tracing::warn!(segment = %path.display(), position = valid, bytes = cut, torn, %damage,
             "truncating the invalid end of the log");
-        if !torn && !self.last_run.options.is_alone {
+        if !torn {
             // Write the marker before the truncation destroys the evidence.
             loss::note(&self.files.dir())?;
             segment.keep_damaged_bytes(next, valid..segment.size())?;
@@ -397,7 +397,7 @@ impl LogRecovery {
         self.removed |= !later.is_empty();
         for segment in later.iter().rev() {
             segment.close();
-            if !self.last_run.options.is_alone && segment.size() > 0 {
+            if segment.size() > 0 {
                 // The recovery point may be out of date, so these batches may have been acknowledged.
                 let path = segment.path(FileKind::Log);
                 disk::rename(&path, &path.with_extension(DAMAGED_EXTENSION))?;
