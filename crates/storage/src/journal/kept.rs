@@ -166,6 +166,7 @@ pub fn replay_kept_journals(dir: &Path) -> Result<KeptJournalReplay, StorageErro
     let returned = logs_with_tokens(log_dir)?;
     for journal in journals {
         let mut logs = returned.clone();
+        logs.retain(|token, _| token.journal() == journal);
         logs.extend(self::logs(log_dir, journal));
         let own_tokens = tokens.iter().filter(|token| token.journal() == journal);
         logs.extend(own_tokens.map(|&token| (token, log.clone())));
