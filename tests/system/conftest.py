@@ -10,7 +10,7 @@ from support import java
 def pytest_runtest_setup(item: pytest.Item) -> None:
     markers = {marker.name for marker in item.iter_markers()}
     if "root" in markers and os.geteuid() != 0:
-        pytest.skip("needs root")
+        (pytest.fail if "STRICT_TESTS" in os.environ else pytest.skip)("needs root")
     if "release" in markers and "OTTLA_RELEASED_BIN" not in os.environ:
         pytest.skip("needs OTTLA_RELEASED_BIN")
     if "isolated" in markers and "SYSTEM_TESTS_ISOLATED" not in os.environ:
