@@ -38,6 +38,8 @@ const RECHECK: (Duration, Duration) = (Duration::from_millis(50), Duration::from
 /// How often a broker checks whether it must report its access to the store or renew the ownership.
 const OWNERSHIP_POLL: Duration = Duration::from_millis(200);
 
+const GROUP_BACKUP_TASK: &str = "back up group offsets";
+
 /// The components that tiered storage uses.
 pub struct TieredStorageDependencies {
     /// This broker's id.
@@ -303,7 +305,17 @@ impl TieredStorage {
             format::encode(groups),
             is_first,
         );
-        self.note_result("back up group offsets", write.await)
+        match write.await {
+            // Another partition's backup may still fail.
+            Ok(()) => true,
+            failure => self.note_result(GROUP_BACKUP_TASK, failure),
+        }
+    }
+
+    /// Stops reporting a failure of [`Self::back_up_groups`], after a round in which no write has failed. The partition may
+    /// have another leader by now, so that this broker never repeats the write.
+    pub fn clear_group_backup_failure(&self) {
+        self.note_result(GROUP_BACKUP_TASK, Ok(()));
     }
 
     /// Records a task's result for [`Self::describe`], logs a new failure, and returns whether it succeeded.

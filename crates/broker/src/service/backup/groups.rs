@@ -47,11 +47,12 @@ pub async fn back_up_groups(broker: Arc<BrokerContext>) {
             .topic(CONSUMER_OFFSETS)
             .filter(|_| !image.tiering.topics.is_empty())
         else {
+            broker.tiering.clear_group_backup_failure();
             broker.tiering.finish_group_backup(request);
             continue;
         };
         let is_due = request.is_some() || last_round.elapsed() >= settings.task_interval;
-        let mut restorable = None;
+        let (mut restorable, mut has_failed) = (None, false);
         if is_due {
             last_round = Instant::now();
         }
@@ -129,8 +130,11 @@ pub async fn back_up_groups(broker: Arc<BrokerContext>) {
                     unconfirmed.remove(&index);
                 }
             } else {
-                request = None;
+                (request, has_failed) = (None, true);
             }
+        }
+        if is_due && !has_failed {
+            broker.tiering.clear_group_backup_failure();
         }
         broker.tiering.finish_group_backup(request);
     }
