@@ -1,27 +1,28 @@
 """Measures the CPU time of a broker's serial sections. One broker leads every partition, so each thread has one kind of work."""
 
 import argparse
+import math
 import subprocess
 import sys
+import time
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
 from .client import Failed
 from .clusters import Cluster, Ottla
-from .kafka_tools.java_tools import JAVA, JavaTools, read_figures
-from .kafka_tools.rows import Kind, Row
-from .kafka_tools.systems import run_tool
 from .keyed import programs, runner
 from .keyed.options import positive
 from .markdown import median_and_range, table
+from .repeating_producer import Topic, record_batch
 from .runs import PREPARE_ONLY, positive_number, touch_memory, work_directory
 from .usage import task_usage
+from .wire import Refused
 
 PARTITIONS = 48
-# One record fills a default batch. The producer then has little work, and the broker's groups are as large as near its limit.
-RECORD_BYTES = 16_000
+# The journal grows to its size during these, and they make the load count as sustained.
+WARM_UP_REQUESTS = 500
 WORKERS, COMMIT = "ottla-worker", "ottla-commit-0"
 # For each number of replicas: a section's name, its broker and its threads.
 SECTIONS = {
@@ -42,18 +43,27 @@ def cpu_by_thread(cluster: Cluster) -> Counter[tuple[int, str]]:
     return used
 
 
-def measure(cluster: Cluster, tools: JavaTools, topic: str, replicas: int, row: Row) -> Iterator[tuple[str, float]]:
+def succeeds(request: Callable[[], None]) -> bool:
+    try:
+        request()
+    except (Failed, Refused, ConnectionError):
+        return False
+    return True
+
+
+def measure(cluster: Cluster, topic: Topic, gigabytes: float) -> Iterator[tuple[str, float]]:
     """Yields each section's CPU seconds per GB."""
-    assignment = ",".join([":".join(str(broker + 1) for broker in range(replicas))] * PARTITIONS)
-    arguments = ["--bootstrap-server", cluster.bootstrap, "--create", "--topic", topic, "--replica-assignment", assignment]
-    run_tool([*JAVA, "-cp", f"{tools.jars}/*", "org.apache.kafka.tools.TopicCommand", *arguments])
-    gigabytes = row.records * row.record_bytes / 1e9
-    touch_memory(gigabytes * 1e9 * replicas)
-    before = cpu_by_thread(cluster)
-    rate = read_figures(row, run_tool(tools.command(row, cluster.bootstrap, topic)))["mb_per_second"]
+    batch = record_batch(round(time.time() * 1000))
+    runner.await_condition(cluster, f"create {topic.name}", lambda: succeeds(topic.create))
+    runner.await_condition(cluster, f"accept records for {topic.name}", lambda: succeeds(lambda: topic.produce(batch, 1)))
+    topic.produce(batch, WARM_UP_REQUESTS)
+    requests = math.ceil(gigabytes * 1e9 / topic.bytes_per_request)
+    touch_memory(gigabytes * 1e9 * topic.replicas)
+    before, began = cpu_by_thread(cluster), time.monotonic()
+    topic.produce(batch, requests)
     used = cpu_by_thread(cluster) - before
-    print(f"{topic}: {rate:.0f} MB/s", file=sys.stderr)
-    for section, broker, threads in SECTIONS[replicas]:
+    print(f"{topic.name}: {gigabytes * 1000 / (time.monotonic() - began):.0f} MB/s", file=sys.stderr)
+    for section, broker, threads in SECTIONS[topic.replicas]:
         if not used[broker, threads]:
             raise Failed(f"the threads {threads} of broker {broker} used no measurable CPU time; raise --gigabytes")
         yield section, used[broker, threads] / 1000 / gigabytes
@@ -65,11 +75,9 @@ def main() -> int:
     parser.add_argument("--rounds", type=positive, default=3, help="how often each section is measured (3)")
     parser.add_argument("--base-port", type=positive, default=15092, help="the first of 40 ports (15092)")
     options = parser.parse_args()
-    row = Row("", Kind.PRODUCE, PARTITIONS, RECORD_BYTES, max(100, round(options.gigabytes * 1e9 / RECORD_BYTES)), is_steady=True)
     costs: dict[str, list[float]] = defaultdict(list)
     try:
         with work_directory() as work:
-            tools = JavaTools(programs.kafka_tools(), work)
             cluster = Ottla(work / "cluster", options.base_port, {}, programs.ottla(), brokers=3, controllers=1)
             if PREPARE_ONLY:
                 return 0
@@ -77,11 +85,12 @@ def main() -> int:
                 runner.start(cluster)
                 for number in range(1, options.rounds + 1):
                     for replicas in SECTIONS:
-                        for section, cost in measure(cluster, tools, f"round-{number}-replicas-{replicas}", replicas, row):
+                        topic = Topic(("127.0.0.1", options.base_port), f"round-{number}-replicas-{replicas}", PARTITIONS, replicas)
+                        for section, cost in measure(cluster, topic, options.gigabytes):
                             costs[section].append(cost)
             finally:
                 cluster.kill()
-    except (Failed, OSError, RuntimeError, subprocess.SubprocessError) as error:
+    except (Failed, Refused, OSError, RuntimeError, subprocess.SubprocessError) as error:
         print(f"bench/serial-sections.sh: {error}", file=sys.stderr)
         return 2
     lines = [[name, median_and_range(values), median_and_range([1000 / cost for cost in values])] for name, values in costs.items()]
