@@ -16,7 +16,8 @@ def test_a_flipped_bit_is_kept_and_the_advised_recovery_loses_nothing(name):
         cluster.stop(CONTROLLER)
         directory = cluster.home(CONTROLLER) / "__cluster_metadata-0"
         damaged = bytearray((directory / name).read_bytes())
-        damaged[len(damaged.rstrip()) - 20] ^= 1
+        # This is in the first batch. A later one may end in a sector of zeroes, which looks like a torn write.
+        damaged[70] ^= 1
         (directory / name).write_bytes(damaged)
 
         # A supervisor starts a failed process again.
