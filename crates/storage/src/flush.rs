@@ -3,8 +3,8 @@
 //! Small appends to several logs of a directory share a [group commit](group_commit) to its [journal](crate::journal).
 //! All other requests get a direct flush of the log's own files, on one of a few threads. Requests that arrive while a
 //! log is being flushed are collected, and the next flush completes all of them. A log has at most one direct flush
-//! running and one queued, regardless of the number of requests. The same threads write the buffers for which a commit
-//! thread has no time.
+//! running and one queued, regardless of the number of requests. The same threads write full buffers to their
+//! segments, so that a directory's commit thread does only the work that must be serial.
 
 mod group_commit;
 mod pacing;

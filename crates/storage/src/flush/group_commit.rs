@@ -33,12 +33,6 @@ struct QueueState {
     shut_down: bool,
 }
 
-impl QueueState {
-    fn is_group_due(&self, now: Instant) -> bool {
-        !self.requests.is_empty() && self.pacer.wait_until(self.submissions, now).is_none()
-    }
-}
-
 impl GroupCommitQueue {
     pub(super) fn new(journal: Arc<Journal>) -> Self {
         Self {
@@ -151,22 +145,11 @@ impl GroupCommitQueue {
                     listener.flushed(Ok(log.durable_offset()));
                 }
             });
-            self.write_full_buffers(durable, flusher);
+            let threshold = self.journal.write_buffers().write_threshold();
+            let logs = durable.into_iter().map(|request| request.log);
+            logs.filter(|log| log.unwritten_bytes() > threshold)
+                .for_each(|log| flusher.enqueue_write(log));
         });
-    }
-
-    /// Writes the buffers that are large enough. Once the next group is due, the flush threads take the rest, so that this
-    /// thread does not limit a busy directory.
-    fn write_full_buffers(&self, committed: PerLog<FlushRequest>, flusher: &FlusherInner) {
-        let threshold = self.journal.write_buffers().write_threshold();
-        let logs = committed.into_iter().map(|request| request.log);
-        for log in logs.filter(|log| log.unwritten_bytes() > threshold) {
-            if self.state.lock().is_group_due(Instant::now()) {
-                flusher.enqueue_write(log);
-            } else {
-                log.write_buffered();
-            }
-        }
     }
 
     /// Rejects further requests, and lets the thread end when the queued ones are done.
