@@ -40,9 +40,9 @@ impl EncodedChunks {
         self.closed.push_back(piece);
     }
 
-    /// Makes room for a message of `len` bytes, unless it is so large that its buffers may be shared.
+    /// Makes room for `len` bytes that will be copied, so that a growing buffer does not copy them again.
     pub(super) fn reserve(&mut self, len: usize) {
-        self.open.reserve(len.min(SHARED_BYTES));
+        self.open.reserve(len);
     }
 
     /// Returns the buffer at the end of the queue, to which new bytes are written.

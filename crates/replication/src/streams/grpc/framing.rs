@@ -7,7 +7,7 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use protocol::grpc::v1::{LeaderMessage, PartitionData};
 use tonic::Status;
 
-use super::chunks::EncodedChunks;
+use super::chunks::{EncodedChunks, SHARED_BYTES};
 
 /// The maximum size of a leader's message. Messages are packed up to 1 MiB, but a batch is never split. The leader's
 /// batch size limits may have changed, so only a batch's 32-bit length bounds it.
@@ -24,7 +24,9 @@ const BATCHES_FIELD: u32 = 9;
 /// Protobuf allows any field order.
 pub(super) fn encode(mut message: LeaderMessage, out: &mut EncodedChunks) {
     let len = message.encoded_len();
-    out.reserve(PREFIX_BYTES + len);
+    let sizes = message.data.iter().map(|data| data.batches.len());
+    let shared: usize = sizes.filter(|&size| size >= SHARED_BYTES).sum();
+    out.reserve(PREFIX_BYTES + len - shared);
     out.end().put_u8(UNCOMPRESSED);
     out.end().put_u32(len as u32);
     for mut data in std::mem::take(&mut message.data) {
