@@ -46,7 +46,11 @@ impl ReplicationComponents {
             identity: Arc::clone(&base.identity),
             broker_epoch: base.broker_epoch.clone(),
         });
-        let fetchers = Arc::new(FetcherManager::new(Arc::clone(&local), manager.clone()));
+        let fetchers = Arc::new(FetcherManager::new(
+            Arc::clone(&local),
+            manager.clone(),
+            base.config.replica_fetchers,
+        ));
         let followers: Arc<dyn ReplicaFetcher> = fetchers.clone();
         manager.set_fetcher(&followers);
         let repairs = manager.start_repairs(Arc::clone(&local));

@@ -53,7 +53,7 @@ pub(crate) fn run(seed: u64) {
             3 | 8 => tiering::SETTINGS,
             _ => &[],
         };
-        let settings = &choose_settings(further, rng);
+        let settings = &choose_settings(seed, further, rng);
         let cluster = &Cluster::format("", layout, settings, rng).await;
         if let Some(fourth) = cluster.brokers().nth(3) {
             fourth.is_member.set(rng.random_bool(0.8));
@@ -85,7 +85,7 @@ pub(crate) fn run(seed: u64) {
     });
 }
 
-fn choose_settings(further: &[(&'static str, &[&'static str])], rng: &mut StdRng) -> String {
+fn choose_settings(seed: u64, further: &[(&'static str, &[&'static str])], rng: &mut StdRng) -> String {
     let chosen = SETTINGS
         .iter()
         .filter(|(key, _)| further.iter().all(|(other, _)| other != key))
@@ -95,6 +95,7 @@ fn choose_settings(further: &[(&'static str, &[&'static str])], rng: &mut StdRng
     for (key, value) in chosen.chain(clients::NODE_SETTINGS.iter().copied()) {
         let _ = writeln!(text, "{key}={value}");
     }
+    let _ = writeln!(text, "num.replica.fetchers={}", if seed % 3 == 2 { 3 } else { 1 });
     tracing::info!("settings:\n{text}");
     text
 }

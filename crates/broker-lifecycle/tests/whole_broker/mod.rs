@@ -76,6 +76,7 @@ pub(crate) fn config(controller: &FakeController, dir: &Path) -> BrokerConfig {
         groups: broker::config::GroupSettings::default(),
         transactions: broker::config::TransactionSettings::default(),
         disk_threads: 2,
+        replica_fetchers: 1,
         flush_threads: 1,
         retention_check: Duration::from_secs(300),
         recovery_threads_per_dir: 1,

@@ -326,6 +326,8 @@ pub struct BrokerConfig {
     pub transactions: TransactionSettings,
     /// The number of threads that perform log reads and appends.
     pub disk_threads: usize,
+    /// `num.replica.fetchers`: the number of connections to each leader.
+    pub replica_fetchers: usize,
     /// The number of group-commit threads, which limits concurrent fdatasync calls.
     pub flush_threads: usize,
     /// `log.retention.check.interval.ms`.

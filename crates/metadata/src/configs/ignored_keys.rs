@@ -60,12 +60,6 @@ pub static IGNORED_CONFIGS: &[ConfigDef] = &[
         ValidValues::AtLeast(1),
     ),
     ignored(
-        "num.replica.fetchers",
-        ConfigType::Int,
-        "1",
-        ValidValues::AtLeast(1),
-    ),
-    ignored(
         "remote.log.index.file.cache.total.size.bytes",
         ConfigType::Long,
         "1073741824",

@@ -396,6 +396,7 @@ fn broker(
         groups: groups(reader)?,
         transactions: transactions(reader)?,
         disk_threads: reader.number(node_keys::NUM_IO_THREADS)?,
+        replica_fetchers: reader.number(node_keys::NUM_REPLICA_FETCHERS)?,
         flush_threads: reader.number(node_keys::OTTLA_FLUSH_THREADS)?,
         retention_check: reader.millis(node_keys::LOG_RETENTION_CHECK_INTERVAL_MS)?,
         recovery_threads_per_dir: reader.number(node_keys::NUM_RECOVERY_THREADS_PER_DATA_DIR)?,

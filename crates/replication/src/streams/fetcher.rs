@@ -19,8 +19,11 @@ use super::ports::{FollowerPartitions, LocalBroker};
 use super::stream_state::ReplicationStreamKind;
 use crate::exchange::{FollowerSnapshot, ReplicaFetcher};
 
-/// The follower side of replication. It keeps one connection to each leader, with one stream for in-sync replicas and
-/// one for replicas that are catching up. Dropping it closes all streams.
+/// The most connections to one leader. Each may buffer the windows of two streams.
+const FETCHERS_MAX: usize = 16;
+
+/// The follower side of replication. It has `num.replica.fetchers` fetchers for each leader. A fetcher is one connection,
+/// with a stream for in-sync replicas and one for replicas that are catching up. Dropping the manager closes all streams.
 pub struct FetcherManager {
     shared: Arc<FetcherManagerInner>,
     _stop: DropGuard,
@@ -35,6 +38,7 @@ impl std::fmt::Debug for FetcherManager {
 struct FetcherManagerInner {
     local: Arc<dyn LocalBroker>,
     partitions: Arc<dyn FollowerPartitions>,
+    fetchers_per_leader: usize,
     runtime: Handle,
     stop: CancellationToken,
     places: Mutex<PartitionStreamAssignments>,
@@ -43,15 +47,50 @@ struct FetcherManagerInner {
 
 #[derive(Default)]
 struct PartitionStreamAssignments {
-    leaders: HashMap<BrokerId, PerLeaderCommandQueues>,
+    leaders: HashMap<BrokerId, LeaderFetchers>,
     partitions: HashMap<TopicPartition, PartitionStreamAssignment>,
     serial: u64,
 }
 
-/// The command queues of a follower's two replication streams to one leader: one for in-sync replicas and one for
-/// replicas that are catching up. They are unbounded, because only role changes in the metadata fill them, and the
-/// tasks that drain them never wait for a disk.
-struct PerLeaderCommandQueues {
+impl PartitionStreamAssignments {
+    /// Sends a command to the stream that `place` names.
+    fn send(&self, place: PartitionStreamAssignment, command: FollowerStreamCommand) {
+        let fetcher = &self.leaders[&place.leader].fetchers[place.fetcher];
+        let commands = match place.lane {
+            ReplicationStreamKind::InSync => &fetcher.in_sync,
+            ReplicationStreamKind::CatchingUp => &fetcher.catching_up,
+        };
+        // This fails only after the streams have been stopped.
+        let _ = commands.send(command);
+    }
+
+    fn assign(&mut self, partition: TopicPartition, mut place: PartitionStreamAssignment) {
+        self.serial += 1;
+        place.serial = PartitionToStreamAssignmentId(self.serial);
+        self.partitions.insert(partition, place);
+        self.send(
+            place,
+            FollowerStreamCommand::Assign {
+                partition,
+                leader_epoch: place.leader_epoch,
+                serial: place.serial,
+            },
+        );
+    }
+}
+
+/// The fetchers for one leader. They get new partitions in turn, because a leader's partition numbers often have a common
+/// stride, with which a remainder would choose the same fetcher for all.
+#[derive(Default)]
+struct LeaderFetchers {
+    fetchers: Vec<FetcherCommandQueues>,
+    /// The index of the fetcher for the next partition.
+    next: usize,
+}
+
+/// The command queues of a fetcher's two replication streams. They are unbounded, because only role changes in the metadata
+/// fill them, and the tasks that drain them never wait for a disk.
+struct FetcherCommandQueues {
     in_sync: mpsc::UnboundedSender<FollowerStreamCommand>,
     catching_up: mpsc::UnboundedSender<FollowerStreamCommand>,
 }
@@ -62,12 +101,14 @@ struct PartitionStreamAssignment {
     leader_epoch: LeaderEpoch,
     /// Whether the metadata has the replica in the ISR.
     in_sync: bool,
+    /// The index of the leader's fetcher. It changes only with the leader.
+    fetcher: usize,
     lane: ReplicationStreamKind,
     serial: PartitionToStreamAssignmentId,
 }
 
 impl PartitionStreamAssignment {
-    fn new(following: FollowerSnapshot, old: Option<Self>) -> Self {
+    fn new(following: FollowerSnapshot, fetcher: usize, old: Option<Self>) -> Self {
         let FollowerSnapshot {
             leader, leader_epoch, ..
         } = following;
@@ -84,6 +125,7 @@ impl PartitionStreamAssignment {
             leader,
             leader_epoch,
             in_sync: following.in_sync,
+            fetcher,
             lane,
             serial: PartitionToStreamAssignmentId(0),
         }
@@ -96,15 +138,20 @@ impl PartitionStreamAssignment {
 }
 
 impl FetcherManager {
-    /// Creates a manager whose tasks run on the current runtime.
+    /// Creates a manager whose tasks run on the current runtime. It uses from 1 to 16 fetchers per leader.
     ///
     /// # Panics
     /// Panics outside a tokio runtime.
-    pub fn new(local: Arc<dyn LocalBroker>, partitions: Arc<dyn FollowerPartitions>) -> Self {
+    pub fn new(
+        local: Arc<dyn LocalBroker>,
+        partitions: Arc<dyn FollowerPartitions>,
+        fetchers_per_leader: usize,
+    ) -> Self {
         let stop = CancellationToken::new();
         let shared = FetcherManagerInner {
             local,
             partitions,
+            fetchers_per_leader: fetchers_per_leader.clamp(1, FETCHERS_MAX),
             runtime: Handle::current(),
             stop: stop.clone(),
             places: Mutex::default(),
@@ -132,7 +179,13 @@ impl ReplicaFetcher for FetcherManager {
         let shared = &self.shared;
         let mut places = shared.places.lock();
         let old = places.partitions.get(&partition).copied();
-        let new = following.map(|following| PartitionStreamAssignment::new(following, old));
+        let new = following.map(|following| {
+            let fetcher = match old {
+                Some(old) if old.leader == following.leader => old.fetcher,
+                _ => FetcherManagerInner::next_fetcher(shared, &mut places, following.leader),
+            };
+            PartitionStreamAssignment::new(following, fetcher, old)
+        });
         if let (Some(old), Some(new)) = (old, new)
             && old.same_as(&new)
         {
@@ -140,52 +193,37 @@ impl ReplicaFetcher for FetcherManager {
             places
                 .partitions
                 .insert(partition, PartitionStreamAssignment { in_sync, ..old });
-            if let Some(lanes) = places.leaders.get(&old.leader) {
-                lanes.send(
-                    old.lane,
-                    FollowerStreamCommand::SetMoving(partition, new.lane != old.lane),
-                );
-            }
+            places.send(
+                old,
+                FollowerStreamCommand::SetMoving(partition, new.lane != old.lane),
+            );
             return;
         }
         places.partitions.remove(&partition);
         if let Some(old) = old
             && new.is_none_or(|new| (new.leader, new.lane) != (old.leader, old.lane))
-            && let Some(lanes) = places.leaders.get(&old.leader)
         {
-            lanes.send(old.lane, FollowerStreamCommand::Unassign(partition));
+            places.send(old, FollowerStreamCommand::Unassign(partition));
         }
         if let Some(place) = new {
-            FetcherManagerInner::assign(shared, &mut places, partition, place);
+            places.assign(partition, place);
         }
     }
 }
 
 impl FetcherManagerInner {
-    fn assign(
-        shared: &Arc<Self>,
-        places: &mut PartitionStreamAssignments,
-        partition: TopicPartition,
-        mut place: PartitionStreamAssignment,
-    ) {
-        places.serial += 1;
-        place.serial = PartitionToStreamAssignmentId(places.serial);
-        places.partitions.insert(partition, place);
-        let lanes = places
-            .leaders
-            .entry(place.leader)
-            .or_insert_with(|| Self::open(shared, place.leader));
-        lanes.send(
-            place.lane,
-            FollowerStreamCommand::Assign {
-                partition,
-                leader_epoch: place.leader_epoch,
-                serial: place.serial,
-            },
-        );
+    /// Returns the index of the fetcher for a partition that is new for `leader`, and starts that fetcher if necessary.
+    fn next_fetcher(shared: &Arc<Self>, places: &mut PartitionStreamAssignments, leader: BrokerId) -> usize {
+        let LeaderFetchers { fetchers, next } = places.leaders.entry(leader).or_default();
+        if *next == fetchers.len() {
+            fetchers.push(Self::open(shared, leader));
+        }
+        let chosen = *next;
+        *next = (chosen + 1) % shared.fetchers_per_leader;
+        chosen
     }
 
-    fn open(shared: &Arc<Self>, leader: BrokerId) -> PerLeaderCommandQueues {
+    fn open(shared: &Arc<Self>, leader: BrokerId) -> FetcherCommandQueues {
         let link = Arc::new(LeaderConnector::new(
             leader,
             shared.local.dialer(),
@@ -204,7 +242,7 @@ impl FetcherManagerInner {
             shared.runtime.spawn(task.run(queue, shared.stop.clone()));
             commands
         };
-        PerLeaderCommandQueues {
+        FetcherCommandQueues {
             in_sync: lane(ReplicationStreamKind::InSync),
             catching_up: lane(ReplicationStreamKind::CatchingUp),
         }
@@ -220,23 +258,7 @@ impl FetcherManagerInner {
         if let Some(place) = place.filter(|place| place.serial == moved.serial) {
             let lane = from.other();
             tracing::debug!(partition = %moved.partition, lane = lane.name(), "moving the replica between the replication streams for in-sync and for catching-up replicas");
-            Self::assign(
-                &shared,
-                &mut places,
-                moved.partition,
-                PartitionStreamAssignment { lane, ..place },
-            );
+            places.assign(moved.partition, PartitionStreamAssignment { lane, ..place });
         }
-    }
-}
-
-impl PerLeaderCommandQueues {
-    fn send(&self, lane: ReplicationStreamKind, command: FollowerStreamCommand) {
-        let commands = match lane {
-            ReplicationStreamKind::InSync => &self.in_sync,
-            ReplicationStreamKind::CatchingUp => &self.catching_up,
-        };
-        // This fails only after the lanes have been stopped.
-        let _ = commands.send(command);
     }
 }

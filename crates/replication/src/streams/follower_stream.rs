@@ -1,4 +1,4 @@
-//! The task that runs one of a follower's two replication streams (in-sync or catch-up) to one leader. It keeps the
+//! The task that runs one of a fetcher's two replication streams (in-sync or catch-up) to one leader. It keeps the
 //! stream open, passes received batches to the logs, and acknowledges their progress to the leader.
 
 use std::collections::HashMap;
@@ -113,7 +113,7 @@ enum FollowerStreamEvent {
     RoomToSend,
 }
 
-/// The task that runs one of a follower's two replication streams to a leader: the one for in-sync replicas or the one
+/// The task that runs one of a fetcher's two replication streams to a leader: the one for in-sync replicas or the one
 /// for replicas that are catching up.
 pub(super) struct FollowerStreamTask {
     context: FollowerStreamContext,

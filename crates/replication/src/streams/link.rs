@@ -1,4 +1,4 @@
-//! A follower's single connection to a leader, which its in-sync and catch-up replication streams share.
+//! A fetcher's connection to a leader, which its in-sync and catch-up replication streams share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,7 +60,7 @@ impl LeaderConnector {
     }
 
     /// Discards the unresponsive channel `silent`, so that the next stream uses a new connection. Does nothing if the
-    /// other stream to this leader has already replaced it.
+    /// other stream of this fetcher has already replaced it.
     pub(super) fn discard(&self, silent: &Arc<GrpcChannelToLeader>) {
         self.channel
             .lock()

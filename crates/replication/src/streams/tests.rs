@@ -241,12 +241,16 @@ fn registration(id: BrokerId, epoch: i64, address: &str) -> Arc<BrokerRegistrati
 
 impl Pair {
     fn new() -> Self {
+        Self::with_fetchers(1)
+    }
+
+    fn with_fetchers(count: usize) -> Self {
         let partitions = Arc::new(Partitions::default());
         let follower = Arc::new(Broker {
             id: FOLLOWER,
             epoch: watch::Sender::new(Some(BrokerEpoch(1))),
         });
-        let fetchers = FetcherManager::new(Arc::clone(&follower) as _, Arc::clone(&partitions) as _);
+        let fetchers = FetcherManager::new(Arc::clone(&follower) as _, Arc::clone(&partitions) as _, count);
         Self {
             partitions,
             follower,
@@ -445,6 +449,35 @@ async fn an_unresponsive_address_is_abandoned() {
     let _silent = hole.accept().await.expect("the follower connects");
     pair.serve(None);
     pair.partitions.wait_until_settled().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_fetcher_has_a_connection_and_keeps_its_partitions() {
+    for (fetchers, expected) in [(1, 1), (3, 3), (1_000, 16)] {
+        let mut pair = Pair::with_fetchers(fetchers);
+        pair.serve(None);
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        pair.register(LEADER, 1, &listener.local_addr().expect("bound").to_string());
+        let leader = pair.port.as_ref().expect("it serves").address;
+        let (accepted, connections) = watch::channel(0);
+        tokio::spawn(async move {
+            while let Ok((mut follower, _)) = listener.accept().await {
+                accepted.send_modify(|count| *count += 1);
+                let mut leader = TcpStream::connect(leader).await.expect("it serves");
+                tokio::spawn(async move { tokio::io::copy_bidirectional(&mut follower, &mut leader).await });
+            }
+        });
+        // One of three brokers leads every third partition.
+        let led: Vec<_> = partitions(60).into_iter().step_by(3).collect();
+        for in_sync in [false, true, false] {
+            for &partition in &led {
+                pair.partitions.produce(partition, 5);
+                pair.follow(partition, in_sync);
+            }
+            pair.partitions.wait_until_settled().await;
+        }
+        assert_eq!(*connections.borrow(), expected, "{fetchers} fetchers");
+    }
 }
 
 /// Forwards connections to `leader`, and its responses at `bytes_per_tick` per tenth of [`IDLE_TIMEOUT`].
