@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The CPU time per GB of the threads and tasks that cannot use more than one core, and the throughput at which each would saturate.
 #
-#   bench/serial-sections.sh [--gigabytes 1] [--rounds 3]
+#   bench/serial-sections.sh [--gigabytes 1] [--rounds 3] [--fetchers 1]
 #
 # OTTLA_BIN names a ready-made binary; without it the release build is used.
 set -euo pipefail

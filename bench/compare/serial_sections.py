@@ -6,7 +6,7 @@ import subprocess
 import sys
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -23,12 +23,13 @@ from .wire import Refused
 PARTITIONS = 48
 # The journal grows to its size during these, and they make the load count as sustained.
 WARM_UP_REQUESTS = 500
-WORKERS, COMMIT = "ottla-worker", "ottla-commit-0"
-# For each number of replicas: a section's name, its broker and its threads.
-SECTIONS = {
-    1: [("A log directory's commit thread", 1, COMMIT), ("A client connection", 1, WORKERS)],
-    3: [("A client connection and both streams of a leader", 1, WORKERS), ("A follower's stream", 2, WORKERS)],
-}
+# Linux truncates a thread's name to 15 bytes.
+WORKERS, COMMIT, CHECKPOINT = "ottla-worker", "ottla-commit-0", "ottla-journal-c"
+LEADER, FOLLOWER = 1, 2
+REPLICAS = 3
+
+# CPU seconds per GB, by broker id and thread name.
+Costs = dict[tuple[int, str], float]
 
 
 def cpu_by_thread(cluster: Cluster) -> Counter[tuple[int, str]]:
@@ -51,8 +52,7 @@ def succeeds(request: Callable[[], None]) -> bool:
     return True
 
 
-def measure(cluster: Cluster, topic: Topic, gigabytes: float) -> Iterator[tuple[str, float]]:
-    """Yields each section's CPU seconds per GB."""
+def measure(cluster: Cluster, topic: Topic, gigabytes: float) -> Costs:
     batch = record_batch(round(time.time() * 1000))
     runner.await_condition(cluster, f"create {topic.name}", lambda: succeeds(topic.create))
     runner.await_condition(cluster, f"accept records for {topic.name}", lambda: succeeds(lambda: topic.produce(batch, 1)))
@@ -63,31 +63,47 @@ def measure(cluster: Cluster, topic: Topic, gigabytes: float) -> Iterator[tuple[
     topic.produce(batch, requests)
     used = cpu_by_thread(cluster) - before
     print(f"{topic.name}: {gigabytes * 1000 / (time.monotonic() - began):.0f} MB/s", file=sys.stderr)
-    for section, broker, threads in SECTIONS[topic.replicas]:
-        if not used[broker, threads]:
-            raise Failed(f"the threads {threads} of broker {broker} used no measurable CPU time; raise --gigabytes")
-        yield section, used[broker, threads] / 1000 / gigabytes
+    return {threads: milliseconds / 1000 / gigabytes for threads, milliseconds in used.items()}
+
+
+def sections(alone: Costs, replicated: Costs, fetchers: int) -> dict[str, float]:
+    """Returns each section's CPU seconds per GB that the broker receives. The fetchers have equal shares of the partitions."""
+    connection = alone.get((LEADER, WORKERS), 0)
+    return {
+        "A log directory's commit thread": alone.get((LEADER, COMMIT), 0),
+        "A log directory's checkpoint thread": alone.get((LEADER, CHECKPOINT), 0),
+        "A client connection": connection,
+        "The leader's side of a fetcher": (replicated.get((LEADER, WORKERS), 0) - connection) / (REPLICAS - 1) / fetchers,
+        "The follower's side of a fetcher": replicated.get((FOLLOWER, WORKERS), 0) / fetchers,
+    }
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="bench/serial-sections.sh", description=__doc__)
     parser.add_argument("--gigabytes", type=positive_number, default=1, help="the records of each measurement (1)")
     parser.add_argument("--rounds", type=positive, default=3, help="how often each section is measured (3)")
+    parser.add_argument("--fetchers", type=int, choices=(1, 2, 3, 4, 6, 8, 12, 16), default=1, help="num.replica.fetchers (1)")
     parser.add_argument("--base-port", type=positive, default=15092, help="the first of 40 ports (15092)")
     options = parser.parse_args()
     costs: dict[str, list[float]] = defaultdict(list)
     try:
         with work_directory() as work:
-            cluster = Ottla(work / "cluster", options.base_port, {}, programs.ottla(), brokers=3, controllers=1)
+            properties = {"num.replica.fetchers": options.fetchers}
+            cluster = Ottla(work / "cluster", options.base_port, properties, programs.ottla(), brokers=REPLICAS, controllers=1)
             if PREPARE_ONLY:
                 return 0
             try:
                 runner.start(cluster)
                 for number in range(1, options.rounds + 1):
-                    for replicas in SECTIONS:
-                        topic = Topic(("127.0.0.1", options.base_port), f"round-{number}-replicas-{replicas}", PARTITIONS, replicas)
-                        for section, cost in measure(cluster, topic, options.gigabytes):
-                            costs[section].append(cost)
+                    address = ("127.0.0.1", options.base_port)
+                    alone, replicated = (
+                        measure(cluster, Topic(address, f"round-{number}-replicas-{replicas}", PARTITIONS, replicas), options.gigabytes)
+                        for replicas in (1, REPLICAS)
+                    )
+                    for section, cost in sections(alone, replicated, options.fetchers).items():
+                        if cost <= 0:
+                            raise Failed(f"'{section}' used no measurable CPU time; raise --gigabytes")
+                        costs[section].append(cost)
             finally:
                 cluster.kill()
     except (Failed, Refused, OSError, RuntimeError, subprocess.SubprocessError) as error:
