@@ -18,6 +18,6 @@ wrapper=()
 
 exit_code=0
 measure() { "${wrapper[@]}" "$bench/$1" "${@:2}" || { exit_code=$?; [ $exit_code -eq 1 ] || exit $exit_code; }; }
-measure kafka-tools.sh kafka ottla sync-only --scale 0.3 --max-warm-up-seconds 60 --out "$out/kafka-tools"
+measure kafka-tools.sh kafka ottla sync-only --scale 0.3 --max-warm-up-seconds 180 --out "$out/kafka-tools"
 measure keyed.sh floor ottla --rows 5000x100 --out "$out/keyed"
 exit $exit_code

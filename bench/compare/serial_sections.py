@@ -21,8 +21,8 @@ from .usage import task_usage
 from .wire import Refused
 
 PARTITIONS = 48
-# The journal grows to its size during these, and they make the load count as sustained.
-WARM_UP_REQUESTS = 500
+# The journal grows to its size during these, and they make the load count as sustained. A pause after them would undo that.
+WARM_UP_REQUESTS = 1000
 # Linux truncates a thread's name to 15 bytes.
 WORKERS, COMMIT, CHECKPOINT = "ottla-worker", "ottla-commit-0", "ottla-journal-c"
 LEADER, FOLLOWER = 1, 2
@@ -56,9 +56,9 @@ def measure(cluster: Cluster, topic: Topic, gigabytes: float) -> Costs:
     batch = record_batch(round(time.time() * 1000))
     runner.await_condition(cluster, f"create {topic.name}", lambda: succeeds(topic.create))
     runner.await_condition(cluster, f"accept records for {topic.name}", lambda: succeeds(lambda: topic.produce(batch, 1)))
-    topic.produce(batch, WARM_UP_REQUESTS)
     requests = math.ceil(gigabytes * 1e9 / topic.bytes_per_request)
-    touch_memory(gigabytes * 1e9 * topic.replicas)
+    touch_memory((WARM_UP_REQUESTS + requests) * topic.bytes_per_request * topic.replicas)
+    topic.produce(batch, WARM_UP_REQUESTS)
     before, began = cpu_by_thread(cluster), time.monotonic()
     topic.produce(batch, requests)
     used = cpu_by_thread(cluster) - before
