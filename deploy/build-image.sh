@@ -29,6 +29,8 @@ else
   flags="-C target-feature=+crt-static"
   # On arm64, position-independent code overflows the small global offset table that the static glibc can address.
   [[ $triple != aarch64-* ]] || flags+=" -C relocation-model=static"
+  # These are the flags of .cargo/config.toml, which RUSTFLAGS replaces.
+  [[ $triple != x86_64-* ]] || flags+=" -C relro-level=partial -C link-arg=-Wl,-z,now"
   flags+=${RUSTFLAGS:+ $RUSTFLAGS}
   final=()
   [ "$image" != --binary ] || final=("${@:2}")
