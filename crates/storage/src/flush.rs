@@ -4,7 +4,7 @@
 //! All other requests get a direct flush of the log's own files, on one of a few threads. Requests that arrive while a
 //! log is being flushed are collected, and the next flush completes all of them. A log has at most one direct flush
 //! running and one queued, regardless of the number of requests. The same threads write full buffers to their
-//! segments, so that a directory's commit thread does only the work that must be serial.
+//! segments, so that those writes do not delay the next group commit.
 
 mod group_commit;
 mod pacing;

@@ -328,7 +328,7 @@ pub struct BrokerConfig {
     pub disk_threads: usize,
     /// `num.replica.fetchers`: the number of connections to each leader.
     pub replica_fetchers: usize,
-    /// The number of group-commit threads, which limits concurrent fdatasync calls.
+    /// The number of flush threads, which limits concurrent direct flushes and writes of full buffers.
     pub flush_threads: usize,
     /// `log.retention.check.interval.ms`.
     pub retention_check: Duration,

@@ -10,7 +10,7 @@ use storage::TombstoneRemovalBounds;
 use crate::exchange::{FollowerSnapshot, LogPosition};
 use crate::streams::wire::PartitionFetchInSession;
 
-/// One of the two streams from a follower to a leader. Replicas that are catching up have their own stream and flow
+/// One of a fetcher's two streams to a leader. Replicas that are catching up have their own stream and flow
 /// control, so that their backlog does not delay an acknowledgement that a producer waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ReplicationStreamKind {
