@@ -316,12 +316,13 @@ suite_images() {
   DEPLOY_BINARY=$binary deploy/test.sh
 }
 
-suite upgrade full "history kcat $python_tools" "rolling upgrades from 0.3.0 and 0.2.0, and back"
+suite upgrade full "history kcat $python_tools" "rolling upgrades from 0.4.0, 0.3.0 and 0.2.0, and back"
 suite_upgrade() {
+  local commit
   build_earlier_releases
-  tests/upgrade/run.sh --from "$target/releases/ottla-$last_release"
-  tests/upgrade/run.sh --from "$target/releases/ottla-$oldest_tested_release"
-  OTTLA_RELEASED_BIN=$target/releases/ottla-$oldest_tested_release tests/system/run.sh -m release
+  for commit in "${tested_releases[@]}"; do tests/upgrade/run.sh --from "$target/releases/ottla-$commit"; done
+  OTTLA_LAST_RELEASE_BIN=$target/releases/ottla-$last_release OTTLA_RELEASED_BIN=$target/releases/ottla-$oldest_tested_release \
+    tests/system/run.sh -m release
 }
 build_earlier_releases() (
   releases=$target/releases
@@ -329,7 +330,7 @@ build_earlier_releases() (
   # The suite may begin while `build_ahead` is still here.
   exec 9>"$releases/lock"
   flock 9
-  for commit in "$last_release" "$oldest_tested_release"; do
+  for commit in "${tested_releases[@]}"; do
     [ ! -x "$releases/ottla-$commit" ] || continue
     # The releases share their dependencies' builds. New modification times make cargo build their own crates again.
     mkdir -p "$releases/$commit"
