@@ -22,6 +22,7 @@ _MAIN = {
     "kafka-delegation-tokens": "org.apache.kafka.tools.DelegationTokenCommand",
     "kafka-delete-records": "org.apache.kafka.tools.DeleteRecordsCommand",
     "kafka-dump-log": "org.apache.kafka.tools.DumpLogSegments",
+    "kafka-e2e-latency": "org.apache.kafka.tools.EndToEndLatency",
     "kafka-features": "org.apache.kafka.tools.FeatureCommand",
     "kafka-get-offsets": "org.apache.kafka.tools.GetOffsetShell",
     "kafka-groups": "org.apache.kafka.tools.GroupsCommand",
@@ -41,6 +42,9 @@ _MAIN = {
 }
 # A JVM that starts fast: these tools live for a second.
 SHORT_LIVED = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m"]
+# side_by_side.py makes this archive of loaded classes, which halves a start. The class path must begin with the sorted KAFKA_JARS.
+if _archive := os.environ.get("KAFKA_CLASS_ARCHIVE"):
+    SHORT_LIVED += [f"-XX:SharedArchiveFile={_archive}", "-Xlog:disable"]
 # A tool that runs longer than this hangs.
 PATIENCE = 240.0
 
@@ -65,6 +69,15 @@ def output(tool, *arguments, text=None):
     done = run(tool, *arguments, text=text)
     assert done.returncode == 0, f"{tool} {arguments} ended with {done.returncode}:\n{done.stdout}\n{done.stderr}"
     return done.stdout
+
+
+def archive_classes(path, bootstrap):
+    """Stores the classes that an admin client, a producer and a consumer load."""
+    jvm = [*SHORT_LIVED, f"-XX:ArchiveClassesAtExit={path}", "-Xlog:disable"]
+    load = ["--topic", f"class-archive-{os.getpid()}", "--num-records", "1", "--producer-acks", "all", "--record-size", "1"]
+    tool = command("kafka-e2e-latency", "--bootstrap-server", bootstrap, *load, jvm=jvm)
+    # Without the archive, the tools only start more slowly.
+    subprocess.run(tool, stdout=subprocess.DEVNULL, timeout=PATIENCE, check=False)
 
 
 class Running(running.Running):

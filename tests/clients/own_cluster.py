@@ -22,6 +22,8 @@ GROUP_TIMES = (
     "group.consumer.heartbeat.interval.ms=300",
     "group.consumer.min.session.timeout.ms=6000",
 )
+# For a single broker in suites that are not about groups. A group then waits neither for fifty logs nor for more members.
+QUICK_GROUPS = ("offsets.topic.num.partitions=1", "offsets.topic.replication.factor=1", "group.initial.rebalance.delay.ms=0")
 # The full form is for a machine that has nothing else to do.
 FULL = bool(os.environ.get("CLIENTS_FULL"))
 only_full = unittest.skipUnless(FULL, "only in the full form: tests/clients/run.sh --full")
@@ -139,7 +141,8 @@ def _runs(pid):
         return False
 
 
-# Another process may look for ports at the same time (side_by_side.py): it has every other base.
+# So many processes may look for ports at the same time (side_by_side.py). Each has bases of its own.
+SIDES = 2 if FULL else 4
 _SIDE = int(os.environ.get("CLIENTS_SIDE", "0"))
 _bases_given_out = set()
 
@@ -148,7 +151,7 @@ def free_base_port():
     """The first of sixteen ports outside the range that the kernel hands out. Nobody may listen there yet who was given
     others: none is given twice."""
     while True:
-        base = 10_000 + (random.randrange(300) * 2 + _SIDE) * 16
+        base = 10_000 + (random.randrange(600 // SIDES) * SIDES + _SIDE) * 16
         if base in _bases_given_out:
             continue
         try:

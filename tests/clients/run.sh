@@ -35,7 +35,7 @@ jars tests/clients/java/kafka-3/pom.xml "$KAFKA_3_JARS"
 export JAVA_PROGRAMS="$clients/java-programs" FRANZ_GO="$clients/franz-go"
 if [ -n "$(find tests/clients/java -newer "$JAVA_PROGRAMS/built" 2>&1)" ]; then
   rm -rf "$JAVA_PROGRAMS"
-  javac --release 17 -d "$JAVA_PROGRAMS" -cp "$KAFKA_JARS/*" tests/clients/java/src/*.java
+  javac -J-XX:TieredStopAtLevel=1 -proc:none --release 17 -d "$JAVA_PROGRAMS" -cp "$KAFKA_JARS/*" tests/clients/java/src/*.java
   touch "$JAVA_PROGRAMS/built"
 fi
 install_available go
@@ -71,7 +71,7 @@ if [ -z "${OTTLA_BOOTSTRAP:-}" ] && [ "${1:-}" != --script ]; then
   trap finish EXIT
   mapfile -t options < <(PYTHONPATH=tests/clients "$clients/bin/python" -c '
 from own_cluster import CONTROLLERS, GROUP_TIMES, free_base_port
-settings = (word for setting in GROUP_TIMES for word in ("--set", setting))
+settings = (word for setting in (*GROUP_TIMES, "group.initial.rebalance.delay.ms=500") for word in ("--set", setting))
 print("--controllers", CONTROLLERS, "--base-port", free_base_port(), *settings, sep="\n")')
   OTTLA_BOOTSTRAP=$(scripts/start-cluster.sh --data "$work/data" "${options[@]}" |
     sed -n 's/^bootstrap: //p')

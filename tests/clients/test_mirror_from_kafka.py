@@ -38,7 +38,7 @@ class MirrorFromKafkaTest(WaitingTest):
 
     def test_a_group_continues_after_the_promotion(self):
         settings = ["offsets.topic.num.partitions=1"]
-        kafka = self.enterContext(contextlib.closing(RealKafka(settings=settings)))
+        kafka = self.enterContext(contextlib.closing(RealKafka(settings=settings, jvm=["-XX:TieredStopAtLevel=1"])))
         ottla = self.enterContext(contextlib.closing(OwnCluster(settings=settings)))
         kafka.start()
         ottla.start()

@@ -31,7 +31,7 @@ from identity_provider import AUDIENCE, ISSUER, LIFETIME, IdentityProvider
 from kafka import KafkaProducer
 from kafka.errors import KafkaError as KafkaPythonError
 from kafka.net.sasl.oauth import AbstractTokenProvider as KafkaPythonTokens
-from own_cluster import OwnCluster, only_full
+from own_cluster import QUICK_GROUPS, OwnCluster, only_full
 
 _TOPIC = "t"
 _PASSWORD = "the password, of alice"
@@ -69,6 +69,7 @@ class LoginTest(unittest.TestCase):
             secure=secure,
             secrets=[_PASSWORD, "PRIVATE KEY"],
             settings=[
+                *QUICK_GROUPS,
                 f"listener.security.protocol.map={kind}:{cls.protocol},INTERNAL:{kind},CONTROLLER:{kind}",
                 "super.users=User:admin;User:alice",
                 f"sasl.enabled.mechanisms={','.join(_WITH_PASSWORDS)},OAUTHBEARER",
@@ -189,10 +190,10 @@ class LoginTest(unittest.TestCase):
                 producer = KafkaProducer(**settings, **login)
                 producer.send(_TOPIC, b"kafka-python").get(PATIENCE)
                 producer.close()
-                # It tries for long before it gives up.
+                # It retries until its timeout.
                 if mechanism == "PLAIN":
-                    with self.assertRaises(KafkaPythonError):
-                        KafkaProducer(**settings, **{**login, "sasl_plain_password": "wrong"}).close()
+                    with self.assertRaisesRegex(KafkaPythonError, "KafkaTimeoutError"):
+                        KafkaProducer(**settings, **{**login, "sasl_plain_password": "wrong"}, bootstrap_timeout_ms=5000).close()
 
     def test_aiokafka(self) -> None:
         provider = self.provider
@@ -338,6 +339,7 @@ class LoginTest(unittest.TestCase):
         self.assertEqual([producer.flush(PATIENCE) for producer in producers], [0] * len(producers))
         self.assertTrue(java.end(), java.log)
         if franz_go:
+            self.assertFalse(franz_go.has_ended(), franz_go.log)
             franz_go.tell("")
             wait_until(franz_go.has_ended, "franz-go does not end")
             franz_go.kill()

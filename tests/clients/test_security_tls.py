@@ -16,7 +16,7 @@ from cluster import PATIENCE, QUIET
 from confluent_kafka import Consumer, KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from kafka import KafkaConsumer, KafkaProducer
-from own_cluster import OwnCluster
+from own_cluster import QUICK_GROUPS, OwnCluster
 
 _TOPIC = "t"
 # Found nowhere else, so that it can be looked for.
@@ -36,7 +36,7 @@ class TlsTest(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls) -> None:
-        cls.cluster = OwnCluster(brokers=1, controllers=1, secure=True)
+        cls.cluster = OwnCluster(brokers=1, controllers=1, settings=QUICK_GROUPS, secure=True)
         cls.addClassCleanup(cls.cluster.close)
         cls.cluster.start()
         folder = cls.cluster.data / "certificates"

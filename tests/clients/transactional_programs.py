@@ -40,7 +40,7 @@ class Kind:
         words = [mode, *(f"{key.replace('_', '-')}={value}" for key, value in settings.items())]
         if self.client in _JARS:
             jars = glob.glob(os.path.join(os.environ[_JARS[self.client]], "*.jar"))
-            path = ":".join([os.environ["JAVA_PROGRAMS"], *sorted(jars)])
+            path = ":".join([*sorted(jars), os.environ["JAVA_PROGRAMS"]])
             quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=off"
             return ["java", *SHORT_LIVED, quiet, "-cp", path, "TransactionalClient", *words]
         if self.client == FRANZ_GO:

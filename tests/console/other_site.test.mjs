@@ -38,7 +38,7 @@ function methodPaths() {
   return paths.flatMap((path) => [path, `/api${path}`]);
 }
 
-/** Runs in the page. Returns how many requests it sent, and each successful response that it could read. */
+/** Runs in the browser. Returns the numbers of requests and responses, and each successful response that it could read. */
 async function tryRoutes({ origin, paths, pages, topic }) {
   // Field 1 is the topic or the list of topics in the requests that delete and describe.
   const message = [0x0a, topic.length, ...new TextEncoder().encode(topic)];
@@ -57,9 +57,11 @@ async function tryRoutes({ origin, paths, pages, topic }) {
     );
   }
   const read = [];
+  let responses = 0;
   for (const [path, options] of requests) {
     try {
       const response = await fetch(origin + path, { ...options, signal: AbortSignal.timeout(30_000) });
+      responses += 1;
       const text = await response.text();
       const isUnimplemented = response.headers.get("grpc-status") === "12";
       if (response.ok && !isUnimplemented && (text !== "" || options.method)) read.push(`${path}: ${text.slice(0, 80)}`);
@@ -68,7 +70,21 @@ async function tryRoutes({ origin, paths, pages, topic }) {
       if (error.name === "TimeoutError") return { sent: requests.length, read: [...read, `${path} opened a stream`] };
     }
   }
-  return { sent: requests.length, read };
+  return { sent: requests.length, responses, read };
+}
+
+/** Runs `tryRoutes` in a shared worker of the page. Playwright does not trace its requests, which is most of their cost. */
+function tryRoutesInWorker(page, routes) {
+  const run = `(${tryRoutes})(${JSON.stringify(routes)}).catch((error) => ({ read: [String(error)] }))`;
+  return page.evaluate(
+    (source) =>
+      new Promise((resolve, reject) => {
+        const worker = new SharedWorker(URL.createObjectURL(new Blob([source], { type: "text/javascript" })));
+        worker.port.onmessage = ({ data }) => resolve(data);
+        worker.onerror = () => reject(new Error("the worker did not start"));
+      }),
+    `onconnect = async ({ ports: [port] }) => port.postMessage(await ${run});`,
+  );
 }
 
 async function clusterState() {
@@ -108,11 +124,14 @@ async function expectNoEffect(t, open) {
     const origin = await open(page, port);
     const statuses = new Set();
     page.on("response", (response) => statuses.add(response.status()));
-    const { sent, read } = await page.evaluate(tryRoutes, { origin, paths, pages: PAGES, topic: TOPIC });
+    const deletions = paths.filter((path) => path.endsWith("DeleteTopics"));
+    const traced = await page.evaluate(tryRoutes, { origin, paths: deletions, pages: PAGES, topic: TOPIC });
+    const { sent, responses, read } = await tryRoutesInWorker(page, { origin, paths, pages: [], topic: TOPIC });
     await page.close();
-    assert.deepEqual(read, [], `port ${port}`);
+    assert.deepEqual([...traced.read, ...read], [], `port ${port}`);
+    assert.ok(responses > 0, `port ${port} responded to the worker`);
     assert.ok(statuses.has(415), `port ${port} received and rejected requests: ${[...statuses]}`);
-    total += sent;
+    total += traced.sent + sent;
   }
   assert.deepEqual(await clusterState(), state);
   t.diagnostic(`${total} requests to ${PORTS.length} ports; nothing changed and nothing was read`);

@@ -4,7 +4,7 @@
 #
 #   tests/console/run.sh [--short | --full]
 #
-# --short only loads the console and tries requests from another site; scripts/test.sh runs this form.
+# --short only loads the console and tries requests from another site, with one controller; scripts/test.sh runs this form.
 # --full looks for one record among a million instead of 100,000. OTTLA_BIN names a binary to use instead
 # of a development build, CHROMIUM a browser. PICTURES names a folder for pictures of what was seen.
 set -euo pipefail
@@ -21,9 +21,10 @@ export CHROMIUM=$browser
 export CONSOLE_RECORDS=100000
 # The part that kills brokers is last.
 parts=(looks keyboard records groups schemas smoke other_site faults)
+controllers=3
 case ${1:-} in
   --full) CONSOLE_RECORDS=1000000 ;;
-  --short) parts=(smoke other_site) ;;
+  --short) parts=(smoke other_site) controllers=1 ;;
   "") ;;
   *) echo "unknown argument $1; use --short or --full" >&2 && exit 2 ;;
 esac
@@ -49,7 +50,7 @@ finish() {
 trap finish EXIT
 base_port=$(node tests/console/free_ports.mjs)
 export CLUSTER_DATA="$work/data" CLUSTER_PORT="$base_port"
-scripts/start-cluster.sh --data "$CLUSTER_DATA" --base-port "$base_port" >/dev/null
+scripts/start-cluster.sh --data "$CLUSTER_DATA" --base-port "$base_port" --controllers "$controllers" >/dev/null
 failed=0
 for part in "${parts[@]}"; do
   node --test --test-reporter=spec "tests/console/$part.test.mjs" || failed=1

@@ -63,11 +63,13 @@ export OTTLA_BOOTSTRAP_SERVER=$bootstrap
 # One record every few milliseconds, until told to stop; kcat fails where one is given up. It also ends when it takes all
 # brokers for down, so it has to come back to each before the next one is restarted, whether it needs it or not.
 {
+  # Waiting for a pipe that stays empty saves a `sleep` process for each record.
+  mkfifo "$work/silent"
   number=0
   while [ ! -e "$work/stop" ]; do
     number=$((number + 1))
     echo "record $number"
-    sleep 0.002
+    read -r -t 0.004 <>"$work/silent" || true
   done
 } | kcat -P -b "$bootstrap" -t load -X acks=all -X enable.idempotence=true -X linger.ms=2 \
   -X enable.sparse.connections=false -X reconnect.backoff.max.ms=200 2>"$work/producer.log" &

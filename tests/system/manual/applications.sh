@@ -15,6 +15,8 @@ target=${CARGO_TARGET_DIR:-$root/target}
 python=${venv:?}/bin/python
 export PYTHONDONTWRITEBYTECODE=1
 maven=(mvn --quiet --batch-mode)
+# No JVM here runs long enough to gain from the optimising compiler. The variable also reaches those that Maven starts.
+export JDK_JAVA_OPTIONS="-XX:TieredStopAtLevel=1 ${JDK_JAVA_OPTIONS:-}"
 
 # prints LINE COMMAND…
 prints() {

@@ -1,4 +1,4 @@
-"""Installs the query engines in an environment of their own, and runs each in a process."""
+"""Installs the query engines in an environment of their own, and runs each in a process. As a program, it only installs."""
 
 import fcntl
 import functools
@@ -41,8 +41,9 @@ def install(name="requirements.txt"):
         fcntl.flock(lock, fcntl.LOCK_EX)
         if installed.exists() and installed.read_text() == wanted:
             return
-        subprocess.run([sys.executable, "-m", "venv", VENV], check=True)
-        pip = [VENV / "bin/pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "--requirement", HERE / name]
+        subprocess.run([sys.executable, "-m", "venv", "--without-pip", VENV], check=True)
+        pip = [sys.executable, "-m", "pip", "--python", VENV, "install"]
+        pip += ["--quiet", "--disable-pip-version-check", "--no-compile", "--requirement", HERE / name]
         subprocess.run(["bash", "-ec", '. scripts/requirements.sh; again "$@"', "-", *pip], cwd=ROOT, check=True)
         extensions = "from duckdb_extensions import import_extension as add; add('httpfs'); add('avro'); add('iceberg')"
         subprocess.run([VENV / "bin/python", "-c", extensions], env=environment(), check=True)
@@ -92,3 +93,7 @@ class Engine:
         if "error" in response:
             raise EngineError(f"{self.name}: {response['error']}")
         return response["rows"]
+
+
+if __name__ == "__main__":
+    install()

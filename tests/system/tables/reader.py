@@ -74,18 +74,23 @@ def pyiceberg():
 def duckdb():
     import duckdb
 
+    # Loading the extensions takes longer than a query. Without the cache, each query still reads the table's files.
+    database = duckdb.connect(config={"autoinstall_known_extensions": False, "threads": 1})
+    database.sql("LOAD httpfs; LOAD avro; LOAD iceberg; SET enable_external_file_cache = false")
+
     def read(query):
         table, s3 = query["table"], query["s3"]
-        with duckdb.connect(config={"autoinstall_known_extensions": False, "threads": 1}) as db:
-            db.sql("LOAD httpfs; LOAD avro; LOAD iceberg")
+        with database.cursor() as db:
+            db.sql("DETACH DATABASE IF EXISTS lake; DROP SECRET IF EXISTS store; DROP SECRET IF EXISTS login")
             if s3:
                 db.sql(
-                    f"CREATE SECRET (TYPE s3, KEY_ID '{s3['key']}', SECRET '{s3['secret']}', REGION '{s3['region']}', "
+                    f"CREATE SECRET store (TYPE s3, KEY_ID '{s3['key']}', SECRET '{s3['secret']}', REGION '{s3['region']}', "
                     f"ENDPOINT '{urlsplit(s3['endpoint']).netloc}', USE_SSL false, URL_STYLE 'path')"
                 )
             source = f"iceberg_scan('{table['location']}')"
             if query["way"] == "catalog":
-                db.sql(f"CREATE SECRET (TYPE http, SCOPE '{table['catalog']}', EXTRA_HTTP_HEADERS MAP {{'Authorization': '{basic(query)}'}})")
+                headers = f"MAP {{'Authorization': '{basic(query)}'}}"
+                db.sql(f"CREATE SECRET login (TYPE http, SCOPE '{table['catalog']}', EXTRA_HTTP_HEADERS {headers})")
                 db.sql(f"ATTACH '' AS lake (TYPE iceberg, ENDPOINT '{table['catalog']}', AUTHORIZATION_TYPE 'none')")
                 source = f'lake.ottla."{table["topic"]}"'
             condition = where(query, "TIMESTAMPTZ '{}+00:00'")
