@@ -269,7 +269,7 @@ pub fn verify_crc(batch: &[u8]) -> Result<(), BatchError> {
         });
     }
     let stored = u32::from_be_bytes(bytes_at(batch, CRC_AT));
-    let actual = crc_fast::crc32_iscsi(&batch[CRC_FROM..]);
+    let actual = crate::checksum::crc32c(&batch[CRC_FROM..]);
     if stored == actual {
         Ok(())
     } else {
@@ -360,7 +360,7 @@ pub fn emptied(batch: &[u8]) -> [u8; HEADER_LEN] {
 /// # Panics
 /// When `batch` is shorter than a header.
 pub fn renew_crc(batch: &mut [u8]) {
-    let crc = crc_fast::crc32_iscsi(&batch[CRC_FROM..]);
+    let crc = crate::checksum::crc32c(&batch[CRC_FROM..]);
     batch[CRC_AT..CRC_FROM].copy_from_slice(&crc.to_be_bytes());
 }
 

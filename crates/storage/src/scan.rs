@@ -3,6 +3,7 @@
 use std::{fs::File, io};
 
 use protocol::batch::{BatchError, BatchHeader, HEADER_LEN, verify_crc};
+use protocol::checksum::crc32c_append;
 
 use crate::fs::direct::read_exact_at;
 
@@ -115,7 +116,7 @@ impl<'a> BatchScanner<'a> {
         for at in (CRC_FROM..header.size).step_by(chunk.len()) {
             chunk.truncate(header.size - at);
             read_exact_at(self.file, &mut chunk, self.position + at as u64).map_err(ScanError::Io)?;
-            actual = crc32c::crc32c_append(actual, &chunk);
+            actual = crc32c_append(actual, &chunk);
         }
         let stored = header.crc;
         (actual == stored)

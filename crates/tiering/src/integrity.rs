@@ -5,6 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures::future::try_join_all;
 use protocol::Offset;
+use protocol::checksum::crc32c;
 use protocol::grpc::v1::{ManifestSummary, RemoteBlock, RemoteSegment, TierPageSummary};
 use tokio::time::Instant;
 
@@ -74,7 +75,7 @@ pub(crate) async fn read_block(
     let bytes = bucket
         .get(key, block.position..block.position + u64::from(block.bytes))
         .await?;
-    if bytes.len() != block.bytes as usize || crc32c::crc32c(&bytes) != block.crc {
+    if bytes.len() != block.bytes as usize || crc32c(&bytes) != block.crc {
         let position = block.position;
         return Err(StoreError::damaged(
             key,

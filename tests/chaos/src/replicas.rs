@@ -12,6 +12,7 @@ use std::{
 use anyhow::{Context, bail};
 use chaos_checker::{KeyRecord, Partition};
 use protocol::batch::{BatchHeader, HEADER_LEN, verify_crc};
+use protocol::checksum::crc32c;
 use protocol::records::{DecompressionLimits, RecordIterator, RequiredOffsetDeltaOrder, open};
 use storage::format::{FileKind, SWAP_SUFFIX};
 
@@ -104,7 +105,7 @@ fn batches_below(directory: &Path, end: i64) -> anyhow::Result<Vec<BatchPrint>> 
             last: header.last_offset().get(),
             leader_epoch: header.leader_epoch.get(),
             size: header.size,
-            checksum: crc32c::crc32c(batch),
+            checksum: crc32c(batch),
         });
         Ok(())
     })?;

@@ -12,6 +12,7 @@ use mirror::link::groups::GroupOffsetPlanner;
 use mirror::link::promotion::promotion_points;
 use mirror::link::topics::{TopicPlanner, skipped_topics, topics_to_sync, uncopied_topics, unwatched_topics};
 use mirror::link::{LinkNotes, LinkSelection, NamePattern, abridged};
+use protocol::checksum::{crc32c, crc32c_append};
 use protocol::grpc::v1::{MirrorSyncReport, SyncTopicChange, mirror_change::Change};
 use protocol::{BrokerId, TopicName};
 use tokio::time::{Instant, sleep};
@@ -62,8 +63,7 @@ struct SyncMemory {
 /// The broker that syncs a link. Different links tend to get different brokers.
 fn syncing_broker(image: &ClusterImage, link: &str) -> Option<BrokerId> {
     let eligible = image.brokers.values().filter(|broker| broker.is_eligible());
-    let rank =
-        |id: &BrokerId| crc32c::crc32c_append(crc32c::crc32c(&id.get().to_be_bytes()), link.as_bytes());
+    let rank = |id: &BrokerId| crc32c_append(crc32c(&id.get().to_be_bytes()), link.as_bytes());
     eligible.map(|broker| broker.id).max_by_key(rank)
 }
 

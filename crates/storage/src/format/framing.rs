@@ -5,6 +5,8 @@
 
 use std::path::Path;
 
+use protocol::checksum::crc32c;
+
 use crate::error::StorageError;
 use crate::fs::disk;
 
@@ -34,7 +36,7 @@ impl Framing {
 
     /// The bytes of a file with these contents.
     pub fn encode(self, contents: impl AsRef<[u8]>) -> Vec<u8> {
-        let (before, after) = self.frame(crc32c::crc32c(contents.as_ref()));
+        let (before, after) = self.frame(crc32c(contents.as_ref()));
         [&before, contents.as_ref(), &after].concat()
     }
 
@@ -45,7 +47,7 @@ impl Framing {
             Self::Lines | Self::OneLine | Self::Binary => 0,
         };
         let contents = file.get(start..file.len().checked_sub(self.frame(0).1.len())?)?;
-        let (before, after) = self.frame(crc32c::crc32c(contents));
+        let (before, after) = self.frame(crc32c(contents));
         (file.starts_with(&before) && file.ends_with(&after)).then_some(contents)
     }
 

@@ -9,6 +9,7 @@
 use std::{fs::OpenOptions, io, os::unix::fs::FileExt, path::Path};
 
 use protocol::Offset;
+use protocol::checksum::crc32c;
 
 use super::{EPOCH_CHECKPOINT_FILE, LOG_SUMMARY_FILE, epochs::EpochCache, framing::Framing};
 use crate::error::StorageError;
@@ -75,7 +76,7 @@ impl StoredEpochs {
             bytes.map(Option::unwrap_or_default)
         };
         let text = read(EPOCH_CHECKPOINT_FILE)?;
-        let crc = crc32c::crc32c(&text);
+        let crc = crc32c(&text);
         Ok(Self {
             epochs: EpochCache::from_text(&String::from_utf8_lossy(&text)),
             crc,

@@ -13,6 +13,7 @@
 use std::{fs, path::Path};
 
 use bytes::Buf;
+use protocol::checksum::crc32c;
 use protocol::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId};
 
 use crate::fs::disk;
@@ -134,7 +135,7 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<SnapshotEntry>, SnapshotError> {
         return Err(SnapshotError::Version(version));
     }
     let stored = fields.get_u32();
-    let actual = crc32c::crc32c(&bytes[COUNT_AT..]);
+    let actual = crc32c(&bytes[COUNT_AT..]);
     if stored != actual {
         return Err(SnapshotError::Crc { stored, actual });
     }
@@ -171,7 +172,7 @@ impl ProducerState {
         let count = (out.len() - ENTRIES_AT) / ENTRY_LEN;
         out[..2].copy_from_slice(&VERSION.to_be_bytes());
         out[COUNT_AT..ENTRIES_AT].copy_from_slice(&(count as i32).to_be_bytes());
-        let crc = crc32c::crc32c(&out[COUNT_AT..]);
+        let crc = crc32c(&out[COUNT_AT..]);
         out[2..COUNT_AT].copy_from_slice(&crc.to_be_bytes());
         out
     }

@@ -17,6 +17,7 @@ use std::{fmt, io::IoSlice};
 
 use bytes::{Buf, BufMut};
 use protocol::Offset;
+use protocol::checksum::crc32c;
 
 /// The alignment of groups, which is the largest common sector size.
 pub(crate) const BLOCK: usize = 4096;
@@ -227,7 +228,7 @@ impl GroupBuffer {
         fields.put_u64(header.sequence);
         fields.put_u64(header.replay_from);
         fields.put_u32((self.len - GROUP_HEADER_LEN) as u32);
-        let crc = crc_fast::crc32_iscsi(&group[CHECKED_FROM..self.len]);
+        let crc = crc32c(&group[CHECKED_FROM..self.len]);
         group[..4].copy_from_slice(&MAGIC);
         group[4..CHECKED_FROM].copy_from_slice(&crc.to_be_bytes());
         IoSlice::new(group)
@@ -288,7 +289,7 @@ fn parse_group(id: JournalFileId, file: &[u8], position: usize) -> Option<(Group
     };
     let len = GROUP_HEADER_LEN.checked_add(fields.get_u32() as usize)?;
     let group = file[position..].get(..len)?;
-    if file_id != id.0 || len > MAX_GROUP_BYTES || crc_fast::crc32_iscsi(&group[CHECKED_FROM..]) != crc {
+    if file_id != id.0 || len > MAX_GROUP_BYTES || crc32c(&group[CHECKED_FROM..]) != crc {
         return None;
     }
     let (mut rest, mut entries) = (&group[GROUP_HEADER_LEN..], Vec::new());
@@ -364,7 +365,7 @@ mod tests {
             b"xy",
         ]
         .concat();
-        let crc = crc32c::crc32c(&expected).to_be_bytes();
+        let crc = crc32c(&expected).to_be_bytes();
         assert_eq!(bytes[..70], [b"OJ01", &crc[..], &expected].concat());
         let entry = groups(FILE, &bytes).next().expect("a group").entries[0];
         assert_eq!(

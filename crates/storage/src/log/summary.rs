@@ -1,6 +1,7 @@
 //! Keeps a log's [`LogSummary`] current.
 
 use protocol::Offset;
+use protocol::checksum::crc32c;
 
 use super::Log;
 use crate::error::StorageError;
@@ -31,7 +32,7 @@ impl Log {
             return Ok(());
         }
         let mut summary = self.summary.lock();
-        summary.epochs_crc = crc32c::crc32c(text.as_bytes());
+        summary.epochs_crc = crc32c(text.as_bytes());
         if self.config.load().stores_gap_limit {
             summary.gaps_below.get_or_insert_with(|| self.files.gaps_below());
         }

@@ -10,6 +10,7 @@
 use std::path::PathBuf;
 
 use protocol::Offset;
+use protocol::checksum::crc32c;
 
 use super::Segment;
 use super::max_timestamp::MaxTimestamp;
@@ -37,12 +38,12 @@ impl SegmentSummary {
             size,
             largest_timestamp: largest_timestamp(newest),
             aborted_len: aborted.len() as u64,
-            aborted_crc: crc32c::crc32c(aborted),
+            aborted_crc: crc32c(aborted),
         }
     }
 
     pub(super) fn matches_aborted(&self, aborted: &[u8]) -> bool {
-        (self.aborted_len, self.aborted_crc) == (aborted.len() as u64, crc32c::crc32c(aborted))
+        (self.aborted_len, self.aborted_crc) == (aborted.len() as u64, crc32c(aborted))
     }
 
     pub(super) fn matches_newest(&self, newest: MaxTimestamp) -> bool {

@@ -10,6 +10,7 @@
 
 use std::ops::Range;
 
+use protocol::checksum::crc32c_append;
 use protocol::{Offset, batch::BatchHeader};
 
 use super::SegmentDamage;
@@ -36,8 +37,8 @@ impl Block {
         self.end = header.next_offset();
         self.end_position = position + header.size as u64;
         self.records += u64::from(header.record_count.unsigned_abs());
-        self.contents_crc = crc32c::crc32c_append(self.contents_crc, &header.crc.to_be_bytes());
-        self.offsets_crc = crc32c::crc32c_append(self.offsets_crc, &header.base_offset.0.to_be_bytes());
+        self.contents_crc = crc32c_append(self.contents_crc, &header.crc.to_be_bytes());
+        self.offsets_crc = crc32c_append(self.offsets_crc, &header.base_offset.0.to_be_bytes());
     }
 
     /// Returns the block, and begins the next.

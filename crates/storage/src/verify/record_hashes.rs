@@ -2,6 +2,7 @@
 
 use protocol::Offset;
 use protocol::batch::{BatchHeader, BatchIterator, HEADER_LEN, TimestampType};
+use protocol::checksum::crc32c;
 use protocol::records::{self, DecompressionLimits, RecordIterator, RecordView, RequiredOffsetDeltaOrder};
 
 use crate::{Log, ReadRequest, StorageError};
@@ -57,10 +58,10 @@ fn hash(header: &BatchHeader, view: &RecordView, record: &[u8]) -> u64 {
         view.timestamp
     };
     let [key, value] =
-        [view.key, view.value].map(|part| part.map_or(-1, |part| i64::from(crc32c::crc32c(part.of(record)))));
+        [view.key, view.value].map(|part| part.map_or(-1, |part| i64::from(crc32c(part.of(record)))));
     let origin = [timestamp, header.producer_id.map_or(-1, |id| id.0)];
     let [high, low] = [key, value].map(|part| {
-        u64::from(crc32c::crc32c(
+        u64::from(crc32c(
             [part, origin[0], origin[1]].map(i64::to_be_bytes).as_flattened(),
         ))
     });

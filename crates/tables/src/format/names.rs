@@ -3,6 +3,8 @@
 //! The sequence number is that of the commit for which the file was written, so a file that this commit has not published
 //! never will be. Iceberg's own formats have no checksum, so the name has the CRC-32C of the contents.
 
+use protocol::checksum::crc32c;
+
 /// The file from which engines that are given the table's directory learn the current metadata file.
 pub(crate) const VERSION_HINT: &str = "metadata/version-hint.text";
 
@@ -44,7 +46,7 @@ impl FileName {
             kind,
             sequence,
             random: rand::random(),
-            checksum: crc32c::crc32c(contents),
+            checksum: crc32c(contents),
         }
     }
 
@@ -83,7 +85,7 @@ impl FileName {
 
     /// Whether `contents` are those that the file was written with.
     pub(crate) fn matches(self, contents: &[u8]) -> bool {
-        crc32c::crc32c(contents) == self.checksum
+        crc32c(contents) == self.checksum
     }
 }
 

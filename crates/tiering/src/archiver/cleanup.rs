@@ -5,6 +5,7 @@
 
 use std::collections::HashSet;
 
+use protocol::checksum::crc32c;
 use protocol::grpc::v1::{ManifestSummary, ReleasedObject, RemoteSegment};
 use tokio::time::Instant;
 
@@ -153,9 +154,7 @@ impl PartitionArchiver {
         let (now, interval) = (Instant::now(), step.settings.sweep_interval());
         // The first sweeps are spread over the interval, so that a new leader of many partitions does not list them all at once.
         let spread = || {
-            f64::from(crc32c::crc32c(
-                format!("{}{}", step.directory(), step.epoch).as_bytes(),
-            )) / f64::from(u32::MAX)
+            f64::from(crc32c(format!("{}{}", step.directory(), step.epoch).as_bytes())) / f64::from(u32::MAX)
         };
         let next_sweep = self
             .next_sweep

@@ -6,6 +6,7 @@ mod segment;
 
 use bytes::Bytes;
 use prost::Message;
+use protocol::checksum::crc32c;
 
 pub(crate) use manifest::{Expiry, Manifest, Page, retention_timestamp};
 pub(crate) use names::{ObjectKind, ObjectName, partition_directory};
@@ -22,14 +23,14 @@ pub(crate) fn encode(message: &impl Message) -> Bytes {
     let mut bytes = Vec::with_capacity(message.encoded_len() + 5);
     bytes.push(VERSION);
     message.encode(&mut bytes).expect("a vector grows as needed");
-    bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_be_bytes());
+    bytes.extend_from_slice(&crc32c(&bytes).to_be_bytes());
     bytes.into()
 }
 
 /// Decodes the result of [`encode`]. The error says what is wrong with the bytes.
 pub(crate) fn decode<M: Message + Default>(bytes: &[u8]) -> Result<M, String> {
     let (body, crc) = bytes.split_last_chunk().ok_or("it is too short")?;
-    if crc32c::crc32c(body) != u32::from_be_bytes(*crc) {
+    if crc32c(body) != u32::from_be_bytes(*crc) {
         return Err("its checksum does not match".to_owned());
     }
     match body.split_first() {
@@ -45,7 +46,7 @@ pub(crate) fn decode<M: Message + Default>(bytes: &[u8]) -> Result<M, String> {
 /// for fuzzing, and must never panic.
 pub fn parse_any(bytes: &[u8]) {
     let mut framed = [&[VERSION], bytes].concat();
-    framed.extend_from_slice(&crc32c::crc32c(&framed).to_be_bytes());
+    framed.extend_from_slice(&crc32c(&framed).to_be_bytes());
     if let Ok(mut manifest) = Manifest::decode(&framed) {
         manifest.summary(String::new(), 0, 0);
         manifest.end_of_epoch(protocol::LeaderEpoch(1));
@@ -61,7 +62,7 @@ pub fn parse_any(bytes: &[u8]) {
     let listed = protocol::grpc::v1::RemoteBlock {
         end_offset: 9,
         bytes: bytes.len() as u32,
-        crc: crc32c::crc32c(bytes),
+        crc: crc32c(bytes),
         ..Default::default()
     };
     if let Ok(block) = Block::new(Bytes::copy_from_slice(bytes), &listed) {

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use protocol::batch::BatchHeader;
+use protocol::checksum::{crc32c, crc32c_append};
 use protocol::grpc::v1::{
     RemoteAbortedTransaction, RemoteBlock, RemoteSegment, RemoteSegmentFooter, TierEpochStart,
 };
@@ -75,7 +76,7 @@ impl SegmentBuilder {
             let block = self.blocks.last_mut().expect("a block was added");
             block.end_offset = header.next_offset().get();
             block.bytes += batch.len() as u32;
-            block.crc = crc32c::crc32c_append(block.crc, batch);
+            block.crc = crc32c_append(block.crc, batch);
             if header.record_count > 0 {
                 self.first_timestamp.get_or_insert(header.max_timestamp);
                 block.max_timestamp = block.max_timestamp.max(header.max_timestamp);
@@ -235,7 +236,7 @@ impl Block {
     /// Verifies `bytes` against the footer's entry.
     pub(crate) fn new(bytes: Bytes, listed: &RemoteBlock) -> Result<Self, String> {
         let damaged = |what: &str| format!("the block at byte {} {what}", listed.position);
-        if bytes.len() != listed.bytes as usize || crc32c::crc32c(&bytes) != listed.crc {
+        if bytes.len() != listed.bytes as usize || crc32c(&bytes) != listed.crc {
             return Err(damaged("does not match its checksum"));
         }
         let (mut index, mut position, mut end) = (Vec::<(Offset, usize)>::new(), 0, Offset::ZERO);

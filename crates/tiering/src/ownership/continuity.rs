@@ -5,6 +5,7 @@ use std::time::UNIX_EPOCH;
 
 use metadata::{BrokerRegistration, ClusterImage};
 use protocol::BrokerId;
+use protocol::checksum::crc32c;
 use protocol::grpc::v1::{TierBrokerDisk, TierOwner};
 use storage::LogManager;
 
@@ -43,7 +44,7 @@ pub(crate) fn identify_disk(logs: &LogManager) -> TierBrokerDisk {
 }
 
 fn hash(text: &str) -> u32 {
-    crc32c::crc32c(text.as_bytes())
+    crc32c(text.as_bytes())
 }
 
 /// The hashes of a broker's addresses.

@@ -11,6 +11,7 @@ use parquet::{
     file::reader::{FileReader, SerializedFileReader},
     record::Field,
 };
+use protocol::checksum::crc32c;
 use tables::format::{EntryStatus, TableMetadata, read_manifest, read_manifest_list};
 
 use crate::clients::Row;
@@ -122,7 +123,7 @@ impl Version {
 impl RowCache {
     fn rows(&mut self, url: &str) -> anyhow::Result<&[Row]> {
         let bytes = read(url)?;
-        let key = (url.to_owned(), crc32c::crc32c(&bytes));
+        let key = (url.to_owned(), crc32c(&bytes));
         if !self.0.contains_key(&key) {
             let rows = decode(bytes.into()).with_context(|| format!("cannot parse {url}"))?;
             self.0.insert(key.clone(), rows);

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use metadata::configs::{ClientSelector, DEFAULT_PUSH_INTERVAL_MS, MetricsSubscription};
 use protocol::ErrorCode;
+use protocol::checksum::crc32c;
 use uuid::Uuid;
 
 use super::otlp::{self, PushedMetrics};
@@ -90,7 +91,7 @@ impl ClientSubscription {
         let metrics: Vec<String> = metrics.into_iter().map(str::to_owned).collect();
         let text = format!("{} {interval_ms} {}", client.instance_id, metrics.join(","));
         Self {
-            id: crc32c::crc32c(text.as_bytes()) as i32,
+            id: crc32c(text.as_bytes()) as i32,
             interval_ms,
             metrics,
         }

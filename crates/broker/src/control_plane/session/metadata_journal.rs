@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 
 use metadata::{ClusterImage, SnapshotReader, snapshot_chunks};
 use prost::Message;
+use protocol::checksum::{crc32c, crc32c_append};
 use protocol::grpc::v1::{CommittedEntry, SnapshotChunk};
 use protocol::{BrokerId, LeaderEpoch, Offset};
 
@@ -132,7 +133,7 @@ fn put_frame(out: &mut Vec<u8>, message: &impl Message) {
 }
 
 fn checksum(length: [u8; 4], message: &[u8]) -> [u8; 4] {
-    crc32c::crc32c_append(crc32c::crc32c(&length), message).to_be_bytes()
+    crc32c_append(crc32c(&length), message).to_be_bytes()
 }
 
 /// Writes the applied metadata to one log directory's journal file, as a snapshot followed by entries.

@@ -130,7 +130,7 @@ proptest! {
         let mut bytes = vec![0, 1, 0, 0, 0, 0];
         bytes.extend_from_slice(&(count as i32).to_be_bytes());
         bytes.extend_from_slice(&body[..count * ENTRY_LEN]);
-        let crc = crc32c::crc32c(&bytes[COUNT_AT..]);
+        let crc = crc32c(&bytes[COUNT_AT..]);
         bytes[2..COUNT_AT].copy_from_slice(&crc.to_be_bytes());
         if let Ok(state) = ProducerState::from_snapshot(&bytes) {
             prop_assert_eq!(ProducerState::from_snapshot(&state.snapshot_bytes()), Ok(state));

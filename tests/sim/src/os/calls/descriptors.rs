@@ -3,6 +3,7 @@
 use std::ffi::{c_int, c_ulong, c_void};
 
 use libc::iovec;
+use protocol::checksum::crc32c;
 use rand::RngExt;
 
 use super::{files, sockets::running};
@@ -137,7 +138,7 @@ pub(super) fn write_from(fd: c_int, bytes: Vec<u8>, at: Option<usize>) -> Result
         kernel(|kernel| kernel.process().output.extend(bytes));
         return Ok(count as isize);
     }
-    running(|kernel| kernel.record(crc32c::crc32c(&bytes)));
+    running(|kernel| kernel.record(crc32c(&bytes)));
     match kernel(|kernel| kernel.object(fd))? {
         Object::File(_) => return files::write(fd, bytes, at),
         Object::Source(Source::Socket(id)) => {
