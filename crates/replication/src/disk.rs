@@ -12,12 +12,7 @@ use std::thread::{JoinHandle, Thread};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
-use crate::hand_off::schedule_append;
 use crate::metric_names;
-
-mod append_group;
-
-pub(crate) use append_group::{AppendGroup, ScheduledAppend};
 
 /// The disk queue is full, or the pool has been shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -36,10 +31,6 @@ type DiskJob = Box<dyn FnOnce() + Send>;
 enum DiskTask {
     Job(DiskJob),
     Strand(Arc<SerialExecutorInner>),
-    Appends {
-        directory: usize,
-        executors: Vec<Arc<SerialExecutorInner>>,
-    },
 }
 
 #[derive(Default)]
@@ -190,7 +181,6 @@ impl DiskThreadPoolInner {
             match task {
                 DiskTask::Job(job) => run(job),
                 DiskTask::Strand(strand) => self.take_turn(strand),
-                DiskTask::Appends { executors, .. } => self.run_appends(executors),
             }
         }
     }
@@ -267,23 +257,6 @@ impl SerialExecutor {
         self.push(JOBS_PER_STRAND_MAX, Box::new(job))
     }
 
-    /// Like [`SerialExecutor::submit`], for a job that only writes to the page cache of `directory`. Inside
-    /// [`merge_hand_offs`], it shares a thread with the scope's other appends to that log directory.
-    pub(crate) fn submit_append(
-        &self,
-        directory: usize,
-        job: impl FnOnce() + Send + 'static,
-    ) -> Result<(), DiskQueueFull> {
-        if self.enqueue(JOBS_PER_STRAND_MAX, Box::new(job))? {
-            schedule_append(ScheduledAppend {
-                pool: Arc::clone(&self.pool),
-                directory,
-                executor: Arc::clone(&self.queue),
-            });
-        }
-        Ok(())
-    }
-
     /// Queues a job regardless of the queue limit, and returns its result. This is for infrequent work that must not be
     /// rejected, such as role changes. An error means that the pool has been shut down.
     pub(crate) async fn run<T: Send + 'static>(
@@ -313,14 +286,6 @@ impl SerialExecutor {
     }
 
     fn push(&self, jobs_max: usize, job: DiskJob) -> Result<(), DiskQueueFull> {
-        if self.enqueue(jobs_max, job)? {
-            self.pool.push_strand(Arc::clone(&self.queue));
-        }
-        Ok(())
-    }
-
-    /// Adds a job to this executor's queue. Returns true if the executor was idle, and the caller must schedule it.
-    fn enqueue(&self, jobs_max: usize, job: DiskJob) -> Result<bool, DiskQueueFull> {
         if self.pool.ready.lock().closed {
             return Err(DiskQueueFull);
         }
@@ -330,7 +295,11 @@ impl SerialExecutor {
             return Err(DiskQueueFull);
         }
         state.jobs.push_back(job);
-        Ok(!std::mem::replace(&mut state.scheduled, true))
+        if !std::mem::replace(&mut state.scheduled, true) {
+            drop(state);
+            self.pool.push_strand(Arc::clone(&self.queue));
+        }
+        Ok(())
     }
 }
 

@@ -1,8 +1,8 @@
 //! Merges the hand-offs between threads that one request, replication message or group commit causes.
 //!
-//! Waking a thread costs more than appending a small batch. Inside [`merge_hand_offs`], appends, flush requests and task
-//! wake-ups are therefore collected, and are handed over together when the scope ends. A Produce request with fifty
-//! partitions then wakes one disk thread, which makes one flush request and wakes each replication stream once.
+//! Waking a thread costs more than appending a small batch. Inside [`merge_hand_offs`], flush requests and task wake-ups
+//! are therefore collected, and are handed over together when the scope ends. A Produce request with fifty small batches
+//! then makes one flush request and wakes each replication stream once.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -15,22 +15,20 @@ use storage::FlushRequest;
 use tokio::sync::Notify;
 
 use crate::Partition;
-use crate::disk::{AppendGroup, ScheduledAppend};
 
 thread_local! {
     /// The hand-offs of the scope that this thread is in, if any.
-    static PENDING: RefCell<Option<DeferredAppendsAndWakeUps>> = const { RefCell::new(None) };
+    static PENDING: RefCell<Option<DeferredHandOffs>> = const { RefCell::new(None) };
 }
 
 #[derive(Default)]
-struct DeferredAppendsAndWakeUps {
+struct DeferredHandOffs {
     wake_ups: SmallVec<[Arc<Notify>; 4]>,
     tasks: SmallVec<[Waker; 4]>,
-    appends: Vec<AppendGroup>,
     flushes: SmallVec<[Arc<Partition>; 16]>,
 }
 
-/// Ends the outermost scope when it is dropped. A panic must not leave a partition's appends unscheduled.
+/// Ends the outermost scope when it is dropped. A panic must not leave a partition's flush unrequested.
 struct DeferredWorkScopeGuard;
 
 impl Drop for DeferredWorkScopeGuard {
@@ -42,7 +40,6 @@ impl Drop for DeferredWorkScopeGuard {
             notify.notify_one();
         }
         pending.tasks.into_iter().for_each(Waker::wake);
-        pending.appends.into_iter().for_each(AppendGroup::start);
         request_flushes(&pending.flushes);
     }
 }
@@ -68,7 +65,7 @@ pub async fn merge_hand_offs_of<F: Future>(future: F) -> F::Output {
 /// Calls [`Notify::notify_one`], at the end of the current [`merge_hand_offs`] scope if there is one.
 pub fn notify_after_hand_offs(notify: &Arc<Notify>) {
     let is_deferred = PENDING.with_borrow_mut(|pending| {
-        let Some(DeferredAppendsAndWakeUps { wake_ups, .. }) = pending else {
+        let Some(DeferredHandOffs { wake_ups, .. }) = pending else {
             return false;
         };
         // A scope wakes few tasks many times. A duplicate that this misses costs only a second notification.
@@ -109,23 +106,6 @@ pub(crate) async fn wake_after_hand_offs<F: Future + Unpin>(mut future: F) -> F:
         Pin::new(&mut future).poll(&mut Context::from_waker(&Waker::from(Arc::clone(deferred))))
     })
     .await
-}
-
-/// Starts an append, together with the scope's other appends to the same log directory.
-pub(crate) fn schedule_append(append: ScheduledAppend) {
-    let alone = PENDING.with_borrow_mut(|pending| {
-        let Some(DeferredAppendsAndWakeUps { appends, .. }) = pending else {
-            return Some(append);
-        };
-        match appends.iter_mut().rev().find(|group| group.accepts(&append)) {
-            Some(group) => group.add(append),
-            None => appends.push(append.into()),
-        }
-        None
-    });
-    if let Some(append) = alone {
-        AppendGroup::from(append).start();
-    }
 }
 
 /// Requests a flush of the partition's log, together with the scope's other flushes.

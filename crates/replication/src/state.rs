@@ -417,7 +417,7 @@ impl PartitionState {
             return true;
         };
         let has_it = |id| leader.follower(id).and_then(FollowerProgress::durable) >= Some(offset);
-        cfg!(feature = "unsafe-no-isr-check") || leader.isr().maximal().all(|id| id == self.me || has_it(id))
+        leader.isr().maximal().all(|id| id == self.me || has_it(id))
     }
 
     /// Checks that a client may append in the requested epoch, and returns the current leader epoch.

@@ -13,7 +13,7 @@ use metadata::mirrors::WriteAccess;
 use mirror::link::copy::{CopyFailure, gap_batch};
 use protocol::grpc::v1::{BeginTruncationChange, StoreCopyStateChange, mirror_change::Change};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, wall_ms};
-use replication::{MirrorAppendError, MirrorCommit, MirrorPosition, Partition, merge_hand_offs};
+use replication::{MirrorAppendError, MirrorCommit, MirrorPosition, Partition};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -505,17 +505,15 @@ impl Fetcher {
         accepted: Vec<(&PendingFetch<'_>, FetchedRecords)>,
         sent_ms: i64,
     ) -> Vec<MirrorCommit> {
-        let appends: Vec<_> = merge_hand_offs(|| {
-            let queue = |(fetch, records): &(&PendingFetch<'_>, FetchedRecords)| {
-                let has_batches = !records.batches.is_empty();
-                has_batches.then(|| {
-                    fetch
-                        .replica
-                        .append_mirrored(fetch.position, records.batches.clone())
-                })
-            };
-            accepted.iter().map(queue).collect()
-        });
+        let queue = |(fetch, records): &(&PendingFetch<'_>, FetchedRecords)| {
+            let has_batches = !records.batches.is_empty();
+            has_batches.then(|| {
+                fetch
+                    .replica
+                    .append_mirrored(fetch.position, records.batches.clone())
+            })
+        };
+        let appends: Vec<_> = accepted.iter().map(queue).collect();
         let (mut commits, mut deletions) = (Vec::new(), Vec::new());
         for ((fetch, records), append) in accepted.into_iter().zip(appends) {
             let (partition, before) = (&fetch.route.partition, fetch.position);

@@ -184,8 +184,8 @@ impl Partition {
             }
         }
         let (sender, appended) = oneshot::channel();
-        let (partition, directory) = (self.this(), self.log.load().directory_key());
-        let queued = self.strand.submit_append(directory, move || {
+        let partition = self.this();
+        let queued = self.strand.submit(move || {
             let mut after = ActionsAfterUnlock::default();
             // An earlier job may have changed the role.
             let appended = match partition.admit(origin, acks, leader_epoch) {

@@ -78,15 +78,13 @@ impl Partition {
         let (done, result) = oneshot::channel();
         let partition = self.this();
         // If the queue is full, the job and its sender are dropped.
-        let _ = self
-            .strand
-            .submit_append(self.log.load().directory_key(), move || {
-                let mut after = ActionsAfterUnlock::default();
-                let appended = partition.append_mirrored_now(position, batches, &mut after);
-                partition.run_deferred(after);
-                // The fetcher may have stopped.
-                let _ = done.send(appended);
-            });
+        let _ = self.strand.submit(move || {
+            let mut after = ActionsAfterUnlock::default();
+            let appended = partition.append_mirrored_now(position, batches, &mut after);
+            partition.run_deferred(after);
+            // The fetcher may have stopped.
+            let _ = done.send(appended);
+        });
         async move { result.await.unwrap_or(Err(MirrorAppendError::Busy)) }
     }
 

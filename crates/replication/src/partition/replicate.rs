@@ -143,12 +143,7 @@ impl Partition {
             });
             partition.run_deferred(after);
         };
-        // Advancing the log start offset may sync, so it must not delay a group of appends.
-        let _ = if deletes_records {
-            self.strand.submit(job)
-        } else {
-            self.strand.submit_append(log.directory_key(), job)
-        };
+        let _ = self.strand.submit(job);
     }
 
     fn apply_high_watermark(

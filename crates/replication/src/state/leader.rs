@@ -109,9 +109,6 @@ impl LeaderState {
             return None;
         }
         let mut committable = facts.log.durable;
-        if cfg!(feature = "unsafe-no-isr-check") {
-            return Some(committable);
-        }
         for id in self.isr.maximal().filter(|&id| id != self.me) {
             let progress = self.followers.get(&id)?;
             if progress.broker_epoch() < facts.brokers.epoch(id) {

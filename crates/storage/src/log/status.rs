@@ -64,11 +64,6 @@ impl Log {
         }
     }
 
-    /// A number that is equal for the logs of one log directory, and differs between directories. Not blocking.
-    pub fn directory_key(&self) -> usize {
-        self.status.home.get().map_or(0, |home| Arc::as_ptr(home).addr())
-    }
-
     /// The content of `partition.metadata`. `None` for a log without a manager.
     pub(super) fn topic_id(&self) -> Option<TopicId> {
         self.status.topic_id.get().copied()
