@@ -3,7 +3,6 @@
 //! `security::sasl` implements the message exchanges. This module performs the lookups that they need.
 
 mod expiry;
-mod https;
 mod interrupt;
 mod kerberos;
 mod provider_keys;

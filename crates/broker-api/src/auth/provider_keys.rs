@@ -1,17 +1,21 @@
 //! The public keys of the identity provider. A background task refreshes them, so only a token with an unknown key waits for
 //! the provider.
 
+use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use http::{StatusCode, Uri, header};
+use http_body_util::{BodyExt, Limited};
+use rustls::crypto::CryptoProvider;
+use rustls::{ClientConfig, RootCertStore};
 use security::sasl::{InvalidJwksError, KeySet, OAuthBearerSettings};
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{info, warn};
-
-use super::https::{self, HttpsFetchError, HttpsUrl};
 
 /// The minimum interval between JWKS reloads that are triggered by tokens with an unknown signing key. It is needed
 /// because anybody can create such tokens.
@@ -22,6 +26,8 @@ const MIN_REFRESH: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// The maximum size of a key set. Providers publish only a few keys.
 const MAX_BYTES: usize = 1 << 20;
+/// The timeout for a whole HTTPS request, from connecting to the last byte of the response.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The keys for verifying tokens could not be loaded. Without them the listener cannot tell valid tokens from invalid
 /// ones.
@@ -39,10 +45,27 @@ enum JwksLoadError {
     Url,
     #[error("the JWKS file cannot be read: {0}")]
     File(#[from] std::io::Error),
+    #[error("no response within {TIMEOUT:?}")]
+    Timeout,
+    #[error("{0}")]
+    Connection(String),
     #[error(transparent)]
-    Fetch(#[from] HttpsFetchError),
+    Tls(#[from] rustls::Error),
+    #[error("the response has HTTP status {0}")]
+    Status(StatusCode),
+    #[error("the response is truncated, or larger than {0} bytes")]
+    Body(usize),
     #[error(transparent)]
     Invalid(#[from] InvalidJwksError),
+}
+
+impl From<reqwest::Error> for JwksLoadError {
+    /// Includes the causes, because reqwest's own message says only that the request failed.
+    fn from(error: reqwest::Error) -> Self {
+        let error = error.without_url();
+        let causes = std::iter::successors(Some(&error as &dyn Error), |&cause| cause.source());
+        Self::Connection(causes.map(ToString::to_string).collect::<Vec<_>>().join(": "))
+    }
 }
 
 /// The identity provider's keys, loaded from a file or an HTTPS URL.
@@ -57,7 +80,7 @@ pub(super) struct JwksCache {
 #[derive(Clone, Debug)]
 enum JwksSource {
     File(PathBuf),
-    Https(HttpsUrl),
+    Https(Uri),
 }
 
 #[derive(Debug)]
@@ -85,7 +108,7 @@ impl JwksCache {
                 let keys = read_file(Path::new(path))?;
                 return Ok((JwksSource::File(path.into()), keys, Some(Instant::now())));
             }
-            let source = HttpsUrl::parse(&url).ok_or(JwksLoadError::Url)?;
+            let source = parse_url(&url).ok_or(JwksLoadError::Url)?;
             Ok((JwksSource::Https(source), KeySet::default(), None))
         };
         let (source, keys, tried) = begin().map_err(|why| JwksUnavailable {
@@ -98,7 +121,7 @@ impl JwksCache {
                 match source {
                     JwksSource::File(path) => read_file(&path),
                     JwksSource::Https(url) => {
-                        let json = https::get(&url, https::machine_roots(), MAX_BYTES).await?;
+                        let json = download(&url, machine_roots(), MAX_BYTES).await?;
                         Ok(KeySet::read(&json)?)
                     }
                 }
@@ -192,8 +215,63 @@ fn read_file(path: &Path) -> Result<KeySet, JwksLoadError> {
     Ok(KeySet::read(&std::fs::read(path)?)?)
 }
 
+/// Accepts `http[s]://host[:port]/path`. The node's configuration decides whether plain HTTP is allowed.
+fn parse_url(url: &str) -> Option<Uri> {
+    let uri: Uri = url.parse().ok()?;
+    (matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some()).then_some(uri)
+}
+
+/// The root CA certificates that this machine trusts, or those in the file that `SSL_CERT_FILE` names.
+fn machine_roots() -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    roots
+}
+
+#[expect(deprecated, reason = "ring has no post-quantum key exchange")]
+fn crypto_provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
+/// Fetches a page of at most `limit` bytes. Redirects and proxies are off, so that keys come only from the configured URL.
+async fn download(url: &Uri, roots: RootCertStore, limit: usize) -> Result<Bytes, JwksLoadError> {
+    let tls = ClientConfig::builder_with_provider(crypto_provider())
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    let client = reqwest::Client::builder()
+        .tls_backend_preconfigured(tls)
+        .redirect(reqwest::redirect::Policy::none())
+        .no_proxy()
+        .build()?;
+    let mut request = client
+        .get(url.to_string())
+        .header(header::ACCEPT, "application/json")
+        .build()?;
+    // The keys are public, so a user and password in the URL are not sent.
+    request.headers_mut().remove(header::AUTHORIZATION);
+    let page = async {
+        let response = client.execute(request).await?;
+        if response.status() != StatusCode::OK {
+            return Err(JwksLoadError::Status(response.status()));
+        }
+        let body = Limited::new(reqwest::Body::from(response), limit).collect().await;
+        Ok(body.map_err(|_| JwksLoadError::Body(limit))?.to_bytes())
+    };
+    timeout(TIMEOUT, page)
+        .await
+        .unwrap_or(Err(JwksLoadError::Timeout))
+}
+
 #[cfg(test)]
 mod tests {
+    use rcgen::{CertifiedKey, generate_simple_self_signed};
+    use rustls::ServerConfig;
+    use rustls::pki_types::PrivateKeyDer;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+    use tokio_rustls::TlsAcceptor;
+
     use super::*;
 
     const KEYS: &str = r#"{"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "1", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}"#;
@@ -255,7 +333,7 @@ mod tests {
         let keys = JwksCache::spawn(first, &settings("https://provider/keys"), std::future::pending);
         let day = Duration::from_secs(86_400);
         tokio::time::sleep(day).await;
-        assert!(tokio::time::timeout(day, keys.newest()).await.is_err());
+        assert!(timeout(day, keys.newest()).await.is_err());
         assert_eq!(keys.current().len(), 1);
     }
 
@@ -272,5 +350,75 @@ mod tests {
             let error = JwksCache::new(&settings(url)).expect_err(url).to_string();
             assert!(error.contains(says), "{error}");
         }
+    }
+
+    /// Starts a local server that responds to one request with `response`. Returns its URL and the root certificate to
+    /// trust.
+    async fn serve(response: &'static str) -> (Uri, RootCertStore) {
+        let names = vec!["localhost".to_owned()];
+        let CertifiedKey { cert, signing_key } = generate_simple_self_signed(names).expect("a certificate");
+        let mut roots = RootCertStore::empty();
+        roots.add(cert.der().clone()).expect("a certificate");
+        let key = PrivateKeyDer::try_from(signing_key.serialize_der()).expect("a key");
+        let config = ServerConfig::builder_with_provider(crypto_provider())
+            .with_safe_default_protocol_versions()
+            .and_then(|config| {
+                config
+                    .with_no_client_auth()
+                    .with_single_cert(vec![cert.der().clone()], key)
+            })
+            .expect("a server");
+        let socket = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let port = socket.local_addr().expect("an address").port();
+        tokio::spawn(async move {
+            let (stream, _) = socket.accept().await?;
+            let mut stream = TlsAcceptor::from(Arc::new(config)).accept(stream).await?;
+            let mut request = [0; 1024];
+            let read = stream.read(&mut request).await?;
+            assert!(request[..read].starts_with(b"GET /keys?a=b HTTP/1.1\r\n"));
+            stream.write_all(response.as_bytes()).await?;
+            stream.shutdown().await
+        });
+        let url = parse_url(&format!("https://localhost:{port}/keys?a=b"));
+        (url.expect("an address"), roots)
+    }
+
+    #[tokio::test]
+    async fn only_a_small_successful_response_from_a_trusted_server_is_accepted() {
+        let good = "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\nkeys";
+        let (url, roots) = serve(good).await;
+        assert_eq!(download(&url, roots, 10).await.expect("a page"), "keys");
+        let (url, roots) = serve(good).await;
+        assert!(matches!(
+            download(&url, roots, 3).await,
+            Err(JwksLoadError::Body(3))
+        ));
+        let (url, _) = serve(good).await;
+        let (_, others) = serve(good).await;
+        assert!(matches!(
+            download(&url, others, 10).await,
+            Err(JwksLoadError::Connection(why)) if why.contains("certificate")
+        ));
+        let (url, roots) = serve("HTTP/1.1 302 Found\r\nlocation: /\r\ncontent-length: 0\r\n\r\n").await;
+        assert!(matches!(
+            download(&url, roots, 10).await,
+            Err(JwksLoadError::Status(StatusCode::FOUND))
+        ));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_server_times_out() {
+        let socket = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let url = parse_url(&format!("http://{}/", socket.local_addr().expect("an address")));
+        let page = download(&url.expect("an address"), RootCertStore::empty(), 10).await;
+        assert!(matches!(page, Err(JwksLoadError::Timeout)), "{page:?}");
+    }
+
+    #[test]
+    fn other_schemes_are_not_fetched() {
+        for other in ["ftp://x/", "/keys", "https:", ""] {
+            assert_eq!(parse_url(other), None, "{other}");
+        }
+        assert!(parse_url("https://[::1]/keys").is_some());
     }
 }
