@@ -84,8 +84,33 @@ fn after(ms: u32) -> Instant {
     Instant::now() + Duration::from_millis(ms.into()).min(MAX_TIMEOUT)
 }
 
-#[tonic::async_trait]
-impl Relay for InterBrokerForwardingService {
+type WriteMarkersStream = BoxStream<'static, Result<RelayWriteMarkersReply, Status>>;
+
+protocol::grpc::implement_service! {
+    impl Relay for InterBrokerForwardingService {
+        type WriteMarkersStream = WriteMarkersStream;
+
+        fn append(RelayAppendRequest) -> RelayAppendReply;
+        fn read(RelayReadRequest) -> RelayReadReply;
+        fn commit(RelayCommitRequest) -> RelayCommitReply;
+        fn sync_share_windows(RelaySyncShareWindowsRequest) -> RelaySyncShareWindowsReply;
+        fn inspect_share_windows(RelayInspectShareWindowsRequest) -> RelayInspectShareWindowsReply;
+        fn skip_share_record(RelaySkipShareRecordRequest) -> SkipRecordResponse;
+        fn change_schemas(RelayChangeSchemasRequest) -> RelayChangeSchemasReply;
+        fn committed(RelayCommittedRequest) -> RelayCommittedReply;
+        fn fetch_offsets(RelayFetchOffsetsRequest) -> RelayFetchOffsetsReply;
+        fn join_transaction(RelayJoinTransactionRequest) -> RelayJoinTransactionReply;
+        fn inspect_mirror(RelayInspectMirrorRequest) -> RelayInspectMirrorReply;
+        fn import_mirror_state(RelayImportRequest) -> RelayImportReply;
+        fn take_cut(RelayCutRequest) -> RelayCutReply;
+        fn describe_tiered_end(RelayTieredEndRequest) -> RelayTieredEndReply;
+        fn use_tiered_follower(RelayTieredFollowerRequest) -> RelayTieredFollowerReply;
+        fn write_markers(RelayWriteMarkersRequest) -> WriteMarkersStream;
+    }
+}
+
+#[expect(clippy::unused_async, reason = "every gRPC method returns a future")]
+impl InterBrokerForwardingService {
     async fn append(
         &self,
         request: Request<RelayAppendRequest>,
@@ -300,12 +325,10 @@ impl Relay for InterBrokerForwardingService {
         reply.map(Response::new).map_err(Status::unavailable)
     }
 
-    type WriteMarkersStream = BoxStream<'static, Result<RelayWriteMarkersReply, Status>>;
-
     async fn write_markers(
         &self,
         request: Request<RelayWriteMarkersRequest>,
-    ) -> Result<Response<Self::WriteMarkersStream>, Status> {
+    ) -> Result<Response<WriteMarkersStream>, Status> {
         let request = request.into_inner();
         self.check_hello(request.hello.as_ref())?;
         let deadline = after(request.timeout_ms);

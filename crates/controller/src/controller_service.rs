@@ -181,8 +181,39 @@ fn kafka_error(code: ErrorCode, message: String) -> KafkaError {
     }
 }
 
-#[tonic::async_trait]
-impl Controller for ControllerService {
+protocol::grpc::implement_service! {
+    impl Controller for ControllerService {
+        fn create_topics(CreateTopicsRequest) -> CreateTopicsReply;
+        fn delete_topics(DeleteTopicsRequest) -> DeleteTopicsReply;
+        fn alter_deleted_topic(AlterDeletedTopicRequest) -> AlterDeletedTopicReply;
+        fn create_partitions(CreatePartitionsRequest) -> CreatePartitionsReply;
+        fn alter_configs(AlterConfigsRequest) -> AlterConfigsReply;
+        fn elect_leaders(ElectLeadersRequest) -> ElectLeadersReply;
+        fn recover_partitions(RecoverPartitionsRequest) -> RecoverPartitionsReply;
+        fn alter_partition_reassignments(AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsReply;
+        fn drain_broker(DrainBrokerRequest) -> DrainBrokerReply;
+        fn describe_balance(DescribeBalanceRequest) -> DescribeBalanceReply;
+        fn alter_partitions(AlterPartitionsRequest) -> AlterPartitionsReply;
+        fn assign_directories(AssignDirectoriesRequest) -> AssignDirectoriesReply;
+        fn allocate_producer_ids(AllocateProducerIdsRequest) -> AllocateProducerIdsReply;
+        fn unregister_broker(UnregisterBrokerRequest) -> UnregisterBrokerReply;
+        fn update_features(UpdateFeaturesRequest) -> UpdateFeaturesReply;
+        fn create_acls(CreateAclsRequest) -> CreateAclsReply;
+        fn delete_acls(DeleteAclsRequest) -> DeleteAclsReply;
+        fn alter_scram_credentials(AlterScramCredentialsRequest) -> AlterScramCredentialsReply;
+        fn alter_delegation_token(AlterDelegationTokenRequest) -> AlterDelegationTokenReply;
+        fn alter_client_quotas(AlterClientQuotasRequest) -> AlterClientQuotasReply;
+        fn alter_mirror(AlterMirrorRequest) -> AlterMirrorReply;
+        fn alter_tiering(AlterTieringRequest) -> AlterTieringReply;
+        fn add_voter(AddVoterRequest) -> AddVoterReply;
+        fn remove_voter(RemoveVoterRequest) -> RemoveVoterReply;
+        fn prepare_shutdown(PrepareShutdownRequest) -> PrepareShutdownReply;
+        fn describe_quorum(DescribeQuorumRequest) -> DescribeQuorumReply;
+    }
+}
+
+#[expect(clippy::unused_async, reason = "every gRPC method returns a future")]
+impl ControllerService {
     async fn create_topics(
         &self,
         request: Request<CreateTopicsRequest>,

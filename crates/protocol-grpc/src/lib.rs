@@ -9,7 +9,10 @@
 pub mod codec;
 mod committed_entry;
 pub mod footprint;
+mod implement;
 pub mod unary;
+
+pub use implement::Call;
 
 /// The generated code for the package `ottla.v1`.
 #[allow(

@@ -295,10 +295,26 @@ fn known<E>(value: Result<E, UnknownEnumValue>, what: &str) -> Result<E, Status>
     })
 }
 
-#[tonic::async_trait]
-impl Records for RecordsService {
-    type FetchStream = ReceiverStream<Result<FetchResponse, Status>>;
+type FetchStream = ReceiverStream<Result<FetchResponse, Status>>;
+type SearchStream = ReceiverStream<Result<SearchResponse, Status>>;
 
+protocol::grpc::implement_service! {
+    impl Records for RecordsService {
+        type FetchStream = FetchStream;
+        type SearchStream = SearchStream;
+
+        fn produce(ProduceRequest) -> ProduceResponse;
+        fn produce_many(Streaming<ProduceRequest>) -> ProduceManyResponse;
+        fn fetch(FetchRequest) -> FetchStream;
+        fn search(SearchRequest) -> SearchStream;
+        fn resend(ResendRequest) -> ResendResponse;
+        fn redrive(RedriveRequest) -> RedriveResponse;
+        fn commit(CommitRequest) -> CommitResponse;
+        fn committed(CommittedRequest) -> CommittedResponse;
+    }
+}
+
+impl RecordsService {
     async fn produce(&self, request: Request<ProduceRequest>) -> Result<Response<ProduceResponse>, Status> {
         self.measured("Records.Produce", self.produce_once(request)).await
     }
@@ -311,13 +327,11 @@ impl Records for RecordsService {
             .await
     }
 
-    async fn fetch(&self, request: Request<FetchRequest>) -> Result<Response<Self::FetchStream>, Status> {
+    async fn fetch(&self, request: Request<FetchRequest>) -> Result<Response<FetchStream>, Status> {
         self.measured("Records.Fetch", self.begin_fetch(request)).await
     }
 
-    type SearchStream = ReceiverStream<Result<SearchResponse, Status>>;
-
-    async fn search(&self, request: Request<SearchRequest>) -> Result<Response<Self::SearchStream>, Status> {
+    async fn search(&self, request: Request<SearchRequest>) -> Result<Response<SearchStream>, Status> {
         self.measured("Records.Search", self.begin_search(request)).await
     }
 

@@ -153,8 +153,14 @@ impl ForwardingService {
     }
 }
 
-#[tonic::async_trait]
-impl Rest for ForwardingService {
+protocol::grpc::implement_service! {
+    impl Rest for ForwardingService {
+        fn forward(RestForwardRequest) -> RestForwardReply;
+        fn confirm_delivery(RestConfirmDeliveryRequest) -> RestConfirmDeliveryReply;
+    }
+}
+
+impl ForwardingService {
     async fn forward(
         &self,
         request: Request<RestForwardRequest>,

@@ -12,20 +12,16 @@ mod tiering;
 mod topics;
 mod transactions;
 
-use futures::future::BoxFuture;
+use protocol::grpc::Call;
 use protocol::grpc::v1::{self, admin_server::Admin};
-use tonic::{Request, Response, Status};
+use tonic::Request;
 
 use super::AdminService;
 use broker::service::MissingPermission;
 
-type Call<'a, T> = BoxFuture<'a, Result<Response<T>, Status>>;
-
 /// Implements each method with the function of the same name, because one `impl` block cannot span several files.
 ///
-/// The methods have the signature that `async_trait` generates, but box their futures in a function without its lifetime
-/// bounds. With those bounds, the compiler cannot cache its proof that the broker's state is `Sync`, and repeats it for each
-/// method.
+/// It boxes the futures as [`protocol::grpc::implement_service`] does, to save compile time.
 macro_rules! route {
     ($($module:ident::$name:ident($request:ident) $(.$wait:tt)? -> $response:ident;)*) => {
         impl Admin for AdminService {
