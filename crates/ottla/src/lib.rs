@@ -32,9 +32,14 @@ struct Arguments {
 
 /// Parses the command line, with the defaults of the profile that it selects. Exits after a usage error or the help.
 fn parse(words: &[OsString]) -> anyhow::Result<Command> {
-    let matches = help::with_groups(Arguments::command()).get_matches_from(words);
-    let parser = cli::profiles::apply_selected(Arguments::command(), &matches)?;
-    Ok(Arguments::from_arg_matches(&parser.get_matches_from(words))?.command)
+    let mut parser = help::with_groups(Arguments::command());
+    let mut matches = parser
+        .try_get_matches_from_mut(words)
+        .unwrap_or_else(|error| error.exit());
+    if let Some(parser) = cli::profiles::apply_selected(&parser, &matches, Arguments::command)? {
+        matches = parser.get_matches_from(words);
+    }
+    Ok(Arguments::from_arg_matches(&matches)?.command)
 }
 
 /// Parses the command line and runs the command.

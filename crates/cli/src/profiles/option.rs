@@ -28,17 +28,24 @@ pub fn add_option(command: Command) -> Command {
     command.arg(option)
 }
 
-/// Reads the profile that `matches` selects, or else the default one, and makes its values the defaults of `command`. The
-/// caller then parses the arguments again.
-pub fn apply_selected(command: Command, matches: &ArgMatches) -> anyhow::Result<Command> {
+/// Reads the profile that `matches` of `command` selects, or else the default one. If there is one, returns a new parser with its
+/// values as defaults, and the caller parses the arguments again.
+pub fn apply_selected(
+    command: &Command,
+    matches: &ArgMatches,
+    new_parser: fn() -> Command,
+) -> anyhow::Result<Option<Command>> {
     let name = match (selected(matches), ProfileStore::of_user()) {
         (Some(name), _) => Some(name.to_owned()),
-        (None, Ok(store)) if names_no_cluster(&command, matches) => store.default_name()?,
+        (None, Ok(store)) if names_no_cluster(command, matches) => store.default_name()?,
         (None, _) => None,
     };
     Ok(match name {
-        Some(name) => with_defaults(command, &ProfileStore::of_user()?.read(&name)?),
-        None => command,
+        Some(name) => Some(with_defaults(
+            new_parser(),
+            &ProfileStore::of_user()?.read(&name)?,
+        )),
+        None => None,
     })
 }
 
