@@ -47,6 +47,9 @@ struct Arguments {
     /// Run each seed again with its log, and fail unless the traces are equal.
     #[arg(long)]
     twice: bool,
+    /// Run only eight seconds of random faults, whatever the seed's last digit. This suits an unoptimised build.
+    #[arg(long)]
+    short: bool,
     /// Start no further seed after a failure.
     #[arg(long)]
     stop_at_first: bool,
@@ -59,7 +62,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let has_passed = match arguments.seed {
         Some(seed) => {
-            let outcome = report::run_seed(seed, !arguments.quiet);
+            let outcome = report::run_seed(seed, arguments.short, !arguments.quiet);
             if arguments.json {
                 println!("{}", serde_json::json!(outcome));
             } else {

@@ -21,6 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(900);
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Outcome {
     pub(crate) seed: u64,
+    pub(crate) is_short: bool,
     pub(crate) simulated_seconds: f64,
     pub(crate) trace: u64,
     /// How often each fault, command and client operation happened.
@@ -40,7 +41,7 @@ static END: OnceLock<mpsc::Sender<End>> = OnceLock::new();
 static COUNTS: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
 
 /// A process can run only one seed.
-pub(crate) fn run_seed(seed: u64, with_log: bool) -> Outcome {
+pub(crate) fn run_seed(seed: u64, is_short: bool, with_log: bool) -> Outcome {
     if with_log {
         let filter = std::env::var("OTTLA_LOG").unwrap_or_else(|_| "info,openraft=error".to_owned());
         tracing_subscriber::fmt()
@@ -64,7 +65,7 @@ pub(crate) fn run_seed(seed: u64, with_log: bool) -> Outcome {
     }));
     ottla::prepare_embedded();
     os::run(seed, move || {
-        scenario::run(seed);
+        scenario::run(seed, is_short);
         end(None, false);
     });
     let (mut outcome, backtrace) = receiver.recv_timeout(TIMEOUT).unwrap_or_else(|_| {
@@ -84,6 +85,7 @@ pub(crate) fn run_seed(seed: u64, with_log: bool) -> Outcome {
         println!("{backtrace}");
     }
     outcome.seed = seed;
+    outcome.is_short = is_short;
     outcome
 }
 
@@ -164,6 +166,7 @@ impl Display for Outcome {
             trace,
             ..
         } = self;
+        let option = if self.is_short { " --short" } else { "" };
         match &self.failure {
             None => write!(
                 f,
@@ -171,7 +174,7 @@ impl Display for Outcome {
             ),
             Some(Failure { check, detail }) => write!(
                 f,
-                "seed {seed} failed at {simulated_seconds:.3} s: {check}: {detail}\n  repeat it: scripts/simulate.sh --seed {seed}"
+                "seed {seed} failed at {simulated_seconds:.3} s: {check}: {detail}\n  repeat it: scripts/simulate.sh --seed {seed}{option}"
             ),
         }
     }

@@ -40,7 +40,7 @@ pub(crate) fn run(arguments: &Arguments) -> bool {
     let work = |core| {
         os::use_one_core(Some(core));
         while let Some(seed) = next_seed() {
-            let outcome = run_checked(seed, arguments.twice);
+            let outcome = run_checked(seed, arguments);
             if outcome.failure.is_some() {
                 eprintln!("{outcome}");
                 is_stopped.store(arguments.stop_at_first, Ordering::Relaxed);
@@ -57,22 +57,23 @@ pub(crate) fn run(arguments: &Arguments) -> bool {
     summarize(&outcomes, began.elapsed().as_secs_f64(), cores, arguments)
 }
 
-fn run_checked(seed: u64, twice: bool) -> Outcome {
-    let mut outcome = run_child(seed, &["--quiet"]);
-    if twice && outcome.failure.is_none() {
-        let (first, second) = (outcome.trace, run_child(seed, &[]).trace);
+fn run_checked(seed: u64, arguments: &Arguments) -> Outcome {
+    let mut outcome = run_child(seed, arguments.short, &["--quiet"]);
+    if arguments.twice && outcome.failure.is_none() {
+        let (first, second) = (outcome.trace, run_child(seed, arguments.short, &[]).trace);
         let detail = format!("one run has the trace {first:016x}, and another {second:016x}");
         outcome.failure = (first != second).then(|| Failure::new("different-traces", detail));
     }
     outcome
 }
 
-fn run_child(seed: u64, options: &[&str]) -> Outcome {
+fn run_child(seed: u64, is_short: bool, options: &[&str]) -> Outcome {
     let run = || {
         // This path still works after the binary has been rebuilt.
         let mut command = Command::new("/proc/self/exe");
         let output = command
             .args(["--json", "--seed", &seed.to_string()])
+            .args(is_short.then_some("--short"))
             .args(options)
             .output()?;
         let last_line = output
@@ -85,6 +86,7 @@ fn run_child(seed: u64, options: &[&str]) -> Outcome {
     };
     run().unwrap_or_else(|error: anyhow::Error| Outcome {
         seed,
+        is_short,
         failure: Some(Failure::new("no-result", error)),
         ..Outcome::default()
     })

@@ -32,23 +32,28 @@ const SETTINGS: &[(&str, &[&str])] = &[
     ("log.segment.delete.delay.ms", &["1000"]),
 ];
 
+/// The longest time with faults, in all rounds together.
+const PERIOD_MS: u64 = 50_000;
+const SHORT_PERIOD_MS: u64 = 8_000;
+
 #[derive(Clone, Copy, Debug)]
 enum Event {
     Fault(Fault),
     Operation(Operation),
 }
 
-pub(crate) fn run(seed: u64) {
+pub(crate) fn run(seed: u64, is_short: bool) {
+    let kind = if is_short { 0 } else { seed % 10 };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     // The kernel's generator starts from the seed itself.
     let rng = &mut StdRng::seed_from_u64(!seed);
     runtime.expect("a runtime can be built").block_on(async {
         let layout = Layout {
             brokers: rng.random_range(3..=4),
-            is_combined: rng.random_bool(0.2) && ![1, 4, 7].contains(&(seed % 10)),
+            is_combined: rng.random_bool(0.2) && ![1, 4, 7].contains(&kind),
         };
-        let store = [3, 8].contains(&(seed % 10)).then(tiering::add_store);
-        let further = match seed % 10 {
+        let store = [3, 8].contains(&kind).then(tiering::add_store);
+        let further = match kind {
             1 | 4 => episodes::SETTINGS,
             3 | 8 => tiering::SETTINGS,
             _ => &[],
@@ -61,12 +66,23 @@ pub(crate) fn run(seed: u64) {
         durability::watch(cluster);
         let work = async {
             match store {
-                Some(store) if seed % 10 == 3 => tables::exercise(cluster, store, rng).await,
+                Some(store) if kind == 3 => Box::pin(tables::exercise(cluster, store, rng)).await,
                 Some(store) => Box::pin(tiering::exercise(cluster, store, settings, rng)).await,
-                None if seed % 10 == 9 => mirroring::exercise(cluster, settings, rng).await,
-                None if [1, 4].contains(&(seed % 10)) => episodes::exercise(cluster, rng).await,
+                None if is_short => {
+                    exercise_for(
+                        SHORT_PERIOD_MS,
+                        cluster,
+                        Workload::choose(rng),
+                        1,
+                        rng,
+                        async |_| {},
+                    )
+                    .await;
+                }
+                None if kind == 9 => mirroring::exercise(cluster, settings, rng).await,
+                None if [1, 4].contains(&kind) => episodes::exercise(cluster, rng).await,
                 None => {
-                    if seed % 10 == 7 {
+                    if kind == 7 {
                         losses::exercise(cluster, rng).await;
                     }
                     let (workload, rounds) =
@@ -130,6 +146,17 @@ pub(crate) async fn exercise(
     rng: &mut StdRng,
     alongside: impl AsyncFnOnce(Duration),
 ) -> History {
+    exercise_for(PERIOD_MS, cluster, workload, rounds, rng, alongside).await
+}
+
+async fn exercise_for(
+    period_ms: u64,
+    cluster: &Cluster,
+    workload: Workload,
+    rounds: u64,
+    rng: &mut StdRng,
+    alongside: impl AsyncFnOnce(Duration),
+) -> History {
     let has_damage = rng.random_bool(0.2);
     // With few kinds of events, each happens often enough to meet the others at the wrong moment.
     let share = rng.random_range(0.15..0.6);
@@ -169,7 +196,11 @@ pub(crate) async fn exercise(
         damage::inject(cluster, rng).await;
         recovery::expect_healthy(cluster).await;
     }
-    let period_ms = if has_damage { 20_000 } else { 50_000 };
+    let period_ms = if has_damage {
+        period_ms.min(20_000)
+    } else {
+        period_ms
+    };
     let perform = async |(delay, event, mut rng): (Duration, Event, StdRng)| {
         sleep(delay).await;
         match event {
