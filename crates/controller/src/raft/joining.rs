@@ -246,7 +246,7 @@ impl RaftNode {
         loop {
             let (members, has_newcomers) = {
                 let now = metrics.borrow_watched();
-                let mut newcomers = now.membership_config.membership().learner_ids();
+                let mut newcomers = now.membership_config.membership().non_write_voter_ids();
                 let has_newcomers = now.state == ServerState::Leader && newcomers.next().is_some();
                 (*now.membership_config.log_id(), has_newcomers)
             };
@@ -275,7 +275,7 @@ impl RaftNode {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let responding = self.responding();
         let end = metrics.last_log_index.unwrap_or(0);
-        let mut newcomers = metrics.membership_config.membership().learner_ids();
+        let mut newcomers = metrics.membership_config.membership().non_write_voter_ids();
         let ready = newcomers.find(|id| {
             let lag = matched(&metrics, *id).map(|index| end.saturating_sub(index));
             lag.is_some_and(|lag| lag <= MAX_LAG) && responding.contains(id)

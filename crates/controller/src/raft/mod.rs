@@ -14,7 +14,6 @@ mod bootstrap_servers;
 mod codec;
 mod committed_log;
 mod exhaustion;
-mod heartbeat;
 mod joining;
 mod log_store;
 mod log_writer;

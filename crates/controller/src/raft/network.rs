@@ -12,8 +12,8 @@ use openraft::OptionalSend;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use protocol::BrokerId;
 use protocol::grpc::v1::raft_client::RaftClient;
@@ -145,7 +145,7 @@ impl RaftPeerClient {
         option: &RPCOption,
         call: impl Future<Output = Result<tonic::Response<RaftReply>, Status>>,
     ) -> Result<T, RpcError> {
-        // Raft itself waits no longer than this.
+        // Raft never cancels a call, and sends the next heartbeat only when the previous one has ended.
         let limit = option.hard_ttl();
         match tokio::time::timeout(limit, call).await {
             Err(_) => {
@@ -215,7 +215,7 @@ impl RaftPeerClient {
     fn vote_request(&self, rpc: &VoteRequest<TypeConfig>) -> Result<RaftVoteRequest, RpcError> {
         Ok(RaftVoteRequest {
             hello: Some(self.hello()),
-            payload: wire::to_payload(rpc).map_err(|error| NetworkError::new(&error))?,
+            payload: wire::vote_to_payload(rpc).map_err(|error| NetworkError::new(&error))?,
         })
     }
 }
@@ -259,14 +259,17 @@ impl RaftNetworkV2<TypeConfig> for RaftPeerClient {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let mut client = self.client()?;
         let request = RaftAppendRequest {
             hello: Some(self.hello()),
             payload: wire::append_to_payload(&rpc).map_err(|error| NetworkError::new(&error))?,
         };
         let call = client.append_entries(request);
-        self.bounded(RPCTypes::AppendEntries, &option, call).await
+        let reply: wire::AppendReply = self.bounded(RPCTypes::AppendEntries, &option, call).await?;
+        reply
+            .into_result(&rpc)
+            .map_err(|error| NetworkError::new(&error).into())
     }
 
     async fn vote(
@@ -286,7 +289,7 @@ impl RaftNetworkV2<TypeConfig> for RaftPeerClient {
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let mut client = self.client()?;
         let call = client.pre_vote(self.vote_request(&rpc)?);
-        self.bounded(RPCTypes::Vote, &option, call).await
+        self.bounded(RPCTypes::PreVote, &option, call).await
     }
 
     async fn full_snapshot(

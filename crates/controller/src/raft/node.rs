@@ -108,7 +108,7 @@ impl RaftNode {
         checks: BootstrapChecks,
         settings: &RaftSettings,
     ) -> Result<Self, RaftStartError> {
-        let config = config(settings)?;
+        let mut config = config(settings)?;
         let directory = log_dir.join(LOG_NAME);
         let OpenedRaftStorage {
             store,
@@ -118,6 +118,9 @@ impl RaftNode {
             activator,
             supersession,
         } = opening::open(&identity, &directory, (voters, address)).await?;
+        // A member may have been removed while it was down, so `VoterDiscovery` enables elections after it has probed the
+        // others. Disabling them once Raft runs would be too late, because a sole voter campaigns immediately.
+        config.enable_elect = store.is_blank() && machine.last_applied().is_none();
         let known = Arc::new(voters);
         let images = machine.watch();
         let network = RaftClientFactory::new(Arc::clone(&identity), Arc::clone(&known));
@@ -240,7 +243,7 @@ impl RaftNode {
     /// Stops Raft and closes its log.
     pub(crate) async fn shutdown(&self) {
         self.store.end_timeout();
-        if let Err(error) = self.raft.shutdown().await {
+        if let Err(error) = self.raft.try_shutdown().await {
             tracing::warn!(?error, "Raft did not stop cleanly");
         }
         if let Err(error) = self.store.close().await {
@@ -283,16 +286,15 @@ fn config(settings: &RaftSettings) -> Result<Config, RaftStartError> {
         // The timeout of a whole snapshot transfer.
         install_snapshot_timeout: 60_000,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(settings.snapshot_every),
-        replication_lag_threshold: settings.snapshot_every.saturating_add(settings.keep_entries) * 2,
         max_in_snapshot_log_to_keep: settings.keep_entries,
         enable_pre_vote: Some(true),
-        // A restarted leader must be elected again, because another controller may have been active in the meantime.
+        // A restarted leader would otherwise campaign at once, without a pre-vote and despite `enable_elect`.
         enable_leader_restore: Some(false),
         // Let a controller whose disk was restored from a backup catch up. Otherwise the leader would stop when it sees
         // the shorter log, and the stale controller would vote for its successor. (Brokers reject a quorum that lacks
         // entries they have applied.)
         allow_log_reversion: Some(true),
-        backoff: "50ms 100ms 200ms ...500ms".to_owned(),
+        backoff: Some("50ms 100ms 200ms ...500ms".to_owned()),
         ..Config::default()
     };
     Ok(config.validate()?)

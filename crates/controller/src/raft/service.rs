@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use metadata::ClusterImage;
+use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use protocol::grpc::v1::raft_server;
@@ -82,9 +83,8 @@ impl RaftService {
         if let Some(why) = self.voters.removed() {
             return Err(Status::failed_precondition(why));
         }
-        let request: VoteRequest<TypeConfig> = wire::from_payload(&request.payload)?;
-        wire::check_term(&request.vote)?;
-        Ok(request)
+        let own_vote = self.raft.metrics().borrow_watched().vote;
+        Ok(wire::vote_from_payload(&request.payload, own_vote)?)
     }
 }
 
@@ -110,8 +110,9 @@ impl raft_server::Raft for RaftService {
         let request = request.into_inner();
         self.check(request.hello.as_ref())?;
         let request = wire::append_from_payload(&request.payload)?;
-        let response = super::heartbeat::append(&self.raft, request).await;
-        reply(&response.map_err(|error| unavailable(&error))?)
+        let response = self.raft.append_entries(request).await;
+        let result = response.map_err(|error| unavailable(&error))?;
+        reply(&wire::AppendReply::from(result))
     }
 
     async fn vote(&self, request: Request<RaftVoteRequest>) -> Result<Response<RaftReply>, Status> {

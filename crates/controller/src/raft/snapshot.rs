@@ -364,7 +364,7 @@ struct ChecksummedIo<T> {
 
 impl<W: Write> ChecksummedIo<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.crc = crc32c::crc32c_append(self.crc, bytes);
+        self.crc = protocol::checksum::crc32c_append(self.crc, bytes);
         self.inner.write_all(bytes)
     }
 
@@ -386,7 +386,7 @@ impl<W: Write> ChecksummedIo<W> {
 impl<R: Read> ChecksummedIo<R> {
     fn read_exact(&mut self, bytes: &mut [u8]) -> io::Result<()> {
         self.inner.read_exact(bytes)?;
-        self.crc = crc32c::crc32c_append(self.crc, bytes);
+        self.crc = protocol::checksum::crc32c_append(self.crc, bytes);
         Ok(())
     }
 

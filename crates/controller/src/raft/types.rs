@@ -22,7 +22,7 @@ openraft::declare_raft_types!(
 pub(crate) type Entry = alias::EntryOf<TypeConfig>;
 pub(crate) type LogId = alias::LogIdOf<TypeConfig>;
 pub(crate) type Vote = alias::VoteOf<TypeConfig>;
-pub(crate) type Payload = openraft::EntryPayload<MetadataLogCommand, u64, Voter>;
+pub(crate) type Payload = alias::PayloadOf<TypeConfig>;
 /// The quorum's members, and which of them vote.
 pub type Membership = openraft::Membership<u64, Voter>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;

@@ -137,7 +137,7 @@ impl VoterDiscovery {
     /// This controller's quorum status, as reported to other nodes.
     pub(crate) fn status(&self) -> QuorumStanding {
         let members = self.members();
-        let joining = members.membership().learner_ids();
+        let joining = members.membership().non_write_voter_ids();
         let joining = joining.filter_map(|id| self.voters.name(id)).collect();
         let image = self.images.borrow().clone();
         let lineage = image.lineage.map(|lineage| lineage.id.to_vec());
@@ -215,11 +215,6 @@ impl VoterDiscovery {
     pub(super) async fn start_if_sole_voter(&self) -> Result<(), RaftStartError> {
         let was_recovered = !self.images.borrow().recoveries.is_empty();
         if was_recovered || self.voters.is_removed() || !self.is_sole_voter() {
-            if !self.store.is_blank() {
-                // This controller may have been removed, so it must not start an election before it has probed the
-                // others.
-                self.raft.runtime_config().elect(false);
-            }
             return Ok(());
         }
         if self.store.is_blank() {
