@@ -33,6 +33,9 @@ const DECODERS: &[fn(i16, &[u8])] = &[
     decode::<messages::DescribeClientQuotasRequest>,
     decode::<messages::DescribeUserScramCredentialsRequest>,
     decode::<messages::DescribeLogDirsRequest>,
+    decode::<messages::ShareFetchRequest>,
+    decode::<messages::ShareAcknowledgeRequest>,
+    decode::<messages::DescribeShareGroupOffsetsRequest>,
 ];
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {

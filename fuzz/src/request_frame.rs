@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use kafka_protocol::{messages, protocol::Decodable};
-use protocol::messages::{DECLARATIONS, Direction};
 use protocol::{ApiKey, guard};
 
 /// The guard takes any bytes, and what it accepts decodes.
@@ -18,16 +17,7 @@ pub fn run(frame: &[u8]) {
     if guard::check_body(key, version, body).is_err() {
         return;
     }
-    let body = Bytes::copy_from_slice(body);
-    let declared = DECLARATIONS.iter().find(|declared| {
-        declared.key == key
-            && declared.direction == Direction::Request
-            && declared.versions().contains(&version)
-    });
-    match declared {
-        Some(declared) => drop((declared.recode)(version, body).expect("the guard accepted it")),
-        None => decode(key, version, body),
-    }
+    decode(key, version, Bytes::copy_from_slice(body));
 }
 
 macro_rules! decoders {
@@ -105,4 +95,17 @@ decoders! {
     ShareGroupDescribe => ShareGroupDescribeRequest,
     AlterShareGroupOffsets => AlterShareGroupOffsetsRequest,
     DeleteShareGroupOffsets => DeleteShareGroupOffsetsRequest,
+    ShareFetch => ShareFetchRequest,
+    ShareAcknowledge => ShareAcknowledgeRequest,
+    DescribeShareGroupOffsets => DescribeShareGroupOffsetsRequest,
+    StreamsGroupHeartbeat => StreamsGroupHeartbeatRequest,
+    StreamsGroupDescribe => StreamsGroupDescribeRequest,
+    StreamsGroupTopologyDescriptionUpdate => StreamsGroupTopologyDescriptionUpdateRequest,
+    ListOffsets => ListOffsetsRequest,
+    ApiVersions => ApiVersionsRequest,
+    WriteTxnMarkers => WriteTxnMarkersRequest,
+    DescribeLogDirs => DescribeLogDirsRequest,
+    DeleteGroups => DeleteGroupsRequest,
+    AddRaftVoter => AddRaftVoterRequest,
+    UnregisterController => UnregisterControllerRequest,
 }

@@ -4,8 +4,6 @@
 use std::{sync::OnceLock, time::Duration};
 
 use bytes::Bytes;
-use kafka_protocol::messages::ApiKey as CodecKey;
-use protocol::messages::Declared;
 use protocol::{ApiKey, ErrorCode};
 
 use super::RequestContext;
@@ -34,9 +32,9 @@ pub(crate) type RequestHandlerFn =
 
 impl KafkaApi {
     /// Creates a table entry for an API that advertises and serves the versions `from` to `to`.
-    pub(crate) const fn new(key: CodecKey, from: i16, to: i16, begin: RequestHandlerFn) -> Self {
+    pub(crate) const fn new(key: ApiKey, from: i16, to: i16, begin: RequestHandlerFn) -> Self {
         Self {
-            key: ApiKey::of(key),
+            key,
             advertised_from: from,
             served_from: from,
             to,
@@ -44,20 +42,10 @@ impl KafkaApi {
         }
     }
 
-    /// Creates a table entry for an API that advertises and serves every declared version of the request `M`.
-    pub(crate) const fn declared<M: Declared>(begin: RequestHandlerFn) -> Self {
-        Self {
-            key: M::DECLARATION.key,
-            advertised_from: M::DECLARATION.min,
-            served_from: M::DECLARATION.min,
-            to: M::DECLARATION.max,
-            begin,
-        }
-    }
-
     /// Its name in Kafka's protocol guide, which is also the `request` label of its metrics.
     pub fn name(&self) -> &'static str {
-        self.key.name()
+        static BY_KEY: [OnceLock<String>; 128] = [const { OnceLock::new() }; 128];
+        BY_KEY[self.key as usize].get_or_init(|| format!("{:?}", self.key))
     }
 
     /// Counts a finished request and its duration in the metrics.

@@ -363,8 +363,7 @@ impl LoginMessage {
             // Only a rejected request gets here.
             Self::Versions(checked) => {
                 let response = ApiVersionsResponse::default().with_error_code(code(step));
-                let version = checked.version.min(api_versions::NEWEST_RESPONSE_LAYOUT);
-                encode(checked.correlation_id, version, 0, &response).map(Some)
+                encode(checked.correlation_id, checked.version, 0, &response).map(Some)
             }
             Self::UnknownVersions { .. } | Self::Other => Ok(None),
             Self::Handshake { reply, .. } => {

@@ -128,8 +128,6 @@ mod tests {
     use kafka_protocol::messages::fetch_response::FetchableTopicResponse;
     use kafka_protocol::messages::*;
     use kafka_protocol::protocol::Encodable;
-    use protocol::ApiKey;
-    use protocol::messages as declared;
 
     use super::*;
     use crate::api::APIS;
@@ -232,39 +230,17 @@ mod tests {
         ShareGroupDescribe => ShareGroupDescribeResponse,
         AlterShareGroupOffsets => AlterShareGroupOffsetsResponse,
         DeleteShareGroupOffsets => DeleteShareGroupOffsetsResponse,
-    }
-
-    macro_rules! declared_responses {
-        ($($response:ident,)*) => {
-            fn check_declared(api: ApiKey, version: i16) -> Option<()> {
-                $(let declaration = <declared::$response as declared::Declared>::DECLARATION;
-                if declaration.key == api && declaration.versions().contains(&version) {
-                    let with = declared::$response {
-                        throttle_time_ms: 0x0102_0304,
-                        ..Default::default()
-                    };
-                    return told(api, version, &declared::$response::default(), &with);
-                })*
-                check(api, version)
-            }
-        };
-    }
-
-    declared_responses! {
-        ShareFetchResponse,
-        ShareAcknowledgeResponse,
-        StreamsGroupHeartbeatResponse,
-        StreamsGroupDescribeResponse,
-        DescribeShareGroupOffsetsResponse,
-        StreamsGroupTopologyDescriptionUpdateResponse,
-        UnregisterControllerResponse,
-        ListOffsetsResponse,
-        DescribeLogDirsResponse,
-        DeleteGroupsResponse,
-        AddRaftVoterResponse,
-        OffsetCommitResponse,
-        OffsetFetchResponse,
-        TxnOffsetCommitResponse,
+        ShareFetch => ShareFetchResponse,
+        ShareAcknowledge => ShareAcknowledgeResponse,
+        DescribeShareGroupOffsets => DescribeShareGroupOffsetsResponse,
+        StreamsGroupHeartbeat => StreamsGroupHeartbeatResponse,
+        StreamsGroupDescribe => StreamsGroupDescribeResponse,
+        StreamsGroupTopologyDescriptionUpdate => StreamsGroupTopologyDescriptionUpdateResponse,
+        ListOffsets => ListOffsetsResponse,
+        DescribeLogDirs => DescribeLogDirsResponse,
+        DeleteGroups => DeleteGroupsResponse,
+        AddRaftVoter => AddRaftVoterResponse,
+        UnregisterController => UnregisterControllerResponse,
     }
 
     #[test]
@@ -272,7 +248,7 @@ mod tests {
         for api in APIS {
             for version in api.served_from..=api.to {
                 assert!(
-                    check_declared(api.key, version).is_some(),
+                    check(api.key, version).is_some(),
                     "{:?} {version} does not encode",
                     api.key
                 );

@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_protocol::messages::{
     ApiKey, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
-    DescribeGroupsResponse, GroupId, ListGroupsRequest, OffsetFetchRequest, OffsetFetchResponse,
+    DescribeGroupsResponse, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, GroupId,
+    ListGroupsRequest, OffsetFetchRequest, OffsetFetchResponse,
 };
-use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup;
-use protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
 use protocol::{ErrorCode, LeaderEpoch, Offset, TopicName};
 
 use super::routing::CoordinatorType;
@@ -223,13 +223,12 @@ impl KafkaClient {
     ) -> Result<ResultsByKey<String, Vec<CommittedOffset>>, ClientError> {
         let locate = |groups| self.coordinators(CoordinatorType::Group, groups);
         let request = |chunk: &[String]| {
-            let group = |id: &String| DescribeShareGroupOffsetsRequestGroup {
-                group_id: wire(id),
-                topics: None,
+            let group = |id: &String| {
+                DescribeShareGroupOffsetsRequestGroup::default()
+                    .with_group_id(wire(id))
+                    .with_topics(None)
             };
-            DescribeShareGroupOffsetsRequest {
-                groups: chunk.iter().map(group).collect(),
-            }
+            DescribeShareGroupOffsetsRequest::default().with_groups(chunk.iter().map(group).collect())
         };
         let parse = |response: DescribeShareGroupOffsetsResponse| {
             let groups = response.groups.iter();

@@ -57,8 +57,8 @@ impl From<RequestValidationError> for MalformedResponse {
 
 /// Decodes the response to a request of type `R` from a frame without its length prefix.
 ///
-/// The decoder of `kafka-protocol` allocates whatever a count claims, so the frame is first checked against its schema.
-/// No input causes a panic.
+/// The decoder of `kafka-protocol` bounds a count only by the frame's size, so the frame is first checked against its
+/// schema. No input causes a panic.
 pub fn decode_response<R: Request>(
     mut frame: Bytes,
     version: i16,

@@ -5,12 +5,14 @@
 use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
 
 use bytes::Bytes;
-use kafka_protocol::messages::{ApiKey, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-use protocol::messages::share_acknowledge_request::{
+use kafka_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
-use protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
-use protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
+use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{
+    ApiKey, ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
+    ShareGroupHeartbeatResponse,
+};
 use protocol::{BrokerId, ErrorCode, PartitionIndex, TopicId, TopicName, TopicPartition};
 use tokio::time::Instant;
 
@@ -179,31 +181,26 @@ impl ShareConsumer {
             },
         };
         let ids: Vec<&TopicPartition> = partitions.keys().collect();
-        let topics = ids
-            .chunk_by(|a, b| a.topic_id == b.topic_id)
-            .map(|same| FetchTopic {
-                topic_id: same[0].topic_id.0,
-                partitions: same
-                    .iter()
-                    .map(|id| FetchPartition {
-                        partition_index: id.partition.0,
-                        acknowledgement_batches: Vec::new(),
-                    })
-                    .collect(),
-            });
-        let request = ShareFetchRequest {
-            group_id: Some(wire(&self.group)),
-            member_id: Some(wire(&self.member)),
-            share_session_epoch: session.epoch,
-            max_wait_ms: i32::try_from(max_wait.as_millis()).unwrap_or(i32::MAX),
-            min_bytes: 1,
-            max_bytes: MAX_FETCH_BYTES,
-            max_records,
-            batch_size: max_records,
-            share_acquire_mode: RECORD_LIMIT,
-            topics: topics.collect(),
-            ..ShareFetchRequest::default()
-        };
+        let topics = ids.chunk_by(|a, b| a.topic_id == b.topic_id).map(|same| {
+            FetchTopic::default()
+                .with_topic_id(same[0].topic_id.0)
+                .with_partitions(
+                    same.iter()
+                        .map(|id| FetchPartition::default().with_partition_index(id.partition.0))
+                        .collect(),
+                )
+        });
+        let request = ShareFetchRequest::default()
+            .with_group_id(Some(wire(&self.group)))
+            .with_member_id(Some(wire(&self.member)))
+            .with_share_session_epoch(session.epoch)
+            .with_max_wait_ms(i32::try_from(max_wait.as_millis()).unwrap_or(i32::MAX))
+            .with_min_bytes(1)
+            .with_max_bytes(MAX_FETCH_BYTES)
+            .with_max_records(max_records)
+            .with_batch_size(max_records)
+            .with_share_acquire_mode(RECORD_LIMIT)
+            .with_topics(topics.collect());
         let options = CallOptions {
             max_wait,
             ..CallOptions::default()
@@ -228,7 +225,7 @@ impl ShareConsumer {
                         offsets: ranges
                             .map(|range| range.first_offset..=range.last_offset)
                             .collect(),
-                        batches: data.records,
+                        batches: data.records.unwrap_or_default(),
                     });
                 }
             }
@@ -249,28 +246,29 @@ impl ShareConsumer {
         let Some(session) = self.sessions.remove(&leader).map(ShareSession::advance) else {
             return ClientError::check(api, ErrorCode::ShareSessionNotFound.code(), None);
         };
-        let batch = |range: &RangeInclusive<i64>| AcknowledgementBatch {
-            first_offset: *range.start(),
-            last_offset: *range.end(),
-            acknowledge_types: vec![ACCEPT],
+        let batch = |range: &RangeInclusive<i64>| {
+            AcknowledgementBatch::default()
+                .with_first_offset(*range.start())
+                .with_last_offset(*range.end())
+                .with_acknowledge_types(vec![ACCEPT])
         };
-        let partition = |acquired: &AcquiredBatches| AcknowledgePartition {
-            partition_index: acquired.id.partition.0,
-            acknowledgement_batches: acquired.offsets.iter().map(batch).collect(),
+        let partition = |acquired: &AcquiredBatches| {
+            AcknowledgePartition::default()
+                .with_partition_index(acquired.id.partition.0)
+                .with_acknowledgement_batches(acquired.offsets.iter().map(batch).collect())
         };
         let topics = acquired
             .chunk_by(|a, b| a.id.topic_id == b.id.topic_id)
-            .map(|same| AcknowledgeTopic {
-                topic_id: same[0].id.topic_id.0,
-                partitions: same.iter().map(partition).collect(),
+            .map(|same| {
+                AcknowledgeTopic::default()
+                    .with_topic_id(same[0].id.topic_id.0)
+                    .with_partitions(same.iter().map(partition).collect())
             });
-        let request = ShareAcknowledgeRequest {
-            group_id: Some(wire(&self.group)),
-            member_id: Some(wire(&self.member)),
-            share_session_epoch: session.epoch,
-            is_renew_ack: false,
-            topics: topics.collect(),
-        };
+        let request = ShareAcknowledgeRequest::default()
+            .with_group_id(Some(wire(&self.group)))
+            .with_member_id(Some(wire(&self.member)))
+            .with_share_session_epoch(session.epoch)
+            .with_topics(topics.collect());
         let response = self
             .client
             .call_broker(leader, &request, CallOptions::default())

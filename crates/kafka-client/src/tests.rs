@@ -117,7 +117,7 @@ fn every_schema_agrees_with_the_decoder_and_rejects_damage() {
         check_schema::<kafka::ListGroupsRequest>,
         check_schema::<kafka::DescribeGroupsRequest>,
         check_schema::<kafka::ConsumerGroupDescribeRequest>,
-        check_schema::<protocol::messages::DescribeShareGroupOffsetsRequest>,
+        check_schema::<kafka::DescribeShareGroupOffsetsRequest>,
         check_schema::<kafka::OffsetFetchRequest>,
         check_schema::<kafka::ListTransactionsRequest>,
         check_schema::<kafka::DescribeTransactionsRequest>,
@@ -133,8 +133,8 @@ fn every_schema_agrees_with_the_decoder_and_rejects_damage() {
         check_schema::<kafka::DescribeDelegationTokenRequest>,
         check_schema::<kafka::RenewDelegationTokenRequest>,
         check_schema::<kafka::ExpireDelegationTokenRequest>,
-        check_schema::<protocol::messages::ShareFetchRequest>,
-        check_schema::<protocol::messages::ShareAcknowledgeRequest>,
+        check_schema::<kafka::ShareFetchRequest>,
+        check_schema::<kafka::ShareAcknowledgeRequest>,
     ];
     assert_eq!(checks.len(), SCHEMAS.len());
     for check in checks {

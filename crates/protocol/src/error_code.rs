@@ -203,9 +203,7 @@ mod tests {
 
     #[test]
     fn codes_match_the_kafka_protocol_crate() {
-        // The crate ends with Kafka 4.1's codes.
-        let known = |code: &&ErrorCode| !code.is_none() && **code <= ErrorCode::ShareSessionLimitReached;
-        for &code in ErrorCode::ALL.iter().filter(known) {
+        for &code in ErrorCode::ALL.iter().filter(|code| !code.is_none()) {
             let theirs = kafka_protocol::ResponseError::try_from_code(code.code()).expect("not 0");
             assert_eq!(format!("{code:?}"), theirs.to_string(), "{}", code.code());
         }

@@ -2,29 +2,26 @@
 //!
 //! **Owns** the newtypes for ids, offsets and epochs ([`ids`]), validated topic names ([`TopicName`]), Kafka's error
 //! codes ([`ErrorCode`]), a zero-copy view of record batches v2 ([`batch`]), record iteration and compression
-//! ([`records`]), request validation before the Kafka decoder ([`guard`]), the Kafka messages that
-//! `kafka-protocol` lacks ([`messages`]), the reader of their fields ([`wire`]), the generated gRPC types ([`grpc`]), the
-//! handshake between nodes ([`hello`]), the feature levels that this binary supports ([`features`]) and the delay
-//! between retries ([`Backoff`]).
+//! ([`records`]), request validation before the Kafka decoder ([`guard`]), the reader of Kafka's field types
+//! ([`wire`]), the generated gRPC types ([`grpc`]), the handshake between nodes ([`hello`]), the feature levels that
+//! this binary supports ([`features`]) and the delay between retries ([`Backoff`]).
 //!
 //! **Never** opens a file or a socket, or contains broker or controller logic. Only [`wall_time`] reads a clock. Nothing
 //! here panics on untrusted bytes: parsers return errors, and their memory use is bounded by the size of their input.
 
-mod api_key;
 mod backoff;
 pub mod batch;
+pub mod checksum;
 mod error_code;
 pub mod features;
 pub mod guard;
 pub mod hello;
 pub mod ids;
-pub mod messages;
 pub mod records;
 mod topic_name;
 mod wall_clock;
 pub mod wire;
 
-pub use api_key::ApiKey;
 pub use backoff::Backoff;
 pub use error_code::ErrorCode;
 pub use ids::{
@@ -32,6 +29,7 @@ pub use ids::{
     LineageId, Offset, PartitionEpoch, PartitionIndex, ProducerEpoch, ProducerId, StreamGeneration, TopicId,
     TopicPartition,
 };
+pub use kafka_protocol::messages::ApiKey;
 pub use protocol_grpc as grpc;
 pub use topic_name::{
     CONSUMER_OFFSETS, InvalidTopicName, REDRIVE_GROUP_PREFIX, TRANSACTION_STATE, TopicName,

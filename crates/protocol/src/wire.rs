@@ -53,7 +53,7 @@ impl<'a> WireReader<'a> {
         }
     }
 
-    pub(crate) fn take(&mut self, len: usize) -> Result<&'a [u8], WireError> {
+    fn take(&mut self, len: usize) -> Result<&'a [u8], WireError> {
         let (taken, rest) = self.rest.split_at_checked(len).ok_or(WireError::Truncated)?;
         self.rest = rest;
         Ok(taken)
@@ -133,7 +133,7 @@ impl<'a> WireReader<'a> {
     }
 
     /// Reads the length of a nullable string.
-    pub(crate) fn string_length(&mut self) -> Result<Option<usize>, WireError> {
+    fn string_length(&mut self) -> Result<Option<usize>, WireError> {
         if self.flexible {
             self.compact_length()
         } else {

@@ -9,6 +9,7 @@ use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnT
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -16,13 +17,12 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, ConsumerGroupHeartbeatRequest, DeleteRecordsRequest, EndTxnRequest,
-    FetchRequest, FetchResponse, FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest,
-    OffsetCommitRequest, OffsetFetchRequest, ProduceRequest,
+    FetchRequest, FetchResponse, FindCoordinatorRequest, InitProducerIdRequest, ListOffsetsRequest,
+    MetadataRequest, OffsetCommitRequest, OffsetFetchRequest, ProduceRequest,
 };
 use kafka_protocol::protocol::Request;
 use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
-use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 
 /// The topic of all requests.
 pub const TOPIC: &str = "orders";
@@ -163,17 +163,13 @@ fn fetch_with(
 
 /// The offset of partition 0 for a timestamp, or for one of the negative values with a special meaning.
 pub fn list_offset(cluster: &Cluster, timestamp: i64) -> i64 {
-    let request = ListOffsetsRequest {
-        replica_id: -1,
-        topics: vec![ListOffsetsTopic {
-            name: text(TOPIC),
-            partitions: vec![ListOffsetsPartition {
-                timestamp,
-                ..Default::default()
-            }],
-        }],
-        ..Default::default()
-    };
+    let request = ListOffsetsRequest::default()
+        .with_replica_id((-1).into())
+        .with_topics(vec![
+            ListOffsetsTopic::default()
+                .with_name(text(TOPIC).into())
+                .with_partitions(vec![ListOffsetsPartition::default().with_timestamp(timestamp)]),
+        ]);
     let response = call(cluster, Target::Leader(0), 11, &request, |response| {
         response.topics[0].partitions[0].error_code
     });

@@ -2,12 +2,12 @@
 
 use crate::{Client, Cluster, text, topic_name, wait_until};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{MetadataRequest, ShareGroupHeartbeatRequest};
-use protocol::ErrorCode;
-use protocol::messages::share_fetch_request::{
-    AcknowledgementBatch, FetchPartition, FetchTopic, ShareFetchRequest,
+use kafka_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
+use kafka_protocol::messages::share_fetch_response::PartitionData;
+use kafka_protocol::messages::{
+    MetadataRequest, ShareFetchRequest, ShareFetchResponse, ShareGroupHeartbeatRequest,
 };
-use protocol::messages::share_fetch_response::{PartitionData, ShareFetchResponse};
+use protocol::ErrorCode;
 
 use crate::kafka_requests::{TOPIC, Target, call, leader};
 
@@ -63,30 +63,27 @@ impl Member {
         .topics;
         Self {
             client: Client::connect(cluster.address(leader(cluster, 0))),
-            request: ShareFetchRequest {
-                group_id: Some(text(GROUP)),
-                member_id: Some(text(id)),
-                max_wait_ms: 100,
-                share_acquire_mode: 1,
-                topics: vec![FetchTopic {
-                    topic_id: topics[0].topic_id,
-                    partitions: vec![FetchPartition::default()],
-                }],
-                ..ShareFetchRequest::default()
-            },
+            request: ShareFetchRequest::default()
+                .with_group_id(Some(text(GROUP).into()))
+                .with_member_id(Some(text(id)))
+                .with_max_wait_ms(100)
+                .with_share_acquire_mode(1)
+                .with_topics(vec![
+                    FetchTopic::default()
+                        .with_topic_id(topics[0].topic_id)
+                        .with_partitions(vec![FetchPartition::default()]),
+                ]),
         }
     }
 
     /// Sends the next ShareFetch request.
     pub fn send(&mut self, max_records: i32, acknowledgements: &[(i64, i64, i8)]) -> ShareFetchResponse {
-        let batches =
-            acknowledgements
-                .iter()
-                .map(|&(first_offset, last_offset, kind)| AcknowledgementBatch {
-                    first_offset,
-                    last_offset,
-                    acknowledge_types: vec![kind],
-                });
+        let batches = acknowledgements.iter().map(|&(first_offset, last_offset, kind)| {
+            AcknowledgementBatch::default()
+                .with_first_offset(first_offset)
+                .with_last_offset(last_offset)
+                .with_acknowledge_types(vec![kind])
+        });
         self.request.max_records = max_records;
         self.request.topics[0].partitions[0].acknowledgement_batches = batches.collect();
         let response = self.client.call(2, &self.request);

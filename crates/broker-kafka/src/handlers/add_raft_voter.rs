@@ -2,7 +2,7 @@
 //! Forwarded to the active controller. It also waits if `AckWhenCommitted` is false, which only Kafka's own controllers
 //! send.
 
-use protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
+use kafka_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse, ApiKey};
 use protocol::{DirectoryId, ErrorCode, grpc::v1::AddVoterRequest};
 
 use crate::api::KafkaApi;
@@ -10,8 +10,9 @@ use crate::dispatch::run;
 use crate::{RequestContext, admin};
 use broker::config::HostPort;
 
-pub(crate) const API: KafkaApi =
-    KafkaApi::declared::<AddRaftVoterRequest>(|request, body| run(request, body, handle));
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::AddRaftVoter, 0, 1, |request, body| {
+    run(request, body, handle)
+});
 
 async fn handle(request: RequestContext, message: AddRaftVoterRequest) -> AddRaftVoterResponse {
     let (timeout_ms, deadline) = admin::deadline(message.timeout_ms);
@@ -38,9 +39,7 @@ async fn handle(request: RequestContext, message: AddRaftVoterRequest) -> AddRaf
             }
         }
     };
-    AddRaftVoterResponse {
-        throttle_time_ms: 0,
-        error_code,
-        error_message,
-    }
+    AddRaftVoterResponse::default()
+        .with_error_code(error_code)
+        .with_error_message(error_message)
 }

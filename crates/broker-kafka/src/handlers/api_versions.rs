@@ -5,17 +5,12 @@
 //! Feature levels (KIP-584) are included from version 3. From version 5, a client may name the cluster and node that it
 //! expects, and gets `REBOOTSTRAP_REQUIRED` if another one now has that address (KIP-1242). The connection is then closed.
 
-use kafka_protocol::{
-    messages::{
-        ApiVersionsResponse,
-        api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey},
-    },
-    protocol::StrBytes,
-};
+use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
+use kafka_protocol::protocol::StrBytes;
 use protocol::{
     ErrorCode, Offset,
     features::{ALWAYS_ENABLED, SUPPORTED, SupportedFeatureRange},
-    messages::ApiVersionsRequest,
 };
 
 use crate::api::{APIS, KafkaApi};
@@ -23,20 +18,16 @@ use crate::dispatch::{decode, started};
 use crate::request::{EncodeError, encode};
 use crate::{EncodedResponse, RequestContext};
 
-pub(crate) const API: KafkaApi = KafkaApi::declared::<ApiVersionsRequest>(|request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::ApiVersions, 0, 5, |request, body| {
     let message = decode(&request, body)?;
     Ok(started(async move {
-        let version = request.version.min(NEWEST_RESPONSE_LAYOUT);
         let response = handle(&request, &message);
-        let mut encoded = encode(request.correlation_id, version, 0, &response)?;
+        let mut encoded = encode(request.correlation_id, request.version, 0, &response)?;
         // Java 4.4 does not close a coordinator connection after this error, and waits for it to become ready for ever.
         encoded.close = response.error_code == ErrorCode::RebootstrapRequired.code();
         Ok(Some(encoded))
     }))
 });
-
-/// The last version that changed the response.
-pub(crate) const NEWEST_RESPONSE_LAYOUT: i16 = 4;
 
 fn handle(request: &RequestContext, message: &ApiVersionsRequest) -> ApiVersionsResponse {
     let response = ApiVersionsResponse::default();

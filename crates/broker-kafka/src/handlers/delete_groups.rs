@@ -1,16 +1,17 @@
 //! DeleteGroups (key 42), versions 0–3: deletes empty groups, with a separate result for each.
 
 use coordinator::group::{GroupReply, GroupRequest};
-use protocol::messages::{
-    DeleteGroupsRequest, DeleteGroupsResponse, delete_groups_response::DeletableGroupResult,
+use kafka_protocol::messages::{
+    ApiKey, DeleteGroupsRequest, DeleteGroupsResponse, delete_groups_response::DeletableGroupResult,
 };
 
 use crate::api::KafkaApi;
 use crate::dispatch::run;
 use crate::{RequestContext, group_call};
 
-pub(crate) const API: KafkaApi =
-    KafkaApi::declared::<DeleteGroupsRequest>(|request, body| run(request, body, handle));
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DeleteGroups, 0, 3, |request, body| {
+    run(request, body, handle)
+});
 
 async fn handle(request: RequestContext, message: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let mut names = message.groups_names;
@@ -18,20 +19,15 @@ async fn handle(request: RequestContext, message: DeleteGroupsRequest) -> Delete
     // A group that is named twice is deleted once.
     names.dedup();
     let deleted = names.into_iter().map(|group_id| async {
-        let error_code = match group_call::ask(&request, GroupRequest::Delete(group_id.clone().into())).await
-        {
+        let error_code = match group_call::ask(&request, GroupRequest::Delete(group_id.clone())).await {
             GroupReply::Delete(result) => result.error_code,
             other => group_call::mismatch(&other),
         };
-        DeletableGroupResult {
-            group_id,
-            error_code,
+        DeletableGroupResult::default()
+            .with_group_id(group_id)
+            .with_error_code(error_code)
             // Kafka has a message only for failures of its plugins.
-            error_message: None,
-        }
+            .with_error_message(None)
     });
-    DeleteGroupsResponse {
-        throttle_time_ms: 0,
-        results: group_call::each(deleted).await,
-    }
+    DeleteGroupsResponse::default().with_results(group_call::each(deleted).await)
 }

@@ -4,19 +4,21 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use protocol::ErrorCode;
-use protocol::messages::describe_log_dirs_response::{
+use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
-use protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use kafka_protocol::messages::{ApiKey, DescribeLogDirsRequest, DescribeLogDirsResponse};
+use kafka_protocol::protocol::StrBytes;
+use protocol::ErrorCode;
 use replication::{LogDirectory, ReplicaLogDescription};
 
 use crate::RequestContext;
 use crate::api::KafkaApi;
 use crate::dispatch::run;
 
-pub(crate) const API: KafkaApi =
-    KafkaApi::declared::<DescribeLogDirsRequest>(|request, body| run(request, body, handle));
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeLogDirs, 1, 5, |request, body| {
+    run(request, body, handle)
+});
 
 /// The requested topic names and partitions, or `None` for all.
 type RequestedPartitions = Option<HashSet<(String, i32)>>;
@@ -35,9 +37,9 @@ async fn handle(request: RequestContext, message: DescribeLogDirsRequest) -> Des
     let mut response = DescribeLogDirsResponse::default();
     match request.service.log_directories().await {
         Ok(directories) => {
-            let results = directories.into_iter().map(|directory| DescribeLogDirsResult {
-                is_cordoned: request.service.is_cordoned(&directory.path),
-                ..describe(directory, &wanted)
+            let results = directories.into_iter().map(|directory| {
+                let is_cordoned = request.service.is_cordoned(&directory.path);
+                describe(directory, &wanted).with_is_cordoned(is_cordoned)
             });
             response.results = results.collect();
         }
@@ -48,26 +50,18 @@ async fn handle(request: RequestContext, message: DescribeLogDirsRequest) -> Des
 }
 
 fn describe(directory: LogDirectory, wanted: &RequestedPartitions) -> DescribeLogDirsResult {
-    let result = DescribeLogDirsResult {
-        log_dir: directory.path.display().to_string().into(),
-        ..Default::default()
-    };
+    let result = DescribeLogDirsResult::default().with_log_dir(directory.path.display().to_string().into());
     let space = match directory.space {
         Ok(space) => space,
         Err(reason) => {
             tracing::debug!(dir = %directory.path.display(), reason, "DescribeLogDirs cannot inspect the log directory, and reports it as offline");
-            return DescribeLogDirsResult {
-                error_code: ErrorCode::KafkaStorageError.code(),
-                ..result
-            };
+            return result.with_error_code(ErrorCode::KafkaStorageError.code());
         }
     };
-    DescribeLogDirsResult {
-        topics: topics(directory.logs, wanted),
-        total_bytes: wire_bytes(space.total_bytes),
-        usable_bytes: wire_bytes(space.usable_bytes),
-        ..result
-    }
+    result
+        .with_topics(topics(directory.logs, wanted))
+        .with_total_bytes(wire_bytes(space.total_bytes))
+        .with_usable_bytes(wire_bytes(space.usable_bytes))
 }
 
 fn topics(logs: Vec<ReplicaLogDescription>, wanted: &RequestedPartitions) -> Vec<DescribeLogDirsTopic> {
@@ -78,19 +72,19 @@ fn topics(logs: Vec<ReplicaLogDescription>, wanted: &RequestedPartitions) -> Vec
         if wanted.as_ref().is_some_and(|wanted| !wanted.contains(&key)) {
             continue;
         }
-        by_topic.entry(key.0).or_default().push(DescribeLogDirsPartition {
-            partition_index: partition,
-            partition_size: wire_bytes(log.size_bytes),
-            offset_lag: log.offset_lag,
-            is_future_key: log.is_future,
-        });
+        by_topic.entry(key.0).or_default().push(
+            DescribeLogDirsPartition::default()
+                .with_partition_index(partition)
+                .with_partition_size(wire_bytes(log.size_bytes))
+                .with_offset_lag(log.offset_lag)
+                .with_is_future_key(log.is_future),
+        );
     }
     let topic = |(name, mut partitions): (String, Vec<DescribeLogDirsPartition>)| {
         partitions.sort_by_key(|partition| partition.partition_index);
-        DescribeLogDirsTopic {
-            name: name.into(),
-            partitions,
-        }
+        DescribeLogDirsTopic::default()
+            .with_name(StrBytes::from_string(name).into())
+            .with_partitions(partitions)
     };
     by_topic.into_iter().map(topic).collect()
 }

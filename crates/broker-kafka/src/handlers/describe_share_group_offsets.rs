@@ -6,15 +6,15 @@
 use std::collections::{BTreeMap, HashSet};
 
 use coordinator::group::ShareOffset;
+use kafka_protocol::messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
+};
+use kafka_protocol::messages::describe_share_group_offsets_response::{
+    DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponsePartition,
+    DescribeShareGroupOffsetsResponseTopic,
+};
+use kafka_protocol::messages::{ApiKey, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
 use kafka_protocol::protocol::StrBytes;
-use protocol::messages::describe_share_group_offsets_request::{
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
-    DescribeShareGroupOffsetsRequestTopic,
-};
-use protocol::messages::describe_share_group_offsets_response::{
-    DescribeShareGroupOffsetsResponse, DescribeShareGroupOffsetsResponseGroup,
-    DescribeShareGroupOffsetsResponsePartition, DescribeShareGroupOffsetsResponseTopic,
-};
 use protocol::{ErrorCode, LeaderEpoch};
 use security::acl::Operation;
 
@@ -22,8 +22,9 @@ use crate::api::KafkaApi;
 use crate::dispatch::run;
 use crate::{RequestContext, group_call};
 
-pub(crate) const API: KafkaApi =
-    KafkaApi::declared::<DescribeShareGroupOffsetsRequest>(|request, body| run(request, body, handle));
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::DescribeShareGroupOffsets, 0, 1, |request, body| {
+    run(request, body, handle)
+});
 
 /// The first version with lag (KIP-1226).
 const LAG_VERSION: i16 = 1;
@@ -42,20 +43,14 @@ async fn handle(
         .into_iter()
         .filter(|group| named.insert(group.group_id.clone()));
     let groups = groups.map(|group| describe(&request, group));
-    DescribeShareGroupOffsetsResponse {
-        groups: group_call::each(groups).await,
-        ..DescribeShareGroupOffsetsResponse::default()
-    }
+    DescribeShareGroupOffsetsResponse::default().with_groups(group_call::each(groups).await)
 }
 
 async fn describe(
     request: &RequestContext,
     group: DescribeShareGroupOffsetsRequestGroup,
 ) -> DescribeShareGroupOffsetsResponseGroup {
-    let mut response = DescribeShareGroupOffsetsResponseGroup {
-        group_id: group.group_id,
-        ..DescribeShareGroupOffsetsResponseGroup::default()
-    };
+    let mut response = DescribeShareGroupOffsetsResponseGroup::default().with_group_id(group.group_id);
     let mut offsets = match request.service.share_offsets(&response.group_id).await {
         Ok(offsets) => offsets,
         Err(ErrorCode::GroupIdNotFound) => Vec::new(),
@@ -77,12 +72,11 @@ async fn describe(
         of_topic.insert(offset.partition.partition.get(), (offset, lag));
     }
     let requested = group.topics.unwrap_or_else(|| {
-        let all = known
-            .iter()
-            .map(|(&topic, partitions)| DescribeShareGroupOffsetsRequestTopic {
-                topic_name: StrBytes::from_string(topic.to_owned()),
-                partitions: partitions.keys().copied().collect(),
-            });
+        let all = known.iter().map(|(&topic, partitions)| {
+            DescribeShareGroupOffsetsRequestTopic::default()
+                .with_topic_name(StrBytes::from_string(topic.to_owned()).into())
+                .with_partitions(partitions.keys().copied().collect())
+        });
         all.collect()
     });
     let topics = requested.into_iter().map(|requested| {
@@ -92,22 +86,21 @@ async fn describe(
             .filter(|&error| error == ErrorCode::TopicAuthorizationFailed);
         let partitions = requested.partitions.iter().map(|&partition_index| {
             let found = known
-                .get(&*requested.topic_name)
+                .get(requested.topic_name.as_str())
                 .and_then(|topic| topic.get(&partition_index));
-            DescribeShareGroupOffsetsResponsePartition {
-                partition_index,
-                start_offset: found.map_or(-1, |(offset, _)| offset.start_offset.get()),
-                leader_epoch: LeaderEpoch::to_wire(found.and_then(|(offset, _)| offset.leader_epoch)),
-                lag: found.and_then(|&(_, lag)| lag).unwrap_or(-1),
-                error_code: denied.unwrap_or(ErrorCode::None).code(),
-                error_message: None,
-            }
+            DescribeShareGroupOffsetsResponsePartition::default()
+                .with_partition_index(partition_index)
+                .with_start_offset(found.map_or(-1, |(offset, _)| offset.start_offset.get()))
+                .with_leader_epoch(LeaderEpoch::to_wire(
+                    found.and_then(|(offset, _)| offset.leader_epoch),
+                ))
+                .with_lag(found.and_then(|&(_, lag)| lag).unwrap_or(-1))
+                .with_error_code(denied.unwrap_or(ErrorCode::None).code())
         });
-        DescribeShareGroupOffsetsResponseTopic {
-            topic_id: topic.map(|topic| topic.id.0).unwrap_or_default(),
-            partitions: partitions.collect(),
-            topic_name: requested.topic_name,
-        }
+        DescribeShareGroupOffsetsResponseTopic::default()
+            .with_topic_id(topic.map(|topic| topic.id.0).unwrap_or_default())
+            .with_partitions(partitions.collect())
+            .with_topic_name(requested.topic_name)
     });
     response.topics = topics.collect();
     response

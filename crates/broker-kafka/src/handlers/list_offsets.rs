@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use futures::StreamExt;
-use protocol::messages::{
-    ListOffsetsRequest, ListOffsetsResponse,
+use kafka_protocol::messages::{
+    ApiKey, ListOffsetsRequest, ListOffsetsResponse,
     list_offsets_request::ListOffsetsPartition,
     list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
 };
@@ -21,8 +21,9 @@ use crate::topic_ref::TopicRef;
 use crate::{RequestContext, known_codes};
 use broker::service::{FoundOffset, OffsetSpec};
 
-pub(crate) const API: KafkaApi =
-    KafkaApi::declared::<ListOffsetsRequest>(|request, body| run(request, body, handle));
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::ListOffsets, 1, 11, |request, body| {
+    run(request, body, handle)
+});
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -53,34 +54,30 @@ async fn handle(request: RequestContext, message: ListOffsetsRequest) -> ListOff
     for topic in message.topics {
         let reference = &TopicRef::Name(topic.name.to_string());
         let partitions = futures::stream::iter(topic.partitions).map(|partition| async move {
-            let nothing = ListOffsetsPartitionResponse {
-                partition_index: partition.partition_index,
-                ..Default::default()
-            };
+            let nothing =
+                ListOffsetsPartitionResponse::default().with_partition_index(partition.partition_index);
             match find(request, reference, &partition, is_debugging, isolation, timeout).await {
-                Ok(Some(found)) => ListOffsetsPartitionResponse {
-                    timestamp: found.timestamp.unwrap_or(-1),
-                    offset: found.offset.get(),
-                    leader_epoch: LeaderEpoch::to_wire(found.epoch),
-                    ..nothing
-                },
+                Ok(Some(found)) => {
+                    // The encoder rejects a leader epoch in the versions that lack the field.
+                    let epoch = found.epoch.filter(|_| request.version >= 4);
+                    nothing
+                        .with_timestamp(found.timestamp.unwrap_or(-1))
+                        .with_offset(found.offset.get())
+                        .with_leader_epoch(LeaderEpoch::to_wire(epoch))
+                }
                 Ok(None) => nothing,
-                Err(error) => ListOffsetsPartitionResponse {
-                    error_code: known_codes::for_version(request.key, request.version, error).code(),
-                    ..nothing
-                },
+                Err(error) => nothing
+                    .with_error_code(known_codes::for_version(request.key, request.version, error).code()),
             }
         });
         let partitions = partitions.buffered(CONCURRENCY).collect().await;
-        topics.push(ListOffsetsTopicResponse {
-            name: topic.name,
-            partitions,
-        });
+        topics.push(
+            ListOffsetsTopicResponse::default()
+                .with_name(topic.name)
+                .with_partitions(partitions),
+        );
     }
-    ListOffsetsResponse {
-        throttle_time_ms: 0,
-        topics,
-    }
+    ListOffsetsResponse::default().with_topics(topics)
 }
 
 async fn find(

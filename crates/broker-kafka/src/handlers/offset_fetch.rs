@@ -36,9 +36,7 @@ const COORDINATOR_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 async fn handle(request: RequestContext, message: OffsetFetchRequest) -> OffsetFetchResponse {
     let require_stable = message.require_stable;
     if request.version >= 8 {
-        let groups = without_repeated_full_fetches(message.groups, |group| {
-            group.topics.is_none().then(|| group.group_id.0.clone())
-        });
+        let groups = without_repeated_full_fetches(message.groups);
         let groups = fetch_groups(&request, groups, require_stable).await;
         return OffsetFetchResponse::default().with_groups(groups);
     }
@@ -68,13 +66,12 @@ async fn handle(request: RequestContext, message: OffsetFetchRequest) -> OffsetF
         .with_topics(fetched.topics.into_iter().map(single).collect())
 }
 
-/// Keeps only the first request for all offsets of each group. `full_fetch_of` returns the group id of such a request.
-pub(super) fn without_repeated_full_fetches<G>(
-    mut groups: Vec<G>,
-    full_fetch_of: impl Fn(&G) -> Option<StrBytes>,
-) -> Vec<G> {
+/// Keeps only the first request for all offsets of each group.
+pub(super) fn without_repeated_full_fetches(
+    mut groups: Vec<OffsetFetchRequestGroup>,
+) -> Vec<OffsetFetchRequestGroup> {
     let mut fetched = HashSet::new();
-    groups.retain(|group| full_fetch_of(group).is_none_or(|id| fetched.insert(id)));
+    groups.retain(|group| group.topics.is_some() || fetched.insert(group.group_id.clone()));
     groups
 }
 

@@ -3,23 +3,18 @@
 use std::collections::HashMap;
 
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use kafka_protocol::messages::offset_fetch_response as by_name;
-use protocol::messages::offset_fetch_request as request;
-use protocol::messages::offset_fetch_response::{
+use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
-use protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
+use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use protocol::{ErrorCode, TopicId};
-use uuid::Uuid;
 
 use super::offset_fetch::{fetch_groups, without_repeated_full_fetches};
 use crate::{RequestContext, topic_ref};
 use broker::service::TopicNames;
 
 pub(super) async fn handle(request: RequestContext, message: OffsetFetchRequest) -> OffsetFetchResponse {
-    let wanted = without_repeated_full_fetches(message.groups, |group| {
-        group.topics.is_none().then(|| group.group_id.clone())
-    });
+    let wanted = without_repeated_full_fetches(message.groups);
     let topics = wanted.iter().flat_map(|group| group.topics.iter().flatten());
     let ids: Vec<_> = topics.map(|topic| TopicId(topic.topic_id)).collect();
     let mut response = OffsetFetchResponse::default();
@@ -48,25 +43,24 @@ pub(super) async fn handle(request: RequestContext, message: OffsetFetchRequest)
 }
 
 fn group_response(
-    group: request::OffsetFetchRequestGroup,
+    group: OffsetFetchRequestGroup,
     topics: Result<Vec<OffsetFetchResponseTopics>, i16>,
 ) -> OffsetFetchResponseGroup {
-    OffsetFetchResponseGroup {
-        group_id: group.group_id,
-        error_code: topics.as_ref().err().copied().unwrap_or(0),
-        topics: topics.unwrap_or_default(),
-    }
+    OffsetFetchResponseGroup::default()
+        .with_group_id(group.group_id)
+        .with_error_code(topics.as_ref().err().copied().unwrap_or(0))
+        .with_topics(topics.unwrap_or_default())
 }
 
 /// One group's request, without the topics that do not exist.
-fn with_names(group: &request::OffsetFetchRequestGroup, names: &TopicNames) -> OffsetFetchRequestGroup {
-    let named = |topic: &request::OffsetFetchRequestTopics| {
+fn with_names(group: &OffsetFetchRequestGroup, names: &TopicNames) -> OffsetFetchRequestGroup {
+    let named = |topic: &OffsetFetchRequestTopics| {
         let named = OffsetFetchRequestTopics::default().with_name(topic_ref::name_of(names, topic.topic_id)?);
         Some(named.with_partition_indexes(topic.partition_indexes.clone()))
     };
     let topics = group.topics.as_ref();
     OffsetFetchRequestGroup::default()
-        .with_group_id(group.group_id.clone().into())
+        .with_group_id(group.group_id.clone())
         .with_member_id(group.member_id.clone())
         .with_member_epoch(group.member_epoch)
         .with_topics(topics.map(|topics| topics.iter().filter_map(named).collect()))
@@ -76,9 +70,9 @@ fn with_names(group: &request::OffsetFetchRequestGroup, names: &TopicNames) -> O
 /// those of deleted topics, as in Kafka.
 async fn with_ids(
     request: &RequestContext,
-    wanted: &request::OffsetFetchRequestGroup,
+    wanted: &OffsetFetchRequestGroup,
     names: &TopicNames,
-    fetched: Vec<by_name::OffsetFetchResponseTopics>,
+    fetched: Vec<OffsetFetchResponseTopics>,
 ) -> Result<Vec<OffsetFetchResponseTopics>, ErrorCode> {
     let fetched_names: Vec<_> = fetched.iter().map(|topic| topic.name.as_str()).collect();
     let ids = match &wanted.topics {
@@ -95,41 +89,20 @@ async fn with_ids(
     let found = fetched
         .into_iter()
         .zip(ids)
-        .filter_map(|(topic, id)| Some(found(id?.0, topic)));
+        .filter_map(|(topic, id)| Some(topic.with_topic_id(id?.0)));
     let requested = wanted.topics.iter().flatten();
     let missing = requested.filter(|topic| !names.contains_key(&TopicId(topic.topic_id)));
     Ok(found.chain(missing.map(unknown)).collect())
 }
 
-fn found(topic_id: Uuid, topic: by_name::OffsetFetchResponseTopics) -> OffsetFetchResponseTopics {
-    let partitions = topic
-        .partitions
-        .into_iter()
-        .map(|partition| OffsetFetchResponsePartitions {
-            partition_index: partition.partition_index,
-            committed_offset: partition.committed_offset,
-            committed_leader_epoch: partition.committed_leader_epoch,
-            metadata: partition.metadata,
-            error_code: partition.error_code,
-        });
-    OffsetFetchResponseTopics {
-        topic_id,
-        partitions: partitions.collect(),
-    }
-}
-
-fn unknown(topic: &request::OffsetFetchRequestTopics) -> OffsetFetchResponseTopics {
-    let partitions = topic
-        .partition_indexes
-        .iter()
-        .map(|&partition_index| OffsetFetchResponsePartitions {
-            partition_index,
-            committed_offset: -1,
-            error_code: ErrorCode::UnknownTopicId.code(),
-            ..Default::default()
-        });
-    OffsetFetchResponseTopics {
-        topic_id: topic.topic_id,
-        partitions: partitions.collect(),
-    }
+fn unknown(topic: &OffsetFetchRequestTopics) -> OffsetFetchResponseTopics {
+    let partitions = topic.partition_indexes.iter().map(|&partition_index| {
+        OffsetFetchResponsePartitions::default()
+            .with_partition_index(partition_index)
+            .with_committed_offset(-1)
+            .with_error_code(ErrorCode::UnknownTopicId.code())
+    });
+    OffsetFetchResponseTopics::default()
+        .with_topic_id(topic.topic_id)
+        .with_partitions(partitions.collect())
 }

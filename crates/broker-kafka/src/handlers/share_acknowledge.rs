@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::messages::share_acknowledge_request::ShareAcknowledgeRequest;
+use kafka_protocol::messages::{ApiKey, ShareAcknowledgeRequest};
 use protocol::{PartitionIndex, TopicId, TopicPartition};
 
 use crate::api::KafkaApi;
@@ -12,7 +12,7 @@ use crate::{EncodedResponse, RequestContext};
 use broker::service::ShareRequest;
 use broker::share::parse_acknowledgements;
 
-pub(crate) const API: KafkaApi = KafkaApi::declared::<ShareAcknowledgeRequest>(|request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::ShareAcknowledge, 1, 2, |request, body| {
     let message = decode(&request, body)?;
     Ok(started(async move { Ok(Some(handle(&request, message).await)) }))
 });
@@ -34,7 +34,7 @@ async fn handle(request: &RequestContext, message: ShareAcknowledgeRequest) -> E
         }
     }
     let share = ShareRequest {
-        group: message.group_id.as_deref().unwrap_or_default(),
+        group: message.group_id.as_ref().map_or("", |id| id.as_str()),
         member: message.member_id.as_deref().unwrap_or_default(),
         epoch: message.share_session_epoch,
         acknowledgements: parse_acknowledgements(batches, message.is_renew_ack),

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use protocol::messages::share_fetch_request::ShareFetchRequest;
+use kafka_protocol::messages::{ApiKey, ShareFetchRequest};
 use protocol::{PartitionIndex, TopicId, TopicPartition};
 use tokio::time::Instant;
 
@@ -16,7 +16,7 @@ use crate::share_responses::{ShareApi, respond};
 use broker::service::{ShareFetchParams, ShareRequest, ShareResponse};
 use broker::share::{FetchBudget, ShareError, ShareFetchLimits, parse_acknowledgements};
 
-pub(crate) const API: KafkaApi = KafkaApi::declared::<ShareFetchRequest>(|request, body| {
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::ShareFetch, 1, 2, |request, body| {
     let message = decode(&request, body)?;
     Ok(started(async move {
         let outcome = handle(&request, message).await;
@@ -52,7 +52,7 @@ async fn handle(request: &RequestContext, message: ShareFetchRequest) -> Result<
         connection: &request.connection.share_sessions,
     };
     let share = ShareRequest {
-        group: message.group_id.as_deref().unwrap_or_default(),
+        group: message.group_id.as_ref().map_or("", |id| id.as_str()),
         member: message.member_id.as_deref().unwrap_or_default(),
         epoch: message.share_session_epoch,
         acknowledgements: parse_acknowledgements(batches, message.is_renew_ack),

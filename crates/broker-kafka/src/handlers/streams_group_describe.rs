@@ -2,18 +2,21 @@
 //! current and target tasks. A group of another type is reported as not found.
 
 use coordinator::group::{GroupReply, GroupRequest};
+use kafka_protocol::messages::streams_group_describe_response::DescribedGroup;
+use kafka_protocol::messages::{
+    ApiKey, GroupId, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, TopicName,
+};
 use kafka_protocol::protocol::StrBytes;
 use protocol::ErrorCode;
-use protocol::messages::streams_group_describe_request::StreamsGroupDescribeRequest;
-use protocol::messages::streams_group_describe_response::{DescribedGroup, StreamsGroupDescribeResponse};
 use security::acl::Operation;
 
 use crate::api::KafkaApi;
 use crate::dispatch::run;
 use crate::{RequestContext, authorized_operations, group_call};
 
-pub(crate) const API: KafkaApi =
-    KafkaApi::declared::<StreamsGroupDescribeRequest>(|request, body| run(request, body, handle));
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::StreamsGroupDescribe, 0, 1, |request, body| {
+    run(request, body, handle)
+});
 
 /// The `TopologyDescriptionStatus` of a group whose processing graph (KIP-1331) is not stored. Ottla stores none.
 const DESCRIPTION_NOT_STORED: i8 = 1;
@@ -23,24 +26,22 @@ async fn handle(
     message: StreamsGroupDescribeRequest,
 ) -> StreamsGroupDescribeResponse {
     let ids = group_call::distinct(message.group_ids.clone());
-    StreamsGroupDescribeResponse {
-        groups: group_call::each(ids.map(|id| describe(&request, &message, id))).await,
-        ..StreamsGroupDescribeResponse::default()
-    }
+    StreamsGroupDescribeResponse::default()
+        .with_groups(group_call::each(ids.map(|id| describe(&request, &message, id))).await)
 }
 
 async fn describe(
     request: &RequestContext,
     message: &StreamsGroupDescribeRequest,
-    id: StrBytes,
+    id: GroupId,
 ) -> DescribedGroup {
-    let failed = |error_code, why: Option<&'static str>| DescribedGroup {
-        group_id: id.clone(),
-        error_code,
-        error_message: why.map(StrBytes::from_static_str),
-        ..DescribedGroup::default()
+    let failed = |error_code, why: Option<&'static str>| {
+        DescribedGroup::default()
+            .with_group_id(id.clone())
+            .with_error_code(error_code)
+            .with_error_message(why.map(StrBytes::from_static_str))
     };
-    let mut group = match group_call::ask(request, GroupRequest::DescribeStreams(id.clone())).await {
+    let mut group = match group_call::ask(request, GroupRequest::DescribeStreams(id.0.clone())).await {
         GroupReply::DescribeStreams(group) => group,
         other => return failed(group_call::mismatch(&other), None),
     };
@@ -58,7 +59,7 @@ async fn describe(
     group
 }
 
-fn topics(group: &DescribedGroup) -> impl Iterator<Item = &StrBytes> {
+fn topics(group: &DescribedGroup) -> impl Iterator<Item = &TopicName> {
     let subtopologies = group
         .topology
         .iter()

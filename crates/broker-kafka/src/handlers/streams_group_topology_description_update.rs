@@ -3,21 +3,28 @@
 //! Kafka stores the graph only through a plugin. Like Kafka without one, Ottla never asks members for it, and rejects
 //! the request with UNSUPPORTED_VERSION.
 
+use kafka_protocol::messages::{
+    ApiKey, StreamsGroupTopologyDescriptionUpdateRequest as UpdateRequest,
+    StreamsGroupTopologyDescriptionUpdateResponse as UpdateResponse,
+};
 use kafka_protocol::protocol::StrBytes;
 use protocol::ErrorCode;
-use protocol::messages::streams_group_topology_description_update_request::StreamsGroupTopologyDescriptionUpdateRequest as UpdateRequest;
-use protocol::messages::streams_group_topology_description_update_response::StreamsGroupTopologyDescriptionUpdateResponse as UpdateResponse;
 use security::acl::Operation;
 
 use crate::RequestContext;
 use crate::api::KafkaApi;
 use crate::dispatch::run;
 
-pub(crate) const API: KafkaApi = KafkaApi::declared::<UpdateRequest>(|request, body| {
-    run(request, body, |request, message| {
-        std::future::ready(handle(&request, &message))
-    })
-});
+pub(crate) const API: KafkaApi = KafkaApi::new(
+    ApiKey::StreamsGroupTopologyDescriptionUpdate,
+    0,
+    0,
+    |request, body| {
+        run(request, body, |request, message| {
+            std::future::ready(handle(&request, &message))
+        })
+    },
+);
 
 fn handle(request: &RequestContext, message: &UpdateRequest) -> UpdateResponse {
     let (error, why) = match request
@@ -30,9 +37,7 @@ fn handle(request: &RequestContext, message: &UpdateRequest) -> UpdateResponse {
         ),
         Err(denied) => (denied, None),
     };
-    UpdateResponse {
-        error_code: error.code(),
-        error_message: why.map(StrBytes::from_static_str),
-        ..UpdateResponse::default()
-    }
+    UpdateResponse::default()
+        .with_error_code(error.code())
+        .with_error_message(why.map(StrBytes::from_static_str))
 }

@@ -1,20 +1,16 @@
 //! TxnOffsetCommit (key 28), versions 0–6: commits a group's offsets as part of a producer's transaction (KIP-98). From
 //! version 5, it also adds the group to the transaction (KIP-890). Version 6 identifies topics by id (KIP-1319).
 
-use kafka_protocol::messages::txn_offset_commit_request::{
-    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+use kafka_protocol::messages::txn_offset_commit_response::{
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use kafka_protocol::messages::{ApiKey, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use protocol::batch::TransactionVersion;
-use protocol::messages::txn_offset_commit_response::{
-    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
-};
-use protocol::{ErrorCode, TopicId, messages as by_id};
+use protocol::{ErrorCode, TopicId};
 
 use crate::api::KafkaApi;
 use crate::dispatch::run;
 use crate::{RequestContext, known_codes, topic_ref};
-use broker::service::TopicNames;
 
 pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::TxnOffsetCommit, 0, 6, |request, body| match request
     .version
@@ -41,10 +37,7 @@ async fn handle(request: RequestContext, message: TxnOffsetCommitRequest) -> Txn
 }
 
 /// Serves the version with topic ids by committing the topics that exist under their names.
-async fn handle_ids(
-    request: RequestContext,
-    message: by_id::TxnOffsetCommitRequest,
-) -> by_id::TxnOffsetCommitResponse {
+async fn handle_ids(request: RequestContext, message: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
     let ids: Vec<_> = message
         .topics
         .iter()
@@ -56,7 +49,14 @@ async fn handle_ids(
         .await;
     let error = names.as_ref().err().copied().unwrap_or(ErrorCode::UnknownTopicId);
     let names = names.unwrap_or_default();
-    let named = with_names(&message, &names);
+    let mut named = message.clone();
+    named.topics.retain_mut(|topic| {
+        let Some(name) = topic_ref::name_of(&names, topic.topic_id) else {
+            return false;
+        };
+        topic.name = name;
+        true
+    });
     let committed = if named.topics.is_empty() {
         Vec::new()
     } else {
@@ -64,61 +64,17 @@ async fn handle_ids(
     };
     // The results are in request order, and lack only the topics without a name.
     let mut committed = committed.into_iter();
-    let result = |partition_index, error_code| TxnOffsetCommitResponsePartition {
-        partition_index,
-        error_code,
-    };
     let topics = message.topics.into_iter().map(|topic| {
         let exists = names.contains_key(&TopicId(topic.topic_id));
-        let partitions = match exists.then(|| committed.next()).flatten() {
-            Some(committed) => {
-                let partitions = committed.partitions.iter();
-                partitions
-                    .map(|partition| result(partition.partition_index, partition.error_code))
-                    .collect()
-            }
-            None => {
-                let partitions = topic.partitions.iter();
-                partitions
-                    .map(|partition| result(partition.partition_index, error.code()))
-                    .collect()
-            }
-        };
-        TxnOffsetCommitResponseTopic {
-            topic_id: topic.topic_id,
-            partitions,
-        }
-    });
-    by_id::TxnOffsetCommitResponse {
-        throttle_time_ms: 0,
-        topics: topics.collect(),
-    }
-}
-
-/// The request with topic names, without the topics that do not exist.
-fn with_names(message: &by_id::TxnOffsetCommitRequest, names: &TopicNames) -> TxnOffsetCommitRequest {
-    let topics = message.topics.iter().filter_map(|topic| {
-        let name = topic_ref::name_of(names, topic.topic_id)?;
-        let partitions = topic.partitions.iter().map(|partition| {
-            TxnOffsetCommitRequestPartition::default()
-                .with_partition_index(partition.partition_index)
-                .with_committed_offset(partition.committed_offset)
-                .with_committed_leader_epoch(partition.committed_leader_epoch)
-                .with_committed_metadata(partition.committed_metadata.clone())
+        let result = exists.then(|| committed.next()).flatten().unwrap_or_else(|| {
+            let partitions = topic.partitions.iter().map(|partition| {
+                TxnOffsetCommitResponsePartition::default()
+                    .with_partition_index(partition.partition_index)
+                    .with_error_code(error.code())
+            });
+            TxnOffsetCommitResponseTopic::default().with_partitions(partitions.collect())
         });
-        Some(
-            TxnOffsetCommitRequestTopic::default()
-                .with_name(name)
-                .with_partitions(partitions.collect()),
-        )
+        result.with_topic_id(topic.topic_id)
     });
-    TxnOffsetCommitRequest::default()
-        .with_transactional_id(message.transactional_id.clone().into())
-        .with_producer_id(message.producer_id.into())
-        .with_producer_epoch(message.producer_epoch)
-        .with_group_id(message.group_id.clone().into())
-        .with_generation_id(message.generation_id_or_member_epoch)
-        .with_member_id(message.member_id.clone())
-        .with_group_instance_id(message.group_instance_id.clone())
-        .with_topics(topics.collect())
+    TxnOffsetCommitResponse::default().with_topics(topics.collect())
 }

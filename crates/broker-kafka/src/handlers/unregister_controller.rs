@@ -1,14 +1,15 @@
 //! UnregisterController (key 94), version 0: removes a controller that will not return (KIP-1312). Ottla's controllers
 //! have no registration apart from their place in the quorum, so this removes them from the quorum.
 
-use protocol::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
+use kafka_protocol::messages::{ApiKey, UnregisterControllerRequest, UnregisterControllerResponse};
 
 use crate::api::KafkaApi;
 use crate::dispatch::run;
 use crate::{RequestContext, admin};
 
-pub(crate) const API: KafkaApi =
-    KafkaApi::declared::<UnregisterControllerRequest>(|request, body| run(request, body, handle));
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::UnregisterController, 0, 0, |request, body| {
+    run(request, body, handle)
+});
 
 async fn handle(
     request: RequestContext,
@@ -23,9 +24,7 @@ async fn handle(
         Ok(()) => (0, None),
         Err(error) => admin::failure(&error),
     };
-    UnregisterControllerResponse {
-        throttle_time_ms: 0,
-        error_code,
-        error_message,
-    }
+    UnregisterControllerResponse::default()
+        .with_error_code(error_code)
+        .with_error_message(error_message)
 }

@@ -6,14 +6,14 @@
 
 use std::time::Duration;
 
-use protocol::batch::{EndMarker, TransactionOutcome, TransactionVersion};
-use protocol::messages::{
-    WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+use kafka_protocol::messages::{
+    ApiKey, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
     write_txn_markers_request::WritableTxnMarker,
     write_txn_markers_response::{
         WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
     },
 };
+use protocol::batch::{EndMarker, TransactionOutcome, TransactionVersion};
 use protocol::{CoordinatorEpoch, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
 use replication::EndTransaction;
 use tokio::time::Instant;
@@ -23,8 +23,9 @@ use crate::api::KafkaApi;
 use crate::dispatch::run;
 use broker::service::{TopicRef, WriteTxnMarkersRequestEntry};
 
-pub(crate) const API: KafkaApi =
-    KafkaApi::declared::<WriteTxnMarkersRequest>(|request, body| run(request, body, handle));
+pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::WriteTxnMarkers, 1, 2, |request, body| {
+    run(request, body, handle)
+});
 
 /// The timeout for writing the markers. The request has no timeout field, so this matches how long Kafka's tools wait.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -50,23 +51,20 @@ async fn handle(request: RequestContext, message: WriteTxnMarkersRequest) -> Wri
     let markers = message.markers.into_iter().map(|marker| {
         let topics = marker.topics.into_iter().map(|topic| {
             let partitions = topic.partition_indexes.into_iter().zip(&mut written);
-            let partitions = partitions.map(|(partition_index, written)| WritableTxnMarkerPartitionResult {
-                partition_index,
-                error_code: written.err().unwrap_or(ErrorCode::None).code(),
+            let partitions = partitions.map(|(partition_index, written)| {
+                WritableTxnMarkerPartitionResult::default()
+                    .with_partition_index(partition_index)
+                    .with_error_code(written.err().unwrap_or(ErrorCode::None).code())
             });
-            WritableTxnMarkerTopicResult {
-                partitions: partitions.collect(),
-                name: topic.name,
-            }
+            WritableTxnMarkerTopicResult::default()
+                .with_partitions(partitions.collect())
+                .with_name(topic.name)
         });
-        WritableTxnMarkerResult {
-            producer_id: marker.producer_id,
-            topics: topics.collect(),
-        }
+        WritableTxnMarkerResult::default()
+            .with_producer_id(marker.producer_id)
+            .with_topics(topics.collect())
     });
-    WriteTxnMarkersResponse {
-        markers: markers.collect(),
-    }
+    WriteTxnMarkersResponse::default().with_markers(markers.collect())
 }
 
 fn end_of(marker: &WritableTxnMarker, timestamp: i64) -> EndTransaction {
@@ -76,7 +74,7 @@ fn end_of(marker: &WritableTxnMarker, timestamp: i64) -> EndTransaction {
         TransactionOutcome::Abort
     };
     EndTransaction {
-        producer_id: ProducerId(marker.producer_id),
+        producer_id: ProducerId(marker.producer_id.0),
         producer_epoch: ProducerEpoch(marker.producer_epoch),
         marker: EndMarker {
             end,

@@ -85,7 +85,7 @@ async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> anyhow::Re
     }
     apis.sort_unstable();
     let line = |(key, min, max): (i16, i16, i16)| {
-        let name = ApiKey::from_code(key).map_or("UNKNOWN", ApiKey::name);
+        let name = ApiKey::try_from(key).map_or_else(|()| "UNKNOWN".to_owned(), |api| format!("{api:?}"));
         let range = if min == max {
             min.to_string()
         } else {

@@ -2,24 +2,24 @@
 
 use std::{fmt, sync::Arc};
 
-use kafka_protocol::{
-    messages::{
-        self, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ConsumerGroupHeartbeatRequest,
-        ConsumerGroupHeartbeatResponse, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
-        HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
-        LeaveGroupResponse, ListGroupsRequest, OffsetCommitRequest, OffsetCommitResponse,
-        OffsetDeleteRequest, OffsetDeleteResponse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
-        SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
-        consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup,
-        delete_groups_response::DeletableGroupResult, describe_groups_response::DescribedGroup,
-        list_groups_response::ListedGroup, offset_fetch_request::OffsetFetchRequestGroup,
-        offset_fetch_response::OffsetFetchResponseGroup,
-        share_group_describe_response::DescribedGroup as DescribedShareGroup,
-    },
-    protocol::StrBytes,
+use kafka_protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
+use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
+use kafka_protocol::messages::describe_groups_response::DescribedGroup;
+use kafka_protocol::messages::list_groups_response::ListedGroup;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
+use kafka_protocol::messages::share_group_describe_response::DescribedGroup as DescribedShareGroup;
+use kafka_protocol::messages::streams_group_describe_response::DescribedGroup as DescribedStreamsGroup;
+use kafka_protocol::messages::{
+    self, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ConsumerGroupHeartbeatRequest,
+    ConsumerGroupHeartbeatResponse, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
+    HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
+    LeaveGroupResponse, ListGroupsRequest, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest,
+    OffsetDeleteResponse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+    StreamsGroupHeartbeatRequest, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest,
+    TxnOffsetCommitResponse,
 };
-use protocol::messages::streams_group_describe_response::DescribedGroup as DescribedStreamsGroup;
-use protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
+use kafka_protocol::protocol::StrBytes;
 use protocol::{
     ErrorCode,
     grpc::v1::{

@@ -72,8 +72,10 @@ impl GroupRequestHandler<'_> {
             Some(Group::Consumer(group)) => group.check_transactional_commit(body, &self.shard.topics.view),
             Some(Group::Streams(group)) => group.check_transactional_commit(body),
             Some(Group::Share(_)) => Err(ErrorCode::GroupIdNotFound),
-            None if body.generation_id >= 0 && knows_newer_errors => Err(ErrorCode::GroupIdNotFound),
-            None if body.generation_id >= 0 => Err(ErrorCode::IllegalGeneration),
+            None if body.generation_id_or_member_epoch >= 0 && knows_newer_errors => {
+                Err(ErrorCode::GroupIdNotFound)
+            }
+            None if body.generation_id_or_member_epoch >= 0 => Err(ErrorCode::IllegalGeneration),
             None => Ok(()),
         };
         let allowed = match allowed {
@@ -98,5 +100,5 @@ impl GroupRequestHandler<'_> {
 
 /// Whether a request has no member id, instance id or generation. Producers before KIP-447 send only the group id.
 pub(super) fn has_no_member_info(body: &TxnOffsetCommitRequest) -> bool {
-    body.generation_id < 0 && body.member_id.is_empty() && body.group_instance_id.is_none()
+    body.generation_id_or_member_epoch < 0 && body.member_id.is_empty() && body.group_instance_id.is_none()
 }

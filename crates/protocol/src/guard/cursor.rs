@@ -7,7 +7,7 @@ use super::{
 
 /// The maximum number of elements in all arrays of one request. Fixed-size elements are not counted, because they are
 /// no larger decoded than on the wire. An unknown tagged field counts as four elements. A decoded element takes at most
-/// 176 bytes, so one request decodes into about 46 MB in addition to its frame.
+/// 360 bytes, so one request decodes into about 94 MB in addition to its frame.
 pub const MAX_ELEMENTS: usize = 1 << 18;
 
 /// The cost of an unknown tagged field, in elements. A struct's first such field makes the decoder allocate a map node

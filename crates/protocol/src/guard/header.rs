@@ -25,7 +25,7 @@ pub fn parse_header(frame: &[u8]) -> Result<(RequestHeader<'_>, usize), RequestV
     let key = i16::from_be_bytes(walker.array()?);
     let api_version = i16::from_be_bytes(walker.array()?);
     let correlation_id = i32::from_be_bytes(walker.array()?);
-    let api_key = ApiKey::from_code(key).ok_or(RequestValidationError::UnknownApi(key))?;
+    let api_key = ApiKey::try_from(key).map_err(|()| RequestValidationError::UnknownApi(key))?;
     // The client id keeps its i16 length in both versions, so that a broker can read it before it
     // knows the version.
     let client_id = walker.short_bytes()?;

@@ -1,9 +1,9 @@
 //! Validates a client's request before it reaches the `kafka-protocol` decoder.
 //!
-//! The decoder trusts its input: it reserves memory for as many array elements as a frame *claims* to have, and its
-//! header decoder panics on a short frame. The guard therefore walks each request first, using a schema for every API
-//! version that the broker may serve. It checks each length, count and tagged field against the available bytes,
-//! without allocating. For every request that it accepts:
+//! The decoder bounds an array's count only by the bytes left in the frame, and reserves memory for that many elements,
+//! each of which can take hundreds of bytes. Its header decoder panics on a short frame. The guard therefore walks each
+//! request first, using a schema for every API version that the broker may serve. It checks each length, count and
+//! tagged field against the available bytes, without allocating. For every request that it accepts:
 //!
 //! - decoding succeeds, and consumes the same bytes as the guard;
 //! - every count matches elements that are present, and at most [`MAX_ELEMENTS`] of them are larger decoded than on the
@@ -12,8 +12,7 @@
 //! The broker decides which versions are advertised. The guard only rejects versions that have no schema.
 //!
 //! The schemas follow Kafka's message definitions (`clients/src/main/resources/common/message`) for the versions that
-//! `kafka-protocol` supports. The tests compare them with its decoder byte by byte. Newer requests get their schemas
-//! from their declarations in [`crate::messages`].
+//! `kafka-protocol` supports. The tests compare them with its decoder byte by byte.
 
 mod cursor;
 mod error;
@@ -28,22 +27,17 @@ pub use error::RequestValidationError;
 pub use header::{RequestHeader, parse_header};
 
 use crate::ApiKey;
-use crate::messages::{DECLARATIONS, Direction};
 
 /// Checks that `body` holds one whole request of `api` in `version`, so that it can be decoded.
 /// Bytes after it are ignored, as Kafka ignores them.
 pub fn check_body(api: ApiKey, version: i16, body: &[u8]) -> Result<(), RequestValidationError> {
-    if let Some(schema) = tables::find(api).filter(|schema| schema.has(version)) {
-        return cursor::check(schema, version, body).map(|_| ());
-    }
-    let declared = DECLARATIONS
-        .iter()
-        .find(|declared| declared.key == api && declared.direction == Direction::Request)
-        .ok_or(RequestValidationError::UnsupportedVersion {
+    let schema = tables::find(api).filter(|schema| schema.has(version)).ok_or(
+        RequestValidationError::UnsupportedVersion {
             api_key: api as i16,
             version,
-        })?;
-    declared.check(version, body).map(|_| ())
+        },
+    )?;
+    cursor::check(schema, version, body).map(|_| ())
 }
 
 /// Checks that `bytes` starts with a struct of these fields, and returns its size. It serves messages other than requests,

@@ -5,14 +5,15 @@
 
 use coordinator::group::{GroupKind, GroupRequest};
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
-use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, LeaveGroupRequest};
+use kafka_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, LeaveGroupRequest, StreamsGroupHeartbeatRequest,
+};
 use kafka_protocol::protocol::StrBytes;
 use protocol::grpc::v1::offset_query::At;
 use protocol::grpc::v1::{
     DescribeGroupResponse, EarliestOffset, KafkaError, LatestOffset, OffsetQuery, ResetOffset,
     SkipRecordRequest, SkipRecordResponse,
 };
-use protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 use protocol::{ErrorCode, PartitionIndex};
 use security::acl::Operation;
 use tonic::{Response, Status};
@@ -217,12 +218,10 @@ impl CallerScopedBrokerService {
             let group_id = StrBytes::from_string(group.to_owned());
             let member_id = StrBytes::from_string(member.member_id.clone());
             let (version, request) = if described.group_type == GroupKind::Streams.name() {
-                let body = StreamsGroupHeartbeatRequest {
-                    group_id,
-                    member_id,
-                    member_epoch: LEAVE_EPOCH,
-                    ..StreamsGroupHeartbeatRequest::default()
-                };
+                let body = StreamsGroupHeartbeatRequest::default()
+                    .with_group_id(group_id.into())
+                    .with_member_id(member_id)
+                    .with_member_epoch(LEAVE_EPOCH);
                 (0, GroupRequest::StreamsHeartbeat(Box::new(body)))
             } else if described.group_type == GroupKind::Consumer.name() {
                 let body = ConsumerGroupHeartbeatRequest::default()

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use coordinator::group::{GroupReply, GroupRequest, StreamsHeartbeatReply, StreamsStatusCode};
+use kafka_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use kafka_protocol::protocol::StrBytes;
 use protocol::ErrorCode;
 use protocol::grpc::v1::{CreateTopicsRequest, NewTopic};
-use protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
-use protocol::messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
 use security::acl::Operation;
 use tokio::time::Instant;
 
@@ -30,10 +29,8 @@ impl CallerScopedBrokerService {
         api_version: i16,
         body: StreamsGroupHeartbeatRequest,
     ) -> StreamsGroupHeartbeatResponse {
-        let failed = |error: ErrorCode| StreamsGroupHeartbeatResponse {
-            error_code: error.code(),
-            ..StreamsGroupHeartbeatResponse::default()
-        };
+        let failed =
+            |error: ErrorCode| StreamsGroupHeartbeatResponse::default().with_error_code(error.code());
         if let Err(error) = self.authorize_topology(&body) {
             return failed(error);
         }

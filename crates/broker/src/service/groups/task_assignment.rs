@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use coordinator::group::GroupKind;
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::TopicName;
+use kafka_protocol::messages::streams_group_describe_response::{DescribedGroup, TaskIds, TopicInfo};
 use protocol::grpc::v1::{
     AssignedTasks, AssignedTopic, DescribeGroupResponse, GroupMember, GroupSubtopology,
 };
-use protocol::messages::streams_group_describe_response::{DescribedGroup, TaskIds, TopicInfo};
 
 /// Converts the group and its members. The caller adds the group id, coordinator and offsets. `partition_count` looks up
 /// a topic's number of partitions.
@@ -15,7 +15,7 @@ pub(super) fn described(
     group: DescribedGroup,
     partition_count: impl Fn(&str) -> usize,
 ) -> DescribeGroupResponse {
-    let texts = |names: &[StrBytes]| names.iter().map(ToString::to_string).collect();
+    let texts = |names: &[TopicName]| names.iter().map(|name| name.to_string()).collect();
     let names = |topics: &[TopicInfo]| topics.iter().map(|topic| topic.name.to_string()).collect();
     let subtopologies = group
         .topology
@@ -110,10 +110,9 @@ mod tests {
             changelog_topics: vec!["changelog".to_owned()],
             ..GroupSubtopology::default()
         };
-        let tasks = TaskIds {
-            subtopology_id: StrBytes::from_static_str("0"),
-            partitions: vec![0, 2],
-        };
+        let tasks = TaskIds::default()
+            .with_subtopology_id("0".into())
+            .with_partitions(vec![0, 2]);
         let inputs = inputs(
             &[tasks],
             &[subtopology],

@@ -341,11 +341,13 @@ impl ClassicGroup {
     /// Validates the member id and generation of a TxnOffsetCommit request (KIP-447). The commit is allowed during a
     /// rebalance, because the member still owns the partitions that it read.
     pub(super) fn check_transactional_commit(&self, body: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
-        if has_no_member_info(body) || body.generation_id < 0 && self.state == ClassicGroupState::Empty {
+        if has_no_member_info(body)
+            || body.generation_id_or_member_epoch < 0 && self.state == ClassicGroupState::Empty
+        {
             return Ok(());
         }
         self.check_member(&body.member_id, body.group_instance_id.as_deref())?;
-        if body.generation_id == self.generation.0 {
+        if body.generation_id_or_member_epoch == self.generation.0 {
             Ok(())
         } else {
             Err(ErrorCode::IllegalGeneration)

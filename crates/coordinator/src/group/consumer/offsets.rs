@@ -46,7 +46,7 @@ impl ConsumerGroup {
         body: &TxnOffsetCommitRequest,
         topics: &TopicsView,
     ) -> Result<(), ErrorCode> {
-        if has_no_member_info(body) || body.generation_id < 0 && self.is_empty() {
+        if has_no_member_info(body) || body.generation_id_or_member_epoch < 0 && self.is_empty() {
             return Ok(());
         }
         if !self.has_member(&body.member_id) {
@@ -56,7 +56,12 @@ impl ConsumerGroup {
             let partitions = topic.partitions.iter();
             partitions.map(|partition| (topic.name.as_str(), partition.partition_index))
         });
-        self.check_commit_epoch(&body.member_id, body.generation_id, partitions, topics)
+        self.check_commit_epoch(
+            &body.member_id,
+            body.generation_id_or_member_epoch,
+            partitions,
+            topics,
+        )
     }
 
     /// Accepts the member's current epoch. It also accepts an older one if the member has held every committed partition

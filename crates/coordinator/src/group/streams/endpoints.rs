@@ -6,7 +6,9 @@ use std::{
     sync::Arc,
 };
 
-use protocol::messages::streams_group_heartbeat_response::{Endpoint, EndpointToPartitions, TopicPartition};
+use kafka_protocol::messages::streams_group_heartbeat_response::{
+    Endpoint, EndpointToPartitions, TopicPartition,
+};
 
 use super::{
     layout::partition_count,
@@ -47,20 +49,23 @@ impl EndpointDirectory {
                 let tasks = tasks.map(|(task, role)| (task, role.min(TaskRole::Standby)));
                 let topics = input_partitions(by_subtopology(tasks, role), topology, view);
                 topics.hash(&mut hasher);
-                let topics = topics.into_iter().map(|(topic, partitions)| TopicPartition {
-                    topic: wire(topic),
-                    partitions,
+                let topics = topics.into_iter().map(|(topic, partitions)| {
+                    TopicPartition::default()
+                        .with_topic(wire(topic).into())
+                        .with_partitions(partitions)
                 });
                 topics.collect()
             });
-            entries.push(EndpointToPartitions {
-                user_endpoint: Endpoint {
-                    host: wire(&endpoint.host),
-                    port: endpoint.port,
-                },
-                active_partitions,
-                standby_partitions,
-            });
+            entries.push(
+                EndpointToPartitions::default()
+                    .with_user_endpoint(
+                        Endpoint::default()
+                            .with_host(wire(&endpoint.host))
+                            .with_port(endpoint.port),
+                    )
+                    .with_active_partitions(active_partitions)
+                    .with_standby_partitions(standby_partitions),
+            );
         }
         let epoch = if entries.is_empty() {
             0

@@ -2,15 +2,12 @@
 
 use std::sync::Arc;
 
-use metadata::configs::{StreamsGroupSettings, list_items};
-use protocol::{
-    ErrorCode,
-    grpc::v1::NewTopic,
-    messages::{
-        streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest, TaskOffset},
-        streams_group_heartbeat_response::{Status, StreamsGroupHeartbeatResponse, TaskIds},
-    },
+use kafka_protocol::messages::{
+    streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest, TaskOffset},
+    streams_group_heartbeat_response::{Status, StreamsGroupHeartbeatResponse, TaskIds},
 };
+use metadata::configs::{StreamsGroupSettings, list_items};
+use protocol::{ErrorCode, grpc::v1::NewTopic};
 
 use super::{
     StreamsGroup,
@@ -188,9 +185,10 @@ impl StreamsGroup {
                 .is_some_and(|owned| !owned.is_exactly(&current.assigned));
         let tasks = |role| {
             let tasks = by_subtopology(roles(&current.assigned), role).into_iter();
-            let tasks = tasks.map(|(subtopology, partitions)| TaskIds {
-                subtopology_id: wire(subtopology),
-                partitions,
+            let tasks = tasks.map(|(subtopology, partitions)| {
+                TaskIds::default()
+                    .with_subtopology_id(wire(subtopology))
+                    .with_partitions(partitions)
             });
             tasks.collect()
         };
@@ -201,29 +199,29 @@ impl StreamsGroup {
                 self.missing_tags(&id, settings)
                     .filter(|_| caller.api_version >= 1),
             )
-            .map(|(code, detail)| Status {
-                status_code: code as i8,
-                status_detail: detail.into(),
+            .map(|(code, detail)| {
+                Status::default()
+                    .with_status_code(code as i8)
+                    .with_status_detail(detail.into())
             });
         let status = Some(statuses.collect());
         let endpoints = self
             .endpoints
             .get_or_insert_with(|| EndpointDirectory::new(&self.store, topology, &fx.topics.view));
-        let response = StreamsGroupHeartbeatResponse {
-            member_id: id.to_wire(),
-            member_epoch: current.epoch.0,
-            heartbeat_interval_ms: settings.heartbeat_interval_ms,
-            task_offset_interval_ms: settings.task_offset_interval_ms,
-            acceptable_recovery_lag: settings.acceptable_recovery_lag,
-            status,
-            active_tasks: sends_tasks.then(|| tasks(TaskRole::Active)),
-            standby_tasks: sends_tasks.then(|| tasks(TaskRole::Standby)),
-            warmup_tasks: sends_tasks.then(|| tasks(TaskRole::Warmup)),
-            endpoint_information_epoch: endpoints.epoch,
-            partitions_by_user_endpoint: (endpoints.epoch != body.endpoint_information_epoch)
-                .then(|| endpoints.entries.clone()),
-            ..StreamsGroupHeartbeatResponse::default()
-        };
+        let response = StreamsGroupHeartbeatResponse::default()
+            .with_member_id(id.to_wire())
+            .with_member_epoch(current.epoch.0)
+            .with_heartbeat_interval_ms(settings.heartbeat_interval_ms)
+            .with_task_offset_interval_ms(settings.task_offset_interval_ms)
+            .with_acceptable_recovery_lag(settings.acceptable_recovery_lag)
+            .with_status(status)
+            .with_active_tasks(sends_tasks.then(|| tasks(TaskRole::Active)))
+            .with_standby_tasks(sends_tasks.then(|| tasks(TaskRole::Standby)))
+            .with_warmup_tasks(sends_tasks.then(|| tasks(TaskRole::Warmup)))
+            .with_endpoint_information_epoch(endpoints.epoch)
+            .with_partitions_by_user_endpoint(
+                (endpoints.epoch != body.endpoint_information_epoch).then(|| endpoints.entries.clone()),
+            );
         StreamsHeartbeatReply {
             response,
             missing_topics: layout.missing.clone(),

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use protocol::{ErrorCode, messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest};
+use kafka_protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
+use protocol::ErrorCode;
 
 use super::{
     StreamsGroup,

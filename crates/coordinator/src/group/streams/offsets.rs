@@ -43,14 +43,18 @@ impl StreamsGroup {
         &self,
         body: &TxnOffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
-        if has_no_member_info(body) || body.generation_id < 0 && self.is_empty() {
+        if has_no_member_info(body) || body.generation_id_or_member_epoch < 0 && self.is_empty() {
             return Ok(());
         }
         let topics = body.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| partition.partition_index);
             (topic.name.as_str(), partitions)
         });
-        self.check_committer(&body.member_id, GroupEpoch(body.generation_id), topics)
+        self.check_committer(
+            &body.member_id,
+            GroupEpoch(body.generation_id_or_member_epoch),
+            topics,
+        )
     }
 
     /// Accepts the member's epoch, or an older one if the member has held the active task of each partition ever since

@@ -1,15 +1,12 @@
 //! Dispatches streams requests to their groups, and converts empty groups from and to the classic protocol.
 
-use kafka_protocol::protocol::StrBytes;
-use protocol::{
-    ErrorCode,
-    features::STREAMS_GROUPS,
-    messages::{
-        streams_group_describe_response::DescribedGroup,
-        streams_group_heartbeat_request::StreamsGroupHeartbeatRequest,
-        streams_group_heartbeat_response::StreamsGroupHeartbeatResponse,
-    },
+use kafka_protocol::messages::{
+    streams_group_describe_response::DescribedGroup,
+    streams_group_heartbeat_request::StreamsGroupHeartbeatRequest,
+    streams_group_heartbeat_response::StreamsGroupHeartbeatResponse,
 };
+use kafka_protocol::protocol::StrBytes;
+use protocol::{ErrorCode, features::STREAMS_GROUPS};
 
 use super::{StreamsGroup, StreamsHeartbeatReply, error::StreamsGroupError, validate::validate};
 use crate::group::{
@@ -23,11 +20,11 @@ use crate::group::{
 
 /// Builds a StreamsGroupHeartbeat error response with an optional message.
 pub(in super::super) fn heartbeat_error(error: ErrorCode, why: Option<String>) -> GroupReply {
-    GroupReply::StreamsHeartbeat(Box::new(without_tasks(StreamsGroupHeartbeatResponse {
-        error_code: error.code(),
-        error_message: why.map(StrBytes::from_string),
-        ..StreamsGroupHeartbeatResponse::default()
-    })))
+    GroupReply::StreamsHeartbeat(Box::new(without_tasks(
+        StreamsGroupHeartbeatResponse::default()
+            .with_error_code(error.code())
+            .with_error_message(why.map(StrBytes::from_string)),
+    )))
 }
 
 /// Builds one group's StreamsGroupDescribe error with an optional message.
@@ -36,12 +33,12 @@ pub(in super::super) fn describe_error(
     error: ErrorCode,
     why: Option<String>,
 ) -> GroupReply {
-    GroupReply::DescribeStreams(DescribedGroup {
-        group_id: group.clone(),
-        error_code: error.code(),
-        error_message: why.map(StrBytes::from_string),
-        ..DescribedGroup::default()
-    })
+    GroupReply::DescribeStreams(
+        DescribedGroup::default()
+            .with_group_id(group.clone().into())
+            .with_error_code(error.code())
+            .with_error_message(why.map(StrBytes::from_string)),
+    )
 }
 
 fn without_tasks(response: StreamsGroupHeartbeatResponse) -> StreamsHeartbeatReply {
@@ -85,12 +82,12 @@ impl GroupRequestHandler<'_> {
         match &mut entry.group {
             Group::Streams(group) if epoch < GroupEpoch::JOINING => {
                 group.leave(body, &mut fx)?;
-                Ok(without_tasks(StreamsGroupHeartbeatResponse {
-                    member_id: body.member_id.clone(),
-                    member_epoch: body.member_epoch,
-                    status: Some(Vec::new()),
-                    ..StreamsGroupHeartbeatResponse::default()
-                }))
+                Ok(without_tasks(
+                    StreamsGroupHeartbeatResponse::default()
+                        .with_member_id(body.member_id.clone())
+                        .with_member_epoch(body.member_epoch)
+                        .with_status(Some(Vec::new())),
+                ))
             }
             Group::Streams(group) => {
                 let beat = group.validate_heartbeat(body, &fx)?;

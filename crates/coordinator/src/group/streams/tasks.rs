@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
+use kafka_protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 
 use crate::group::ids::GroupEpoch;
 

@@ -5,7 +5,8 @@ use std::{
     sync::Arc,
 };
 
-use protocol::{TopicName, messages::streams_group_heartbeat_request as request};
+use kafka_protocol::messages::streams_group_heartbeat_request as request;
+use protocol::TopicName;
 
 use super::{
     error::StreamsGroupError,

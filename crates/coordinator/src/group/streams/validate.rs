@@ -1,6 +1,6 @@
 //! The checks of a StreamsGroupHeartbeat request that do not depend on the group.
 
-use protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
+use kafka_protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 
 use super::{
     error::StreamsGroupError,

@@ -10,8 +10,8 @@ use kafka_protocol::{
     messages::{
         ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
         DeleteGroupsResponse, DescribeGroupsResponse, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse,
-        LeaveGroupRequest, ListGroupsResponse, OffsetCommitRequest, OffsetFetchResponse, SyncGroupRequest,
-        SyncGroupResponse,
+        LeaveGroupRequest, ListGroupsResponse, OffsetCommitRequest, OffsetFetchResponse,
+        StreamsGroupDescribeResponse, SyncGroupRequest, SyncGroupResponse,
         join_group_request::JoinGroupRequestProtocol,
         leave_group_request::MemberIdentity,
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
@@ -585,14 +585,9 @@ fn encode(reply: &GroupReply, version: i16) {
         }
         GroupReply::ShareHeartbeat(reply) => reply.encode(&mut bytes, version),
         GroupReply::StreamsHeartbeat(reply) => reply.response.encode(&mut bytes, version),
-        GroupReply::DescribeStreams(reply) => {
-            let response =
-                protocol::messages::streams_group_describe_response::StreamsGroupDescribeResponse {
-                    groups: vec![reply],
-                    throttle_time_ms: 0,
-                };
-            response.encode(&mut bytes, version)
-        }
+        GroupReply::DescribeStreams(reply) => StreamsGroupDescribeResponse::default()
+            .with_groups(vec![reply])
+            .encode(&mut bytes, version),
         GroupReply::DescribeShare(reply) => reply.encode(&mut bytes, version),
         GroupReply::AlterShareOffsets(reply) => reply.encode(&mut bytes, version),
         GroupReply::DeleteShareOffsets(reply) => reply.encode(&mut bytes, version),

@@ -1,5 +1,5 @@
 //! Cluster discovery and features: Metadata, DescribeCluster, UpdateFeatures, FindCoordinator,
-//! DescribeTopicPartitions.
+//! DescribeTopicPartitions, ApiVersions.
 
 use crate::ApiKey;
 use crate::guard::schema::{
@@ -68,6 +68,17 @@ pub(super) const APIS: &[RequestSchema] = &[
                 all(STR), // cursor: topic name
                 all(I32), // cursor: partition index
             ])),
+        ],
+    ),
+    RequestSchema::new(
+        ApiKey::ApiVersions,
+        0..=5,
+        3,
+        &[
+            since(3, STR),      // client software name
+            since(3, STR),      // client software version
+            since(5, NULL_STR), // cluster id
+            since(5, I32),      // node id
         ],
     ),
 ];

@@ -1,5 +1,5 @@
 //! The KIP-848 consumer protocol and group administration: ConsumerGroupHeartbeat, ConsumerGroupDescribe,
-//! DescribeGroups, ListGroups.
+//! DescribeGroups, ListGroups, DeleteGroups.
 
 use crate::ApiKey;
 use crate::guard::schema::{
@@ -52,6 +52,14 @@ pub(super) const APIS: &[RequestSchema] = &[
         &[
             since(4, STRS), // states
             since(5, STRS), // types
+        ],
+    ),
+    RequestSchema::new(
+        ApiKey::DeleteGroups,
+        0..=3,
+        2,
+        &[
+            all(STRS), // groups
         ],
     ),
 ];

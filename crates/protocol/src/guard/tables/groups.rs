@@ -3,8 +3,8 @@
 
 use crate::ApiKey;
 use crate::guard::schema::{
-    BOOL, BYTES, FieldType, I32, I32S, I64, NEVER, NULL_STR, RequestSchema, STR, all, array, null_array,
-    since, until,
+    BOOL, BYTES, FieldType, I32, I32S, I64, NEVER, NULL_STR, RequestSchema, STR, UUID, all, array,
+    null_array, since, until,
 };
 
 pub(super) const APIS: &[RequestSchema] = &[
@@ -73,7 +73,7 @@ pub(super) const APIS: &[RequestSchema] = &[
     ),
     RequestSchema::new(
         ApiKey::OffsetCommit,
-        2..=9,
+        2..=10,
         8,
         &[
             all(STR),           // group
@@ -82,7 +82,8 @@ pub(super) const APIS: &[RequestSchema] = &[
             since(7, NULL_STR), // group instance id
             until(4, I64),      // retention time
             all(array(&FieldType::Struct(&[
-                all(STR), // topic name
+                until(9, STR),   // topic name
+                since(10, UUID), // topic id
                 all(array(&FieldType::Struct(&[
                     all(I32),      // partition
                     all(I64),      // offset
@@ -94,7 +95,7 @@ pub(super) const APIS: &[RequestSchema] = &[
     ),
     RequestSchema::new(
         ApiKey::OffsetFetch,
-        1..=9,
+        1..=10,
         6,
         &[
             until(7, STR), // group
@@ -112,8 +113,9 @@ pub(super) const APIS: &[RequestSchema] = &[
                     since(9, NULL_STR), // member id
                     since(9, I32),      // member epoch
                     all(null_array(&FieldType::Struct(&[
-                        all(STR),  // topic name
-                        all(I32S), // partitions
+                        until(9, STR),   // topic name
+                        since(10, UUID), // topic id
+                        all(I32S),       // partitions
                     ]))),
                 ])),
             ),

@@ -10,6 +10,7 @@ mod logins;
 mod operators;
 mod records;
 mod share_groups;
+mod streams_groups;
 mod telemetry;
 mod tokens;
 mod topics;
@@ -19,7 +20,7 @@ use super::schema::RequestSchema;
 use crate::ApiKey;
 
 /// All schemas.
-const TABLES: [&[RequestSchema]; 14] = [
+const TABLES: [&[RequestSchema]; 15] = [
     cluster::APIS,
     records::APIS,
     topics::APIS,
@@ -32,6 +33,7 @@ const TABLES: [&[RequestSchema]; 14] = [
     operators::APIS,
     transactions::APIS,
     share_groups::APIS,
+    streams_groups::APIS,
     telemetry::APIS,
     tokens::APIS,
 ];

@@ -2,7 +2,7 @@
 
 use crate::ApiKey;
 use crate::guard::schema::{
-    BOOL, FieldType, I8, I32, NULL_STR, RequestSchema, STR, UUID, all, array, null_array, since,
+    BOOL, FieldType, I8, I32, NULL_STR, RequestSchema, STR, U16, UUID, all, array, null_array, since,
 };
 
 pub(super) const APIS: &[RequestSchema] = &[
@@ -59,5 +59,30 @@ pub(super) const APIS: &[RequestSchema] = &[
         0..=1,
         0,
         &[since(1, array(&I8))], // resource types
+    ),
+    RequestSchema::new(
+        ApiKey::AddRaftVoter,
+        0..=1,
+        0,
+        &[
+            all(NULL_STR), // cluster id
+            all(I32),      // timeout
+            all(I32),      // voter id
+            all(UUID),     // voter directory id
+            all(array(&FieldType::Struct(&[
+                all(STR), // name
+                all(STR), // host
+                all(U16), // port
+            ]))),
+            since(1, BOOL), // ack when committed
+        ],
+    ),
+    RequestSchema::new(
+        ApiKey::UnregisterController,
+        0..=0,
+        0,
+        &[
+            all(I32), // controller id
+        ],
     ),
 ];

@@ -1,5 +1,5 @@
 //! The data path: Produce, Fetch, OffsetForLeaderEpoch, InitProducerId,
-//! DeleteRecords.
+//! DeleteRecords, ListOffsets.
 
 use crate::ApiKey;
 use crate::guard::schema::{
@@ -112,6 +112,24 @@ pub(super) const APIS: &[RequestSchema] = &[
                 ]))),
             ]))),
             all(I32), // timeout
+        ],
+    ),
+    RequestSchema::new(
+        ApiKey::ListOffsets,
+        1..=11,
+        6,
+        &[
+            all(I32),     // replica id
+            since(2, I8), // isolation level
+            all(array(&FieldType::Struct(&[
+                all(STR), // name
+                all(array(&FieldType::Struct(&[
+                    all(I32),      // partition
+                    since(4, I32), // current leader epoch
+                    all(I64),      // timestamp
+                ]))),
+            ]))),
+            since(10, I32), // timeout
         ],
     ),
 ];

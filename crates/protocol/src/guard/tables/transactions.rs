@@ -2,7 +2,8 @@
 
 use crate::ApiKey;
 use crate::guard::schema::{
-    BOOL, FieldType, I16, I32, I32S, I64, NULL_STR, RequestSchema, STR, STRS, all, array, since, until,
+    BOOL, FieldType, I8, I16, I32, I32S, I64, NULL_STR, RequestSchema, STR, STRS, UUID, all, array, since,
+    until,
 };
 
 /// A topic with some of its partitions.
@@ -57,7 +58,7 @@ pub(super) const APIS: &[RequestSchema] = &[
     ),
     RequestSchema::new(
         ApiKey::TxnOffsetCommit,
-        0..=5,
+        0..=6,
         3,
         &[
             all(STR),           // transactional id
@@ -68,7 +69,8 @@ pub(super) const APIS: &[RequestSchema] = &[
             since(3, STR),      // member id
             since(3, NULL_STR), // group instance id
             all(array(&FieldType::Struct(&[
-                all(STR), // topic name
+                until(5, STR),  // topic name
+                since(6, UUID), // topic id
                 all(array(&FieldType::Struct(&[
                     all(I32),      // partition
                     all(I64),      // offset
@@ -95,5 +97,21 @@ pub(super) const APIS: &[RequestSchema] = &[
             since(1, I64),      // duration
             since(2, NULL_STR), // pattern of transactional ids
         ],
+    ),
+    RequestSchema::new(
+        ApiKey::WriteTxnMarkers,
+        1..=2,
+        1,
+        &[all(array(&FieldType::Struct(&[
+            all(I64),  // producer id
+            all(I16),  // producer epoch
+            all(BOOL), // transaction result
+            all(array(&FieldType::Struct(&[
+                all(STR),  // name
+                all(I32S), // partitions
+            ]))),
+            all(I32),     // coordinator epoch
+            since(2, I8), // transaction version
+        ])))],
     ),
 ];

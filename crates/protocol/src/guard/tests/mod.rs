@@ -4,6 +4,7 @@
 //! tagged fields. The decoder must consume each request completely and encode it again unchanged, so a schema fails if
 //! it differs from Kafka's in any field of any version.
 
+mod samples;
 mod writer;
 
 use std::{collections::BTreeSet, fs, path::Path};
@@ -18,7 +19,6 @@ use proptest::prelude::*;
 use super::schema::RequestSchema;
 use super::{MAX_ELEMENTS, RequestHeader, RequestValidationError, check_body, cursor, parse_header, tables};
 use crate::ApiKey;
-use crate::messages::{DECLARATIONS, Declaration, Direction};
 use writer::written;
 
 /// Decodes a body as `T` and encodes it again. The body must be exactly the bytes that the guard consumed.
@@ -129,6 +129,19 @@ requests! {
     ShareGroupDescribe => ShareGroupDescribeRequest,
     AlterShareGroupOffsets => AlterShareGroupOffsetsRequest,
     DeleteShareGroupOffsets => DeleteShareGroupOffsetsRequest,
+    ShareFetch => ShareFetchRequest,
+    ShareAcknowledge => ShareAcknowledgeRequest,
+    DescribeShareGroupOffsets => DescribeShareGroupOffsetsRequest,
+    StreamsGroupHeartbeat => StreamsGroupHeartbeatRequest,
+    StreamsGroupDescribe => StreamsGroupDescribeRequest,
+    StreamsGroupTopologyDescriptionUpdate => StreamsGroupTopologyDescriptionUpdateRequest,
+    ListOffsets => ListOffsetsRequest,
+    ApiVersions => ApiVersionsRequest,
+    WriteTxnMarkers => WriteTxnMarkersRequest,
+    DescribeLogDirs => DescribeLogDirsRequest,
+    DeleteGroups => DeleteGroupsRequest,
+    AddRaftVoter => AddRaftVoterRequest,
+    UnregisterController => UnregisterControllerRequest,
 }
 
 /// Every (API, version) that has a schema.
@@ -163,13 +176,7 @@ fn apis_without_a_schema_are_rejected() {
     refused(ApiKey::Vote, 0);
     for api in tables::iter() {
         refused(api.key, api.min - 1);
-        let is_newer =
-            |declared: &&Declaration| declared.key == api.key && declared.direction == Direction::Request;
-        let newest = DECLARATIONS
-            .iter()
-            .find(is_newer)
-            .map_or(api.max, |declared| declared.max);
-        refused(api.key, newest + 1);
+        refused(api.key, api.max + 1);
         refused(api.key, i16::MIN);
         refused(api.key, i16::MAX);
     }
@@ -218,7 +225,7 @@ fn filled_requests_are_accepted_only_if_complete() {
 
 #[test]
 fn a_count_that_exceeds_the_input_is_rejected() {
-    // Eight bytes for which the decoder alone reserves gigabytes.
+    // Eight bytes that claim two billion topics.
     let body = [0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0];
     assert_eq!(
         check_body(ApiKey::Metadata, 0, &body),
@@ -363,11 +370,7 @@ fn any_key_and_version_give_a_header_or_an_error() {
             let mut frame = [key.to_be_bytes(), version.to_be_bytes()].concat();
             frame.extend_from_slice(&[0, 0, 0, 1, 0xff, 0xff, 0]);
             let parsed = parse_header(&frame);
-            assert_eq!(
-                parsed.is_ok(),
-                ApiKey::from_code(key).is_some(),
-                "{key} {version}"
-            );
+            assert_eq!(parsed.is_ok(), ApiKey::try_from(key).is_ok(), "{key} {version}");
         }
     }
 }

@@ -1,15 +1,12 @@
 //! Joining, reconciliation, timeouts, static members, endpoints and shutdown.
 
-use protocol::messages::streams_group_heartbeat_request::Endpoint;
+use kafka_protocol::messages::streams_group_heartbeat_request::Endpoint;
 
 use super::*;
 
 fn as_static(body: StreamsGroupHeartbeatRequest) -> StreamsGroupHeartbeatRequest {
-    StreamsGroupHeartbeatRequest {
-        instance_id: Some(text("i")),
-        process_id: Some(text("p")),
-        ..body
-    }
+    body.with_instance_id(Some(text("i")))
+        .with_process_id(Some(text("p")))
 }
 
 #[test]
@@ -28,7 +25,7 @@ fn malformed_heartbeats_change_nothing() {
     assert_eq!(bench.streams_error(beat("a", 2)), ErrorCode::GroupIdNotFound);
     bench.streams(join("a"));
     let changes: [fn(&mut StreamsGroupHeartbeatRequest); 10] = [
-        |it| it.group_id = text(""),
+        |it| it.group_id = text("").into(),
         |it| it.member_id = text(""),
         |it| it.instance_id = Some(text(" ")),
         |it| it.process_id = Some(text(&"p".repeat(256))),
@@ -146,19 +143,12 @@ fn a_static_member_gets_its_tasks_back_without_a_new_epoch() {
 
 #[test]
 fn endpoints_are_sent_when_they_change_and_merge_the_threads_of_an_instance() {
-    let serving = |member| StreamsGroupHeartbeatRequest {
-        user_endpoint: Some(Endpoint {
-            host: text("h"),
-            port: 50_000,
-        }),
-        ..join(member)
+    let serving = |member| {
+        join(member).with_user_endpoint(Some(Endpoint::default().with_host(text("h")).with_port(50_000)))
     };
     let mut bench = ready(config());
     let known = bench.streams(serving("a")).endpoint_information_epoch;
-    let knowing = |body| StreamsGroupHeartbeatRequest {
-        endpoint_information_epoch: known,
-        ..body
-    };
+    let knowing = |body: StreamsGroupHeartbeatRequest| body.with_endpoint_information_epoch(known);
     bench.fail_over();
     assert_eq!(
         bench.streams(knowing(beat("a", 2))).partitions_by_user_endpoint,
@@ -185,10 +175,7 @@ fn a_shutdown_request_reaches_all_members_and_ends_with_the_last_one() {
     let mut bench = ready(config());
     bench.streams(join("a"));
     bench.streams(join("b"));
-    bench.streams(StreamsGroupHeartbeatRequest {
-        shutdown_application: true,
-        ..beat("a", -1)
-    });
+    bench.streams(beat("a", -1).with_shutdown_application(true));
     bench.fail_over();
     assert_eq!(statuses(&bench.streams(beat("b", 3))), [4]);
     bench.streams(beat("b", -1));

@@ -8,16 +8,14 @@ mod topology;
 
 use std::collections::BTreeSet;
 
-use protocol::{
-    ErrorCode,
-    messages::{
-        streams_group_describe_response::DescribedGroup,
-        streams_group_heartbeat_request::{
-            StreamsGroupHeartbeatRequest, Subtopology, TaskIds, TopicInfo, Topology,
-        },
-        streams_group_heartbeat_response::{self as response, StreamsGroupHeartbeatResponse},
+use kafka_protocol::messages::{
+    streams_group_describe_response::DescribedGroup,
+    streams_group_heartbeat_request::{
+        StreamsGroupHeartbeatRequest, Subtopology, TaskIds, TopicInfo, Topology,
     },
+    streams_group_heartbeat_response::{self as response, StreamsGroupHeartbeatResponse},
 };
+use protocol::ErrorCode;
 
 use super::bench::{Bench, REBALANCE_MS, error_of, text};
 use crate::group::{GroupConfig, GroupReply, GroupRequest, StreamsHeartbeatReply};
@@ -44,54 +42,44 @@ fn ready(config: GroupConfig) -> Bench {
 }
 
 fn internal(name: &str, partitions: i32) -> TopicInfo {
-    TopicInfo {
-        name: text(name),
-        partitions,
-        ..TopicInfo::default()
-    }
+    TopicInfo::default()
+        .with_name(text(name).into())
+        .with_partitions(partitions)
 }
 
 fn subtopology(id: &str, sources: &[&str], repartition_sources: &[&str], sinks: &[&str]) -> Subtopology {
-    Subtopology {
-        subtopology_id: text(id),
-        source_topics: sources.iter().map(|name| text(name)).collect(),
-        repartition_source_topics: repartition_sources.iter().map(|name| internal(name, 0)).collect(),
-        repartition_sink_topics: sinks.iter().map(|name| text(name)).collect(),
-        ..Subtopology::default()
-    }
+    Subtopology::default()
+        .with_subtopology_id(text(id))
+        .with_source_topics(sources.iter().map(|name| text(name).into()).collect())
+        .with_repartition_source_topics(repartition_sources.iter().map(|name| internal(name, 0)).collect())
+        .with_repartition_sink_topics(sinks.iter().map(|name| text(name).into()).collect())
 }
 
 /// Subtopology "0", which reads "t" and has the changelog "log".
 fn stateful() -> Subtopology {
-    Subtopology {
-        state_changelog_topics: vec![internal("log", 0)],
-        ..subtopology("0", &["t"], &[], &[])
-    }
+    subtopology("0", &["t"], &[], &[]).with_state_changelog_topics(vec![internal("log", 0)])
 }
 
 fn beat(member: &str, epoch: i32) -> StreamsGroupHeartbeatRequest {
-    StreamsGroupHeartbeatRequest {
-        group_id: text("g"),
-        member_id: text(member),
-        member_epoch: epoch,
-        ..StreamsGroupHeartbeatRequest::default()
-    }
+    StreamsGroupHeartbeatRequest::default()
+        .with_group_id(text("g").into())
+        .with_member_id(text(member))
+        .with_member_epoch(epoch)
 }
 
 fn report(member: &str, epoch: i32, active: &Tasks, standby: &Tasks) -> StreamsGroupHeartbeatRequest {
     let list = |tasks: &Tasks| {
-        let tasks = tasks.iter().map(|(subtopology, partition)| TaskIds {
-            subtopology_id: text(subtopology),
-            partitions: vec![*partition],
+        let tasks = tasks.iter().map(|(subtopology, partition)| {
+            TaskIds::default()
+                .with_subtopology_id(text(subtopology))
+                .with_partitions(vec![*partition])
         });
         tasks.collect()
     };
-    StreamsGroupHeartbeatRequest {
-        active_tasks: Some(list(active)),
-        standby_tasks: Some(list(standby)),
-        warmup_tasks: Some(Vec::new()),
-        ..beat(member, epoch)
-    }
+    beat(member, epoch)
+        .with_active_tasks(Some(list(active)))
+        .with_standby_tasks(Some(list(standby)))
+        .with_warmup_tasks(Some(Vec::new()))
 }
 
 /// Tasks of subtopology "0".
@@ -108,15 +96,14 @@ fn owning(member: &str, epoch: i32, partitions: &[i32]) -> StreamsGroupHeartbeat
 }
 
 fn join_with(member: &str, subtopologies: Vec<Subtopology>) -> StreamsGroupHeartbeatRequest {
-    StreamsGroupHeartbeatRequest {
-        topology: Some(Topology {
-            epoch: 0,
-            subtopologies,
-        }),
-        process_id: Some(text(member)),
-        rebalance_timeout_ms: REBALANCE_MS,
-        ..owning(member, 0, &[])
-    }
+    owning(member, 0, &[])
+        .with_topology(Some(
+            Topology::default()
+                .with_epoch(0)
+                .with_subtopologies(subtopologies),
+        ))
+        .with_process_id(Some(text(member)))
+        .with_rebalance_timeout_ms(REBALANCE_MS)
 }
 
 fn join(member: &str) -> StreamsGroupHeartbeatRequest {

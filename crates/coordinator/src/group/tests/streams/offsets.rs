@@ -28,7 +28,7 @@ fn commit_in_transaction(bench: &mut Bench, member: &str, epoch: i32, partition:
     let body = TxnOffsetCommitRequest::default()
         .with_group_id(text("g").into())
         .with_member_id(text(member))
-        .with_generation_id(epoch)
+        .with_generation_id_or_member_epoch(epoch)
         .with_topics(vec![topic.with_partitions(vec![partition])]);
     let writer = TransactionalProducerContext {
         producer_id: ProducerId(1),

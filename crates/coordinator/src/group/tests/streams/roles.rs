@@ -1,6 +1,6 @@
 //! Tasks that change their role: promotions, demotions and warm-ups.
 
-use protocol::messages::streams_group_heartbeat_request::TaskOffset;
+use kafka_protocol::messages::streams_group_heartbeat_request::TaskOffset;
 
 use super::*;
 
@@ -18,11 +18,12 @@ fn offsets(tasks: &Tasks, offset: Option<i64>) -> Vec<TaskOffset> {
     tasks
         .iter()
         .filter_map(|(id, partition)| {
-            Some(TaskOffset {
-                subtopology_id: text(id),
-                partition: *partition,
-                offset: offset?,
-            })
+            Some(
+                TaskOffset::default()
+                    .with_subtopology_id(text(id))
+                    .with_partition(*partition)
+                    .with_offset(offset?),
+            )
         })
         .collect()
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol::messages::streams_group_heartbeat_request::{CopartitionGroup, KeyValue};
+use kafka_protocol::messages::streams_group_heartbeat_request::{CopartitionGroup, KeyValue};
 
 use super::*;
 use crate::group::{AuthorizedTopicsFilter, RequestCorrelationToken, RequestingClientInfo};
@@ -21,11 +21,12 @@ fn configure(topics: &[(&str, usize)], subtopologies: Vec<Subtopology>) -> (Vec<
 }
 
 fn copartitioned(mut subtopology: Subtopology) -> Subtopology {
-    subtopology.copartition_groups = vec![CopartitionGroup {
-        source_topics: (0..subtopology.source_topics.len() as i16).collect(),
-        repartition_source_topics: (0..subtopology.repartition_source_topics.len() as i16).collect(),
-        source_topic_regex: Vec::new(),
-    }];
+    subtopology.copartition_groups = vec![
+        CopartitionGroup::default()
+            .with_source_topics((0..subtopology.source_topics.len() as i16).collect())
+            .with_repartition_source_topics((0..subtopology.repartition_source_topics.len() as i16).collect())
+            .with_source_topic_regex(Vec::new()),
+    ];
     subtopology
 }
 
@@ -33,10 +34,11 @@ fn copartitioned(mut subtopology: Subtopology) -> Subtopology {
 fn a_group_assigns_only_while_all_its_topics_exist() {
     let mut bench = Bench::with(config());
     let mut topology = stateful();
-    topology.state_changelog_topics[0].topic_configs = vec![KeyValue {
-        key: text("cleanup.policy"),
-        value: text("compact"),
-    }];
+    topology.state_changelog_topics[0].topic_configs = vec![
+        KeyValue::default()
+            .with_key(text("cleanup.policy"))
+            .with_value(text("compact")),
+    ];
     let joined = bench.streams(join_with("a", vec![topology]));
     assert_eq!((statuses(&joined), active(&joined)), (vec![1], Some(tasks(&[]))));
     assert_eq!(bench.state(), "NotReady");
@@ -123,7 +125,7 @@ fn copartitioned_topics_get_equal_counts_or_a_status() {
     assert_eq!(with(joining.clone()).1, "r1:5 r2:5");
     joining.repartition_source_topics[0].partitions = 4;
     assert_eq!(with(joining.clone()).1, "r1:4 r2:4");
-    joining.source_topics.push(text("a"));
+    joining.source_topics.push(text("a").into());
     assert_eq!(with(joining), (vec![2], String::new()));
     assert_eq!(
         configure(
@@ -166,13 +168,10 @@ fn invalid_topologies_create_no_group() {
             .collect(),
         changed(|it| it.state_changelog_topics[0].partitions = 2),
         changed(|it| it.repartition_source_topics = vec![internal("r", -1)]),
-        changed(|it| it.source_topics = (0..10_001).map(|n| text(&format!("t{n}"))).collect()),
-        changed(|it| it.source_topics = (0..5_000).map(|n| text(&format!("{n:0>249}"))).collect()),
+        changed(|it| it.source_topics = (0..10_001).map(|n| text(&format!("t{n}")).into()).collect()),
+        changed(|it| it.source_topics = (0..5_000).map(|n| text(&format!("{n:0>249}")).into()).collect()),
         changed(|it| {
-            it.copartition_groups = vec![CopartitionGroup {
-                source_topics: vec![0, 1],
-                ..CopartitionGroup::default()
-            }];
+            it.copartition_groups = vec![CopartitionGroup::default().with_source_topics(vec![0, 1])];
         }),
     ];
     let mut bench = ready(config());

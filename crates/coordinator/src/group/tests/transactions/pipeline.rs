@@ -225,7 +225,7 @@ impl Pipeline {
         if self.without != Some(DisabledRule::Members) {
             body = body
                 .with_member_id(text(&worker.member))
-                .with_generation_id(worker.generation);
+                .with_generation_id_or_member_epoch(worker.generation);
         }
         self.fixture.commit_as(worker.producer, body)
     }

@@ -35,7 +35,7 @@ fn member(fixture: &mut TransactionalFixture) -> String {
 fn body(member: &str, generation: i32, instance_id: Option<&str>) -> TxnOffsetCommitRequest {
     commit_in_transaction("g", "t", 5)
         .with_member_id(text(member))
-        .with_generation_id(generation)
+        .with_generation_id_or_member_epoch(generation)
         .with_group_instance_id(instance_id.map(text))
 }
 
