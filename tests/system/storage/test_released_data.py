@@ -1,4 +1,4 @@
-"""Opens the log directories, bucket and schemas that a released version stored, before and after a feature upgrade.
+"""Opens the log directories, bucket, schemas and tables that a released version stored, before and after a feature upgrade.
 
 `OTTLA_BIN=RELEASE tests/system/run.sh --module storage.test_released_data NAME` adds an archive to tests/upgrade/data.
 The archive's brokers were stopped in different ways: broker 1 cleanly, and broker 2 by SIGKILL, so it has a journal.
@@ -21,6 +21,11 @@ SCHEMA = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "
 # The archives age, so nothing in them may expire.
 SETTINGS = {"log.retention.ms": -1, "offsets.retention.minutes": 2**31 - 1, "log.cleaner.backoff.ms": 100}
 COMPACTION = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0.01}
+TABLE = {"ottla.iceberg.mode": "value_schema_id_prefix", "ottla.iceberg.target.lag.ms": 100}
+TABLE_ROWS = 3
+ARCHIVES = sorted(RELEASED_DATA.glob("*.tar.gz"))
+# 0.2.0 and 0.3.0 had neither tables nor delays.
+WITH_TABLES = [archive for archive in ARCHIVES if not archive.name.startswith(("665a7520", "4a889361"))]
 
 
 def new_cluster():
@@ -29,6 +34,18 @@ def new_cluster():
     cluster.settings |= {"ottla.tier.url": cluster.root / "bucket", "log.retention.check.interval.ms": 500}
     cluster.settings |= {"offsets.topic.replication.factor": 2, "transaction.state.log.replication.factor": 2}
     return cluster
+
+
+def append_row(cluster, rows):
+    """Writes an order with schema id 1 to a table that has `rows` rows."""
+    cluster.produce("orders", [(None, bytes([0, 0, 0, 0, 1, 2 * rows]))])
+
+    def committed():
+        table = json.loads(cluster.ottla("tables", "describe", "orders", "--json", check=False).stdout or "{}")
+        return table.get("rows") == rows + 1 and table["problem"] is None and table
+
+    table = wait_for("the table's next row", committed)
+    assert table["error_rows"] == 0, table
 
 
 def write(cluster):
@@ -64,6 +81,13 @@ def write(cluster):
 
     (cluster.root / "order.avsc").write_text(json.dumps(SCHEMA))
     cluster.ottla("schemas", "register", "orders-value", cluster.root / "order.avsc")
+    cluster.create("orders", [1, 2], TABLE)
+    for rows in range(TABLE_ROWS):
+        append_row(cluster, rows)
+    cluster.create("delayed", [1, 2], {"ottla.delivery.delay.ms": 123})
+    cluster.produce("delayed", [(None, b"due")])
+    cluster.ottla("configs", "alter", "--group", "workers", "--set", "ottla.share.retry.backoff.ms=4567")
+
     for number in range(10):
         for topic in ("journaled-a", "journaled-b"):
             cluster.produce(topic, [(None, b"%d" % number)])
@@ -89,7 +113,17 @@ def check(cluster):
     assert json.loads(schema) == SCHEMA, schema
 
 
-@pytest.mark.parametrize("archive", sorted(RELEASED_DATA.glob("*.tar.gz")), ids=lambda archive: archive.name)
+def check_table_and_delays(cluster):
+    table = json.loads(wait_for("the catalog", lambda: cluster.http_get(1, "/iceberg/v1/namespaces/ottla/tables/orders")))["metadata"]
+    (snapshot,) = (each for each in table["snapshots"] if each["snapshot-id"] == table["current-snapshot-id"])
+    assert int(snapshot["summary"]["total-records"]) == TABLE_ROWS
+    assert "id" in [field["name"] for field in table["schemas"][-1]["fields"]]
+    assert [record.value for record in cluster.read("delayed")] == [b"due"]
+    assert "123" in cluster.ottla("configs", "describe", "--topic", "delayed").stdout
+    assert "4567" in cluster.ottla("configs", "describe", "--group", "workers").stdout
+
+
+@pytest.mark.parametrize("archive", ARCHIVES, ids=lambda archive: archive.name)
 def test_everything_is_read_before_and_after_the_feature_upgrade(archive):
     with contextlib.ExitStack() as cleanup:
         cluster = cleanup.push(new_cluster())
@@ -98,9 +132,23 @@ def test_everything_is_read_before_and_after_the_feature_upgrade(archive):
             cluster.start(101, 1, 2)
             cluster.wait_until_ready(1, 2)
             check(cluster)
+            if archive in WITH_TABLES:
+                check_table_and_delays(cluster)
             cluster.ottla("partitions", "verify")
             cluster.ottla("features", "upgrade")
             cluster.kill(1, 2, 101)
+
+
+@pytest.mark.parametrize("archive", WITH_TABLES, ids=lambda archive: archive.name)
+def test_a_table_is_continued(archive):
+    """The bucket has moved, so the writer must also read and rewrite the manifests."""
+    with contextlib.ExitStack() as cleanup:
+        cluster = cleanup.push(new_cluster())
+        subprocess.run(["tar", "-xzf", archive, "-C", cluster.root], check=True)
+        cluster.resume()
+        # Brokers that run on copied files would otherwise write nothing to the store for three minutes.
+        wait_for("the claim", lambda: cluster.ottla("tier", "claim", "--yes", check=False).returncode == 0)
+        append_row(cluster, TABLE_ROWS)
 
 
 def main():
@@ -110,10 +158,12 @@ def main():
     with new_cluster() as cluster:
         write(cluster)
         check(cluster)
+        check_table_and_delays(cluster)
         cluster.kill(2)
         cluster.stop(1)
         cluster.stop(101)
         assert list(cluster.home(2).glob("*.journal"))
+        assert (cluster.home(1) / "checked-copies").exists()
         contents = ["node-1", "node-2", "node-101", "bucket"]
         subprocess.run(["tar", "--owner=0", "--group=0", "-czSf", archive, "-C", cluster.root, *contents], check=True)
 
