@@ -4,7 +4,7 @@
 #   tests/system/run.sh -m 'not slow'              what CI runs
 #   tests/system/run.sh tiering -k clone           any arguments of pytest; -n 0 -s runs one test at a time, with its output
 #   tests/system/run.sh --isolated [ARGUMENT…]     the tests that need a network namespace with only loopback
-#   tests/system/run.sh --module NAME [ARGUMENT…]  a program: storage.matrix, support.other_suites, schemas.lookup, tiering.overhead
+#   tests/system/run.sh --module NAME [ARGUMENT…]  a program: storage.matrix, support.other_suites, schemas.lookup, tiering.overhead, tables.engines
 #
 # OTTLA_BIN names a binary to use instead of a development build. KEEP=1 keeps the nodes' files.
 set -euo pipefail
@@ -16,6 +16,7 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 require_ottla
 OTTLA_BIN=$(realpath "$OTTLA_BIN")
 [ -z "${OTTLA_RELEASED_BIN:-}" ] || OTTLA_RELEASED_BIN=$(realpath "$OTTLA_RELEASED_BIN")
+[ -z "${OTTLA_LAST_RELEASE_BIN:-}" ] || OTTLA_LAST_RELEASE_BIN=$(realpath "$OTTLA_LAST_RELEASE_BIN")
 python=$(realpath "${venv:?}")/bin/python
 export PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1 no_proxy="127.0.0.1,127.0.0.2,localhost${no_proxy:+,$no_proxy}"
 cd "$root/tests/system"
