@@ -1,57 +1,56 @@
 #!/usr/bin/env bash
-# The quick gate before each commit: formatting, lints, documentation and the tests of the crates that
-# changed (and of those that use them). Reads only.
+# The quick check before each commit: formatting, lints and tests of the crates with uncommitted changes. It changes no file.
 #
 #   scripts/check.sh [--all | CRATE…]
 #
-# --all tests every crate. With names, only those crates are looked at: for a change that stays inside them.
+# --all checks every crate and script. It leaves the crates' dependents, and the tests that start the binary, to scripts/test.sh.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 . scripts/requirements.sh
+require cargo rustfmt clippy
 
-if [ $# -gt 0 ] && [ "$1" != --all ]; then
-  named=()
-  for crate in "$@"; do named+=(--package "$crate"); done
-  cargo fmt --check "${named[@]}"
-  cargo clippy "${named[@]}" --all-targets --no-deps --locked --quiet -- -D warnings
-  RUSTDOCFLAGS="-D warnings" cargo doc "${named[@]}" --no-deps --locked --quiet
-  cargo test --locked --quiet "${named[@]}" --lib --bins
-  echo "check: ok ($*)"
+# One line for each member of the workspace: its name and its directory.
+members=$(cargo tree --workspace --locked --depth 0 --prefix none | sed -n 's/^\([^ ]*\) [^(]*(\(.*\))$/\1 \2/p')
+crates=()
+lint_scripts=false
+if [ "${1:-}" = --all ]; then
+  mapfile -t crates < <(cut -d ' ' -f 1 <<<"$members")
+  lint_scripts=true
+elif [ $# -gt 0 ]; then
+  crates=("$@")
+  for crate in "$@"; do
+    grep -qxFe "$crate" < <(cut -d ' ' -f 1 <<<"$members") && continue
+    echo "check: unknown crate \"$crate\"; pass --all, or some of: $(cut -d ' ' -f 1 <<<"$members" | paste -sd ' ')" >&2
+    exit 2
+  done
+else
+  changed=$(git diff --name-only --no-renames HEAD && git ls-files --others --exclude-standard)
+  if grep -q '^proto/' <<<"$changed"; then changed+=$'\ncrates/protocol-grpc/'; fi
+  # That crate's tests check the manifests, and that every file of tests is compiled.
+  if grep -qE 'Cargo\.(toml|lock)$|/tests/.*\.rs$' <<<"$changed"; then changed+=$'\ntests/features/'; fi
+  if grep -qE '\.(sh|py)$' <<<"$changed"; then lint_scripts=true; fi
+  while read -r crate directory; do
+    if grep -q "^${directory#"$(pwd -P)/"}/" <<<"$changed"; then crates+=("$crate"); fi
+  done <<<"$members"
+fi
+
+if $lint_scripts; then scripts/lint.sh; fi
+if [ ${#crates[@]} -eq 0 ]; then
+  echo "check: ok (no crate has uncommitted changes)"
   exit
 fi
 
-cargo fmt --all --check
-scripts/lint.sh
-cargo clippy --workspace --all-targets --locked --quiet -- -D warnings
-RUSTDOCFLAGS="-D warnings" cargo doc "${as_tested[@]}" --no-deps --locked --quiet
+packages=("${crates[@]/#/--package=}")
+cargo fmt --check "${packages[@]}"
+# The example has no dev-dependency on `features`.
+if [[ " ${crates[*]} " == *" rust-example "* ]]; then packages+=(--package=features); fi
+cargo clippy "${packages[@]}" --all-targets --locked --quiet -- --deny=warnings
 
-changed=$( (git diff --name-only HEAD; git diff --name-only 'HEAD~1' 2>/dev/null; git ls-files --others --exclude-standard) |
-  sed -n 's#^crates/\([^/]*\)/.*#\1#p; s#^proto/.*#protocol-grpc#p' | sort -u)
-# Each crate's tests run for a change in what it is built on too.
-packages=()
-in_dependency_order=(
-  human-units record-filter
-  protocol-grpc protocol security schemas schema-worker metadata tables record-validation transport properties kafka-client mirror storage
-  replication tiering coordinator controller server import cli broker broker-{api,kafka,rest,lifecycle} ottla
-)
-for manifest in crates/*/Cargo.toml; do
-  crate=$(basename "$(dirname "$manifest")")
-  if [[ " ${in_dependency_order[*]} " != *" $crate "* ]]; then
-    echo "check: add $crate to in_dependency_order in scripts/check.sh" >&2
-    exit 1
-  fi
+. scripts/rust-tests.sh
+use_short_rust_tests
+others=()
+for package in "${packages[@]}"; do
+  if [ "$package" = --package=ottla ]; then cargo_test --quiet "$package" --lib; else others+=("$package"); fi
 done
-for crate in "${in_dependency_order[@]}"; do
-  case " $changed " in *protocol*) affected=all ;; esac
-  if [ "${1:-}" = --all ] || [ "${affected:-}" = all ] || grep -qx "$crate" <<<"$changed"; then
-    packages+=(--package "$crate")
-    case $crate in
-      human-units | record-filter) affected=all ;;
-      security | schemas | metadata | transport | properties | kafka-client | record-validation | storage | server | cli | broker*) affected=all ;;
-    esac
-  fi
-done
-if [ ${#packages[@]} -gt 0 ]; then
-  cargo test --locked --quiet "${packages[@]}" --lib --bins
-fi
-echo "check: ok"
+if [ ${#others[@]} -gt 0 ]; then cargo_test --quiet "${others[@]}" --tests; fi
+echo "check: ok (${crates[*]})"

@@ -227,8 +227,7 @@ require_prometheus() {
   fi
 }
 
-# For cargo, in development builds: with the features that the tests have. Tokio's alone would else have all that uses it
-# built a second time.
+# For cargo, in development builds: selects the features that the tests have, so that no library is compiled twice.
 # shellcheck disable=SC2034
 as_tested=(--workspace --features tokio/test-util)
 

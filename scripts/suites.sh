@@ -1,6 +1,9 @@
 # shellcheck shell=bash disable=SC2034,SC2154  # It shares variables with scripts/test.sh and scripts/requirements.sh.
 # The suites of scripts/test.sh, by stage. Within a stage, they run in this order.
 
+# shellcheck source=/dev/null
+. scripts/rust-tests.sh
+
 suites=()
 declare -A suite_set suite_tools suite_description suite_stage
 
@@ -86,6 +89,7 @@ suite downloads default "$client_tools" "the clients that the later suites use"
 suite_downloads() {
   # The script needs no binary, and would build one.
   OTTLA_BIN=none tests/clients/run.sh --script /dev/null
+  OTTLA_BIN=/bin/true tests/system/run.sh --module tables.engines
 }
 
 # These run while the Rust tests are compiled and linted. They must not build with cargo when OTTLA_BIN is set.
@@ -107,7 +111,7 @@ suite restart default "kcat python3" "a rolling restart under load"
 suite_restart() { tests/upgrade/run.sh; }
 
 suite system default "openssl strace $python_tools" "tests/system, without its slow tests"
-suite_system() { tests/system/run.sh -m 'not slow and not release'; }
+suite_system() { tests/system/run.sh -n 4 -m 'not slow and not release'; }
 
 suite matrix default "$python_tools" "a sample of the damage matrix"
 suite_matrix() { damage_matrix --rounds 2 --cases 40; }
@@ -131,16 +135,13 @@ suite_clippy() {
 # This runs in the background, beside the next stage.
 stage=simulator
 
-suite simulator default "glibc nm git python3" "three seeds of the simulator, its C library imports, and that its mutations apply"
+suite simulator default "glibc nm git python3" "one short seed of the simulator twice, its C library imports, and that its mutations apply"
 suite_simulator() {
-  # An optimised build would take longer than the seeds.
+  # An optimised build would take longer than the seed.
   local sim=$target/debug/sim
   [ -n "${binaries_are_built:-}" ] || cargo build --locked "${as_tested[@]}" --bin sim
   scripts/simulator-imports.sh "$sim"
-  # The seeds have random faults, tiered topics with tables, and the scripted episodes. Each run takes about 100 s of CPU time.
-  nice -n 10 "$sim" --seeds 1 --twice
-  nice -n 10 "$sim" --from 8 --seeds 1
-  nice -n 10 "$sim" --from 11 --seeds 1
+  nice -n 10 "$sim" --seeds 1 --short --twice
   scripts/mutations.py --check
 }
 
@@ -151,34 +152,29 @@ suite applications default "go java javac mvn $python_tools" "the example progra
 suite_applications() { tests/system/manual/applications.sh; }
 
 suite s3 default "weed curl" "tiered storage on an S3 server"
-suite_s3() { scripts/with-s3.sh cargo test --workspace --locked --test tiered_storage -- --ignored; }
+suite_s3() { scripts/with-s3.sh cargo test --locked -p ottla --test integration tiered_storage::s3 -- --ignored; }
 
-# Only --full runs these. Each takes long, and a shorter test of the same feature remains.
-long_rust_tests=(
-  a_broker_finishes_the_cleanup_of_moved_replicas_after_crashes
-  a_cluster_migrates_to_tls_in_three_rolling_restarts
-  a_slow_topic_leaves_few_files_and_an_idle_table_writes_nothing
-  many_clients_that_never_read_use_bounded_memory
-  nodes_with_their_own_scram_users_bootstrap_and_restart
-  partitions_that_cannot_move_do_not_hide_those_that_can
-  three_controllers_are_replaced_under_load
-)
-
-suite rust default "kcat kill faketime openssl java" "the tests of every crate"
+# Cargo needs the certificates for its downloads, and their package depends on openssl. So this needs no more than the build.
+suite rust default "ca-certificates openssl" "the tests of every crate"
 suite_rust() {
-  local status=0 cargo_test=(cargo test --workspace --locked --no-fail-fast) skips=()
-  if ! $full; then
-    export PROPTEST_CASES=${PROPTEST_CASES:-24}
-    skips=("${long_rust_tests[@]/#/--skip=}")
-  fi
-  "${cargo_test[@]}" --no-run
-  # Two halves run at a time, because many tests mostly wait.
-  "${cargo_test[@]}" --test '[!a-g]*' -- "${skips[@]}" >"$work/rust.second-half" 2>&1 &
-  "${cargo_test[@]}" --lib --bins --test '[a-g]*' -- "${skips[@]}" || status=$?
-  wait $! || status=$?
-  cat "$work/rust.second-half"
+  local status=0
+  $full || use_short_rust_tests
+  cargo_test --workspace --tests --no-run
+  # The tests of `ottla` mostly wait for real nodes, and the others mostly compute.
+  in_background ottla cargo_test --package ottla --tests
+  cargo_test --workspace --exclude ottla --tests || status=$?
+  finish_job ottla || status=$?
   return $status
 }
+
+suite rust-tools default "faketime openssl java" "the Rust tests that need keytool or libfaketime"
+suite_rust_tools() {
+  cargo test --locked --no-fail-fast -p ottla -p transport --test integration -- --ignored --skip=::s3:: "${tmpfs_tests[@]/#/--skip=}"
+}
+
+tmpfs_tests=(a_filling_disk_is_reported a_full_disk_rejects_produce_requests_until_a_topic_is_deleted)
+suite rust-tmpfs default "mount user-namespaces" "the Rust tests that fill a private tmpfs"
+suite_rust_tmpfs() { cargo test --locked -p ottla --test integration -- --ignored "${tmpfs_tests[@]}"; }
 
 suite chaos default "" "30 seconds of faults, and a loss that the checker must notice"
 suite_chaos() {
@@ -199,7 +195,7 @@ stage=computing
 
 suite simulation full glibc "48 seeds of the optimised simulator, and more seeds of the mirror model"
 suite_simulation() {
-  OTTLA_MODEL_SEEDS=1000 cargo test --workspace --locked --lib no_history_skips_resurrects_or_exposes_anything
+  OTTLA_MODEL_SEEDS=1000 cargo test --locked -p mirror-model no_history_skips_resurrects_or_exposes_anything
   scripts/simulate.sh --seeds 4 --twice
   scripts/simulate.sh --from 4 --seeds 44
 }
@@ -218,7 +214,7 @@ stage=long
 
 suite tables full "weed curl java javac mvn $python_tools" "Iceberg tables in four engines, on a folder and on SeaweedFS, also after kills"
 suite_tables() {
-  cargo test --workspace --locked --test writer -- --ignored --nocapture
+  cargo test --locked -p tables --test integration writer -- --ignored --nocapture
   slow_tests tables
 }
 

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Installs what the tests need, runs them, and prints a summary.
 #
-#   scripts/test.sh                  the default suites
+#   scripts/test.sh rust             the Rust tests of every crate, which need only what the build needs
+#   scripts/test.sh                  the default suites, which include `rust`; --except=NAME leaves one out
 #   scripts/test.sh --full           also the long suites, and those that need root or Docker; resumes this commit's run
 #   scripts/test.sh [--full] NAME…   only these suites; exits 2 if one is skipped; --full selects the long form of `rust`
 #   scripts/test.sh --list           the names of all suites; those marked "extra" run only by name
@@ -16,19 +17,22 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 full=false
 strict=false
 selected=()
+excepted=()
+check_name() { [ -n "${suite_set[${1:-?}]:-}" ] || { echo "test: unknown suite \"$1\"; --list prints the names" >&2 && exit 2; }; }
 for argument in "$@"; do
   case $argument in
     --full) full=true ;;
     --strict) strict=true ;;
+    --except=*) check_name "${argument#*=}" && excepted+=("${argument#*=}") ;;
     --list)
       for name in "${suites[@]}"; do printf '%-17s %-8s %s\n' "$name" "${suite_set[$name]}" "${suite_description[$name]}"; done
       exit
       ;;
-    -* | "") sed -n '2,10s/^# \{0,1\}//p' scripts/test.sh >&2 && exit 2 ;;
+    -* | "") sed -n '2,11s/^# \{0,1\}//p' scripts/test.sh >&2 && exit 2 ;;
     *)
       read -ra names <<<"${former_suites[$argument]:-$argument}"
       for name in "${names[@]}"; do
-        [ -n "${suite_set[$name]:-}" ] || { echo "test: unknown suite \"$name\"; --list prints the names" >&2 && exit 2; }
+        check_name "$name"
         [[ " ${selected[*]} " == *" $name "* ]] || selected+=("$name")
       done
       ;;
@@ -37,8 +41,12 @@ done
 named=${#selected[@]}
 if [ "$named" -eq 0 ]; then
   for name in "${suites[@]}"; do
+    [[ " ${excepted[*]} " != *" $name "* ]] || continue
     if [ "${suite_set[$name]}" = default ] || { $full && [ "${suite_set[$name]}" = full ]; }; then selected+=("$name"); fi
   done
+elif [ ${#excepted[@]} -gt 0 ]; then
+  echo "test: --except=${excepted[0]} cannot be combined with suite names; pass only the names to run" >&2
+  exit 2
 fi
 
 # A suite that will be skipped needs none of its packages.
@@ -170,7 +178,7 @@ run_stage() {
 }
 compile_tests_and_lint() {
   # After a compile error, the suite `rust` fails too.
-  cargo test --workspace --locked --no-run || true
+  cargo test --workspace --tests --locked --no-run || true
   run_stage lints
 }
 build_and_compute() {
@@ -181,7 +189,7 @@ build_and_compute() {
 
 run_default_stages() {
   echo "test: building the binaries in the background"
-  in_background binaries cargo build --locked "${as_tested[@]}" --bin ottla --bin chaos --bin sim
+  in_background binaries cargo build --locked "${as_tested[@]}" --bin ottla --bin chaos --bin sim --bin rust-example
   run_stage sources
   finish_job binaries
   binaries_are_built=true

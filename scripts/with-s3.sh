@@ -3,7 +3,7 @@
 # the PATH. The command finds the port in OTTLA_TEST_S3_PORT. The bucket is `ottla`, and the credentials are `test` and
 # `testsecret`. The objects are kept in a temporary folder below S3_TMPDIR, if that is set.
 #
-#   scripts/with-s3.sh cargo test -p ottla --test tiered_storage -- --ignored
+#   scripts/with-s3.sh cargo test -p ottla --test integration tiered_storage -- --ignored
 #
 # Exits with the command's code, or with 2 if the server cannot be installed or started.
 set -euo pipefail

@@ -1,13 +1,8 @@
 //! Tests of a whole broker's startup and shutdown, against a fake controller.
 
-#[path = "../../broker/tests/fake_controller/mod.rs"]
-mod fake_controller;
-mod whole_broker;
-
 use std::net::SocketAddr;
 
 use broker_lifecycle::Broker;
-use fake_controller::{FakeController, SOON};
 use protocol::IncarnationId;
 use protocol::grpc::v1::controller_message::Message;
 use protocol::grpc::v1::node_client::NodeClient;
@@ -19,7 +14,9 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 use tonic::transport::Endpoint as Peer;
-use whole_broker::{bring_up, config, hello};
+
+use crate::fake_controller::{FakeController, SOON};
+use crate::whole_broker::{bring_up, config, hello};
 
 async fn get(address: SocketAddr, path: &str) -> String {
     let mut stream = TcpStream::connect(address).await.expect("the port is open");
@@ -77,7 +74,7 @@ async fn a_broker_starts_serves_and_shuts_down_cleanly() {
     );
 
     bring_up(&mut session, Vec::new()).await;
-    whole_broker::until_ready(&broker).await;
+    crate::whole_broker::until_ready(&broker).await;
     assert!(get(client, "/readyz").await.starts_with("HTTP/1.1 200"));
     assert!(get(internal, "/readyz").await.starts_with("HTTP/1.1 200"));
     assert!(kafka_responses(client).await, "served once it is ready");

@@ -1,19 +1,18 @@
 //! Tests of the controller client: discovery, failover, waiting for the metadata, and which requests are retried.
 
-mod fake_controller;
-
 use std::time::Duration;
 
 use broker::control_plane::controller_client::{ControllerClient, ControllerError};
 use broker::control_plane::producer_ids::ProducerIdAllocator;
 use broker::control_plane::session::MetadataImageStore;
-use fake_controller::{CreateTopicsScript, FakeController, SOON, broker};
 use metadata::ClusterImage;
 use protocol::grpc::v1::{ControllerReplyHeader, CreateTopicsReply, CreateTopicsRequest, KafkaError};
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, Offset};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::Instant;
+
+use crate::fake_controller::{CreateTopicsScript, FakeController, SOON, broker};
 
 fn reply(code: ErrorCode, committed_offset: i64) -> CreateTopicsReply {
     CreateTopicsReply {

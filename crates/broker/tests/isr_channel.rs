@@ -1,11 +1,8 @@
 //! Tests of sending ISR changes to the controller.
 
-mod fake_controller;
-
 use broker::control_plane::controller_client::ControllerClient;
 use broker::control_plane::isr_channel::ControllerIsrChannel;
 use broker::control_plane::session::MetadataImageStore;
-use fake_controller::{FakeController, SOON, broker};
 use futures::future::join_all;
 use protocol::{
     BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
@@ -13,6 +10,8 @@ use protocol::{
 use replication::{AlterIsr, IsrChannel, IsrError};
 use tokio::sync::watch;
 use tokio::time::timeout;
+
+use crate::fake_controller::{FakeController, SOON, broker};
 
 fn change(partition_epoch: i32) -> AlterIsr {
     AlterIsr {

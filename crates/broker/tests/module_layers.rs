@@ -1,7 +1,5 @@
 //! The broker's top-level modules form layers: a module imports only from lower ones, so there is no import cycle.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,5 @@
 //! Tests of the broker's session client against a fake controller.
 
-mod fake_controller;
-
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +8,6 @@ use broker::control_plane::session::{
     BrokerRegistrationInfo, MetadataImageListener, MetadataImageStore, RegistrationRejected,
     SessionDependencies, SessionHandle, SessionStatus, SessionTimings,
 };
-use fake_controller::{FakeController, SOON, SessionPeer, broker};
 use futures::future::BoxFuture;
 use metadata::ClusterImage;
 use parking_lot::Mutex;
@@ -22,6 +19,8 @@ use protocol::{BrokerEpoch, DirectoryId, ErrorCode, Offset, TopicPartition};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::fake_controller::{FakeController, SOON, SessionPeer, broker};
 
 /// A call that the session made to the replicas.
 #[derive(Debug, PartialEq)]

@@ -1,10 +1,6 @@
 //! Tests for adding and removing controllers in a running quorum: growing from one to three, replacing a disk under the
 //! same node id, and a new leader finishing a change that its predecessor began.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
-mod support;
-
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -16,9 +12,10 @@ use protocol::grpc::v1::{
 };
 use protocol::{BrokerId, DirectoryId, ErrorCode};
 use storage::format::meta_properties;
-use support::seats::{Running, Seat, founded, list};
-use support::{FakeBroker, TIMEOUT, channel};
 use tokio::time::{Instant, sleep, timeout};
+
+use crate::support::seats::{Running, Seat, founded, list};
+use crate::support::{FakeBroker, TIMEOUT, channel};
 
 const RETRY_INTERVAL: std::time::Duration = std::time::Duration::from_millis(20);
 

@@ -5,17 +5,14 @@
 //! membership, a blank entry, the leadership claim, the cluster id, broker 1, its unfencing, topic `e0-27712`, the
 //! deletion of the topic that was never created, and the next claim.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
-mod support;
-
 use std::path::Path;
 use std::sync::Mutex;
 
 use protocol::{BrokerId, Offset};
-use support::{FakeBroker, Quorum};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
+
+use crate::support::{FakeBroker, Quorum};
 
 /// The errors that this process has logged, with their fields.
 static ERRORS: Mutex<Vec<String>> = Mutex::new(Vec::new());

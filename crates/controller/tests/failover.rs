@@ -1,16 +1,13 @@
 //! Tests that acknowledged topics survive when Raft leaders die during topic creation.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
-mod support;
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use protocol::ErrorCode;
 use protocol::grpc::v1::{CreateTopicsRequest, NewTopic};
-use support::{FakeBroker, Quorum, SESSION_TIMEOUT};
 use tokio::time::{Instant, timeout};
+
+use crate::support::{FakeBroker, Quorum, SESSION_TIMEOUT};
 
 const ROUNDS: usize = 4;
 const TOPICS_PER_ROUND: usize = 15;

@@ -1,10 +1,6 @@
 //! Tests for requests to the active controller. The response is sent once the change is committed and every broker has
 //! applied it.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
-mod support;
-
 use std::time::Duration;
 
 use protocol::grpc::v1::{
@@ -14,10 +10,11 @@ use protocol::grpc::v1::{
     UnregisterBrokerRequest,
 };
 use protocol::{BrokerId, ErrorCode, PartitionIndex, TopicId, TopicPartition};
-use support::{FakeBroker, Quorum, TIMEOUT};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
+
+use crate::support::{FakeBroker, Quorum, TIMEOUT};
 
 fn topic(name: &str, partitions: i32, replication_factor: i32) -> NewTopic {
     NewTopic {

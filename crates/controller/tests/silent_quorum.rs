@@ -1,14 +1,11 @@
 //! Tests with a quorum that is briefly unresponsive, as with slow disks or long pauses. Requests wait, and broker
 //! sessions continue.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
-mod support;
-
 use protocol::grpc::v1::UnregisterBrokerRequest;
 use protocol::{BrokerId, features::NEWEST_METADATA_VERSION};
-use support::{FakeBroker, Quorum};
 use tokio::time::sleep;
+
+use crate::support::{FakeBroker, Quorum};
 
 /// Longer than Raft accepts proposals without a majority's response, but shorter than it takes a controller to step
 /// down.

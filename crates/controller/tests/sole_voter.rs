@@ -1,10 +1,6 @@
 //! Tests with a single controller: it elects itself, registers brokers, fences dead ones, and keeps its metadata across
 //! restarts.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
-mod support;
-
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,10 +16,13 @@ use protocol::grpc::v1::raft_client::RaftClient;
 use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
 use security::scram::{ScramCredential, ScramMechanism};
 use storage::format::meta_properties;
-use support::{FakeBroker, Quorum, SESSION_TIMEOUT, TIMEOUT, channel, cluster_id, hello, raft_settings};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
+
+use crate::support::{
+    FakeBroker, Quorum, SESSION_TIMEOUT, TIMEOUT, channel, cluster_id, hello, raft_settings,
+};
 
 /// The session timeout for tests that wait for it to expire.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -288,10 +287,10 @@ async fn initial_users_are_created_only_at_bootstrap() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reachable_controller_that_formats_itself_waits_for_calls_before_it_bootstraps() {
-    let mut seat = support::seats::Seat::new(101).await;
+    let mut seat = crate::support::seats::Seat::new(101).await;
     seat.formatting = controller::StorageFormattingTrigger::Automatic;
     let started = std::time::Instant::now();
-    let running = seat.start(&support::seats::list([&seat])).await.unwrap();
+    let running = seat.start(&crate::support::seats::list([&seat])).await.unwrap();
     running.active().await;
     assert!(started.elapsed().as_millis() >= 1500);
     running.stop().await;

@@ -1,10 +1,6 @@
 //! Tests with three controllers: a leader is elected, committed entries survive its loss, and a lagging controller
 //! catches up from the log or from a snapshot.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
-mod support;
-
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -16,7 +12,8 @@ use protocol::grpc::v1::controller_message::Message as ToBroker;
 use protocol::grpc::v1::node_client::NodeClient;
 use protocol::grpc::v1::{DescribeQuorumRequest, ProbeRequest, UnregisterBrokerRequest};
 use protocol::{DirectoryId, IncarnationId};
-use support::{FakeBroker, Quorum, SESSION_TIMEOUT, channel, hello, raft_settings};
+
+use crate::support::{FakeBroker, Quorum, SESSION_TIMEOUT, channel, hello, raft_settings};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_leader_has_what_was_committed_and_the_old_one_catches_up() {

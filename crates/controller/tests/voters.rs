@@ -1,15 +1,12 @@
 //! Tests that a quorum is bootstrapped only once and by all of its voters, that a voter is identified by its node id
 //! and directory id, and that it is reached at its configured address.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
-mod support;
-
 use controller::{RaftStartError, StartError, StorageFormattingTrigger};
 use storage::format::meta_properties;
-use support::TIMEOUT;
-use support::seats::{Seat, format, founded, list};
 use tokio::time::timeout;
+
+use crate::support::TIMEOUT;
+use crate::support::seats::{Seat, format, founded, list};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bootstrap_waits_for_all_voters() {

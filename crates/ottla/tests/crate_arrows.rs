@@ -34,7 +34,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "server",
         &["protocol", "security", "transport", "metadata", "storage"],
     ),
-    // The tests of `cli` use the balancer's messages from `controller`.
     (
         "cli",
         &[
@@ -45,7 +44,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "properties",
             "kafka-client",
             "mirror",
-            "controller",
             "human-units",
             "record-filter",
             "schemas",
@@ -118,7 +116,7 @@ const BROKER_LAYERS: [&str; 5] = [
 ];
 
 /// Crates under `tests/` and `bench/` may use any crate of the product; no product crate may use them, except for
-/// `harness` in tests.
+/// `features` and `harness` in tests.
 const PRODUCT: &str = "/crates/";
 
 #[test]
@@ -161,7 +159,8 @@ fn crates_depend_only_on_lower_layers() {
         seen += 1;
         for dependency in package["dependencies"].as_array().expect("a list") {
             let target = dependency["name"].as_str().expect("a name");
-            if members.contains(&target) && !(target == "harness" && dependency["kind"] == "dev") {
+            let is_for_tests = matches!(target, "features" | "harness") && dependency["kind"] == "dev";
+            if members.contains(&target) && !is_for_tests {
                 assert!(below.contains(&target), "{name} must not use {target}");
             }
         }

@@ -1,8 +1,6 @@
 //! The data that the first release (commit b4c8e7f) wrote is fully readable at another address, before and after a
 //! feature upgrade. `first_release/make.sh` wrote the data.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
 use std::{fs, path::Path, process::Command};
 
 use harness::{Cluster, attempt, free_port, succeed};

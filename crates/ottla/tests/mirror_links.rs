@@ -1,7 +1,5 @@
 //! Mirror links between two clusters of real processes.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::fs;
 
 use harness::{Cluster, attempt, batch, free_port, http_get, records_of, wait_until};

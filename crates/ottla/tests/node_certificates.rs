@@ -1,11 +1,7 @@
 //! TLS between real nodes: migrating a cluster to it, and replacing its certificates and CA, while a client produces.
 //! No acknowledged record may be lost.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
-#[path = "node_certificates/java_files.rs"]
 mod java_files;
-#[path = "node_certificates/shared_listener.rs"]
 mod shared_listener;
 
 use std::{

@@ -1,13 +1,8 @@
 //! A node is started with a missing, outdated or wrong data directory. Nothing is lost, and a restart with the right
 //! directory restores everything. `commands` tests the commands that could do harm.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
-#[path = "operator_mistakes/commands.rs"]
 mod commands;
-#[path = "operator_mistakes/kafka_set_ups.rs"]
 mod kafka_set_ups;
-#[path = "operator_mistakes/mirror_commands.rs"]
 mod mirror_commands;
 
 use std::{

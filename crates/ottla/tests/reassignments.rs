@@ -1,8 +1,6 @@
 //! Replicas move off a permanently lost broker and a decommissioned one while a producer writes. No record is rejected
 //! or lost.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
 use std::{
     collections::BTreeSet,
     fs,

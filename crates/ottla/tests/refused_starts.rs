@@ -1,7 +1,5 @@
 //! Tests the errors of a node that cannot start, or cannot start yet, and that no data is lost.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
 use std::{
     fs,
     net::{Ipv4Addr, TcpListener},
@@ -330,7 +328,7 @@ fn an_unreachable_quorum_is_retried_and_logged() {
 /// Checks the command line's error messages for invalid topics.
 #[test]
 fn invalid_topics_are_rejected_with_a_reason() {
-    let node = DevNode::shared();
+    let node = DevNode::start(&[]);
     let dir = tempfile::tempdir().unwrap();
     let server = node.address().to_string();
     for (name, more, says) in [

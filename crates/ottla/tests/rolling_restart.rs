@@ -1,8 +1,6 @@
 //! What a rolling restart relies on: `/readyz` waits for replicas, a shutdown waits for `min.insync.replicas`, and
 //! neither waits for something that cannot happen.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::process::Command;
 use std::time::Duration;
 

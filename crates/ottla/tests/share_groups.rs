@@ -1,7 +1,5 @@
 //! Share consumption on real processes: sessions, failover, transactions, dead letters, delays and skips.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use harness::{Cluster, attempt, batch, http_get, records_of, wait_until};
 use protocol::ErrorCode;
 

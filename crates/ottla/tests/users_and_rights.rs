@@ -1,7 +1,5 @@
 //! Managing users, ACLs and quotas with the CLI on a SASL listener. No password appears in any node's trace log.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use base64::{Engine, engine::general_purpose::STANDARD};
 use harness::server_node::ottla;
 use harness::{Cluster, attempt};

@@ -1,7 +1,5 @@
 //! A broker whose clock is a month ahead deletes nothing early, and reports the skew.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
 use std::{
     fs,
     net::SocketAddr,
@@ -133,6 +131,7 @@ fn let_the_coordinator_look(client: &mut Client, group: &str) {
 }
 
 #[test]
+#[ignore = "needs libfaketime; the suite `rust-tools` runs it"]
 fn a_coordinator_with_its_clock_a_month_ahead_expires_no_offsets() {
     let first = DevNode::start(&[]);
     let dir = tempfile::tempdir().unwrap();

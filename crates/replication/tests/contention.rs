@@ -1,7 +1,5 @@
 //! Many producers at once while the partition's role changes under them.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -9,7 +7,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::{Offset, batch::BatchIterator};
 use replication::{Acks, PartitionAppendError, RoleError};
-use support::{Broker, Cluster, ONE, append, eventually, read_from};
+
+use crate::support::{Broker, Cluster, ONE, append, eventually, read_from};
 
 const PRODUCERS: usize = 8;
 const RECORDS_EACH: usize = 40;

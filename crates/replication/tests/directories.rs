@@ -1,7 +1,5 @@
 //! Several log directories: replicas move between them while in use, and go offline when their directory fails.
 
-mod support;
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,8 +17,9 @@ use replication::{
     PartitionAppendError, ProduceAppendRequest, RoleError, TransactionVerification,
     TransactionVerificationStatus,
 };
-use support::{Broker, Cluster, ONE, TWO, append, eventually, produce, read_from, soon};
 use tokio::time::{Instant, timeout_at};
+
+use crate::support::{Broker, Cluster, ONE, TWO, append, eventually, produce, read_from, soon};
 
 /// The maximum number of appends in flight.
 const QUEUE: usize = 1000;

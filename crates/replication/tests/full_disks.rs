@@ -1,14 +1,11 @@
 //! Full disks. The tests make a disk count as full by raising the disk reserve above its free space.
 
-#[path = "support/network.rs"]
-mod network;
-mod support;
-
-use network::{Node, catch_up, stop};
 use protocol::{BrokerId, Offset, TopicPartition};
 use replication::{Acks, DiskFullError};
-use support::{Broker, Cluster, ONE, TWO, append, eventually, read_from, soon};
 use tokio::time::Instant;
+
+use crate::network::{Node, catch_up, stop};
+use crate::support::{Broker, Cluster, ONE, TWO, append, eventually, read_from, soon};
 
 const RESERVE: &str = "ottla.disk.reserve.bytes";
 

@@ -1,7 +1,5 @@
 //! Tests with a single broker: produce, fetch, offset lookups, deletion and restart.
 
-mod support;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -11,8 +9,9 @@ use replication::{
     Acks, FetchIsolation, PartitionAppendError, PartitionReadError, ProduceAppendRequest, ProgressListener,
     ReplicaRole, RoleError,
 };
-use support::{Broker, Cluster, ONE, TWO, append, batch, eventually, produce, read_from, soon};
 use tokio::time::Instant;
+
+use crate::support::{Broker, Cluster, ONE, TWO, append, batch, eventually, produce, read_from, soon};
 
 async fn with_topic() -> (Broker, TopicPartition) {
     let cluster = Cluster::with_brokers(&[ONE]);

@@ -1,21 +1,18 @@
 //! Partition reassignment: replicas that move from one broker to another (KIP-455).
 
-#[path = "support/network.rs"]
-mod network;
-mod support;
-
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use network::{ALL, Node, THREE, catch_up, start, stop};
 use protocol::batch::BatchIterator;
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, TopicPartition};
 use replication::{Acks, ClientReadRequest, Partition};
 use storage::StrayReason;
-use support::{Broker, Cluster, ONE, TWO, append, eventually, read_from, soon};
 use tokio::time::Instant;
+
+use crate::network::{ALL, Node, THREE, catch_up, start, stop};
+use crate::support::{Broker, Cluster, ONE, TWO, append, eventually, read_from, soon};
 
 /// Starts a reassignment from `from` to `to`, like the controller's first record for it.
 fn begin(cluster: &Cluster, tp: TopicPartition, from: BrokerId, to: BrokerId) {

@@ -1,14 +1,13 @@
 //! An old disk is reattached after its replacement was filled, so a replica exists in two log directories.
 
-mod support;
-
 use std::path::Path;
 use std::sync::Arc;
 
 use protocol::{BrokerEpoch, DirectoryId, ErrorCode, Offset, TopicPartition};
 use replication::Acks;
-use support::{Broker, Cluster, ONE, TWO, append};
 use tempfile::TempDir;
+
+use crate::support::{Broker, Cluster, ONE, TWO, append};
 
 /// The directory of the topic "events" on a disk, counted from 1.
 fn replica_on(dir: &TempDir, disk: usize) -> std::path::PathBuf {

@@ -1,13 +1,12 @@
 //! Stray replicas. Metadata that lacks a replica may be wrong, so a stray is restored later or deleted with its topic.
 
-mod support;
-
 use std::sync::Arc;
 
 use protocol::{BrokerEpoch, Offset};
 use replication::Acks;
-use support::{Broker, Cluster, ONE, TWO, append};
 use tempfile::TempDir;
+
+use crate::support::{Broker, Cluster, ONE, TWO, append};
 
 /// Starts the broker again, with this cluster's metadata.
 async fn next_run(cluster: &Cluster, dir: Arc<TempDir>, epoch: i64) -> Broker {

@@ -1,20 +1,17 @@
 //! Brokers with a network between them: replication streams on loopback, from logs on disk to logs on
 //! disk.
 
-#[path = "streams/cleanup.rs"]
 mod cleanup;
-#[path = "support/network.rs"]
-mod network;
-mod support;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use network::{ALL, Node, THREE, all_in_sync, assert_same, catch_up, start, stop};
 use protocol::{BrokerEpoch, Offset};
 use replication::Acks;
-use support::{Broker, Cluster, ONE, TWO, append, eventually, produce, soon};
 use tempfile::TempDir;
+
+use crate::network::{ALL, Node, THREE, all_in_sync, assert_same, catch_up, start, stop};
+use crate::support::{Broker, Cluster, ONE, TWO, append, eventually, produce, soon};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acks_all_over_three_brokers() {
@@ -204,7 +201,7 @@ async fn an_idle_follower_stays_in_sync() {
         .await
         .expect("kept");
     // The other partition keeps the stream busy for longer than its idle timeout.
-    let until = tokio::time::Instant::now() + support::LAG_MAX + Duration::from_secs(1);
+    let until = tokio::time::Instant::now() + crate::support::LAG_MAX + Duration::from_secs(1);
     while tokio::time::Instant::now() < until {
         append(&nodes[0].broker.partition(busy), &["b"], Acks::All)
             .await

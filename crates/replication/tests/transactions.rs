@@ -1,7 +1,5 @@
 //! Transactions in a partition: which producers may write, when a transaction completes, and what consumers see.
 
-mod support;
-
 use protocol::{
     BrokerId, CoordinatorEpoch, ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicPartition,
     batch::{BatchBuilder, EndMarker, TransactionOutcome, TransactionVersion},
@@ -11,7 +9,8 @@ use replication::{
     Partition, PartitionAppendError, PendingAppendHandle, ProduceAppendRequest, RoleError,
     TransactionVerification, TransactionVerificationStatus,
 };
-use support::{Broker, Cluster, ONE, TWO, append, read_from, replicate, soon};
+
+use crate::support::{Broker, Cluster, ONE, TWO, append, read_from, replicate, soon};
 
 const PRODUCER: ProducerId = ProducerId(7);
 
@@ -105,7 +104,7 @@ async fn read_committed_waits_for_the_end_of_a_transaction() {
         (read.high_watermark, read.last_stable_offset),
         (Some(Offset(4)), Some(Offset(1)))
     );
-    assert_eq!(read.records, support::batch(&["before"]));
+    assert_eq!(read.records, crate::support::batch(&["before"]));
     assert!(
         partition
             .read(committed_from(1))
@@ -170,7 +169,7 @@ async fn rejections_have_kafka_error_codes() {
     };
     let control = ProduceAppendRequest {
         batches: marker.batch(PRODUCER, ProducerEpoch(5), 0).into(),
-        ..support::produce(&[], Acks::All)
+        ..crate::support::produce(&[], Acks::All)
     };
     assert_eq!(
         code(partition.append(control)).await,

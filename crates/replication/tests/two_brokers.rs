@@ -1,7 +1,5 @@
 //! A leader and a follower, without a network between them: replication, divergence, rebuilding.
 
-mod support;
-
 use std::sync::{
     Arc,
     atomic::{AtomicUsize, Ordering},
@@ -14,7 +12,8 @@ use replication::{
     Acks, ClientReadRequest, PartitionReadError, ProgressListener, ReplicationError, RoleError,
 };
 use storage::{FlushFailed, FlushListener, LogManagerConfig};
-use support::{
+
+use crate::support::{
     Broker, Cluster, ONE, TWO, append, eventually, fetch_once, join_isr, produce, read_from, replicate, soon,
 };
 

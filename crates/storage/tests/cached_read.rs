@@ -1,7 +1,5 @@
 //! Tests that page cache reads and `sendfile` agree with the plain read.
 
-mod support;
-
 use std::{
     fs::File,
     io::{IoSliceMut, Read, Seek},
@@ -19,7 +17,8 @@ use proptest::prelude::*;
 use protocol::Offset;
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use storage::{FileRange, Log, LogConfig, ReadRequest, Records, TransferMode};
-use support::*;
+
+use crate::support::*;
 
 const ALL: ReadRequest = ReadRequest {
     from: Offset::ZERO,

@@ -1,8 +1,6 @@
 //! Runs readers, a truncating writer, a flusher and retention concurrently. No reader may see a partial batch, a batch
 //! at the wrong offset, or a batch that was truncated before the read began.
 
-mod support;
-
 use std::{
     sync::{
         Arc,
@@ -13,7 +11,8 @@ use std::{
 
 use protocol::{Offset, batch::BatchIterator};
 use storage::{LogConfig, ReadRequest, StorageError};
-use support::*;
+
+use crate::support::*;
 
 #[test]
 fn readers_see_whole_batches_of_one_history() {

@@ -1,13 +1,12 @@
 //! Tests for recovery from a damaged disk: torn tails are truncated, and any other damage is rejected or reported.
 
-mod support;
-
 use std::{fs, path::PathBuf};
 
 use proptest::prelude::*;
 use protocol::{Offset, batch::BatchIterator};
 use storage::{CorruptionKind, Log, RecoveryReport, StorageError, format::FileKind};
-use support::*;
+
+use crate::support::*;
 
 /// Segment files in order, with their bytes.
 fn segment_files(log: &TestLog) -> Vec<(PathBuf, Vec<u8>)> {

@@ -1,7 +1,5 @@
 //! Tests for group commit: which listeners are notified of which offset, and how many flushes that takes.
 
-mod support;
-
 use std::{
     sync::{Arc, mpsc},
     time::Duration,
@@ -9,7 +7,8 @@ use std::{
 
 use protocol::Offset;
 use storage::{FlushFailed, FlushListener, Flusher, Log, LogConfig};
-use support::*;
+
+use crate::support::*;
 
 struct FlushResultSender(mpsc::Sender<Result<Offset, FlushFailed>>);
 

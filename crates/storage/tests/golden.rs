@@ -1,13 +1,12 @@
 //! The files of a segment, byte for byte as Kafka writes them. The bytes below were computed independently of this
 //! code, from Kafka's description of its format.
 
-mod support;
-
 use std::fs;
 
 use protocol::{LeaderEpoch, Offset, batch::BatchBuilder};
 use storage::{LogConfig, OpenOptions};
-use support::*;
+
+use crate::support::*;
 
 const FIRST_BATCH: &str = "0000000000000064000000490000000702de5fdc780000000000010000018bcfe568000000018bcfe56800\
     ffffffffffffffffffffffffffff0000000216000000010a6672616e7a0016000002010a6f74746c6100";

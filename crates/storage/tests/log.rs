@@ -1,7 +1,5 @@
 //! A log as leaders, followers and readers use it.
 
-mod support;
-
 use protocol::{
     LeaderEpoch, Offset, ProducerId,
     batch::{BatchBuilder, BatchIterator, TimestampType, put_record, verify_crc},
@@ -10,7 +8,8 @@ use storage::{
     AppendError, AppendOrigin, AppendOutcome, LeaderAppend, LogConfig, SequenceError, StorageError,
     TransactionVerificationStatus,
 };
-use support::*;
+
+use crate::support::*;
 
 #[test]
 fn a_leader_assigns_offsets_and_readers_see_whole_batches() {

@@ -1,7 +1,5 @@
 //! Tests a log against the simplest possible model: a list of batches.
 
-mod support;
-
 use bytes::Bytes;
 use proptest::prelude::*;
 use protocol::{
@@ -9,7 +7,8 @@ use protocol::{
     batch::{BatchBuilder, BatchHeader, EndMarker, TransactionOutcome, placed_prefix},
 };
 use storage::{OpenOptions, ProducerState, RecoveryReport};
-use support::*;
+
+use crate::support::*;
 
 #[derive(Clone, Debug)]
 enum Step {

@@ -11,6 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use rustix::process::{Resource, getrlimit, setrlimit};
 use tempfile::TempDir;
 
 use super::Client;
@@ -240,6 +241,12 @@ pub fn free_port() -> u16 {
     // Concurrent test processes start their search at different ports.
     let start = std::process::id() as usize;
     let mut claims = CLAIMS.lock().unwrap_or_else(PoisonError::into_inner);
+    if claims.is_empty() {
+        // The claims of all tests and their connections exceed the usual soft limit of 1,024 files.
+        let mut limit = getrlimit(Resource::Nofile);
+        limit.current = limit.maximum;
+        setrlimit(Resource::Nofile, limit).unwrap();
+    }
     for step in claims.len()..BLOCKS * PER_BLOCK {
         let block = (start + step / PER_BLOCK) % BLOCKS;
         let port = (FIRST_PORT + block * BLOCK + step % PER_BLOCK * APART) as u16;

@@ -2,7 +2,7 @@
 # Runs the commands of the README, the quickstart and local-cluster.md as they are written, in a copy of the source tree. They use fixed ports and
 # leave nodes running, so they get their own network and process namespaces.
 #
-# Nothing is compiled again: `cargo run --package ottla` and the scripts run OTTLA_BIN, which defaults to a development build.
+# Nothing is compiled again: `cargo ottla` and the scripts run OTTLA_BIN, which defaults to a development build.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 
@@ -30,8 +30,8 @@ fail() {
 }
 
 cargo() {
-  [ "${*:1:4}" = "run --package ottla --" ] || fail "this test cannot run: cargo $*"
-  exec "$OTTLA_BIN" "${@:5}"
+  [ "$1" = ottla ] || fail "this test cannot run: cargo $*"
+  exec "$OTTLA_BIN" "${@:2}"
 }
 
 # expect COUNT PATTERN COMMAND: repeats a command that changes nothing, until it succeeds and prints COUNT matching lines.
@@ -61,7 +61,7 @@ expect_full_isr() { expect 3 '[123],[123],[123] +[123],[123],[123]' "$1"; }
 run() {
   echo "\$ $1"
   case $1 in
-    "cargo run "* | "ottla dev "*)
+    "cargo ottla "* | "ottla dev "*)
       open_terminal "${1/#ottla/exec ottla}"
       "$OTTLA_BIN" healthcheck --address localhost:9092 --wait 120000
       expect 1 '<title>' 'curl -sf --compressed http://localhost:9092/'

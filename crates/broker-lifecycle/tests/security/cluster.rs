@@ -14,7 +14,7 @@ use security::scram::{ScramCredential, ScramMechanism};
 use server::http::recorder;
 use tempfile::TempDir;
 
-use crate::client::Client;
+use super::client::Client;
 use crate::fake_controller::{FakeController, SessionPeer};
 use crate::whole_broker;
 

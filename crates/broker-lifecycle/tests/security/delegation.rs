@@ -19,8 +19,8 @@ use security::delegation::DelegationTokenKey;
 use security::scram::{ScramClient, ScramMechanism};
 use security::{Principal, Secret};
 
-use crate::client::Client;
-use crate::cluster::{Cluster, settings};
+use super::client::Client;
+use super::cluster::{Cluster, settings};
 use crate::whole_broker;
 
 fn key() -> DelegationTokenKey {

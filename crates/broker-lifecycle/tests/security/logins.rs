@@ -18,8 +18,8 @@ use tonic::Code;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 
-use crate::client::Client;
-use crate::cluster::{Cluster, DELAY, settings};
+use super::client::Client;
+use super::cluster::{Cluster, DELAY, settings};
 use crate::fake_controller::SOON;
 
 const FAILED: i16 = ErrorCode::SaslAuthenticationFailed.code();

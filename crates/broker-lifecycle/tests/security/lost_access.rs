@@ -25,8 +25,8 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 
-use crate::client::Client;
-use crate::cluster::{Cluster, settings};
+use super::client::Client;
+use super::cluster::{Cluster, settings};
 use crate::fake_controller::SOON;
 use crate::whole_broker;
 

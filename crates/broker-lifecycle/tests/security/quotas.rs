@@ -9,8 +9,8 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::access;
 use security::quota::{QuotaEntity, QuotaEntityName, QuotaKey};
 
-use crate::client::Client;
-use crate::cluster::{Cluster, settings};
+use super::client::Client;
+use super::cluster::{Cluster, settings};
 
 /// A cluster in which alice has a quota.
 async fn cluster(key: QuotaKey, rate: f64) -> Cluster {

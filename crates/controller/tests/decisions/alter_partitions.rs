@@ -6,7 +6,7 @@ use protocol::{
     grpc::v1::{AlterPartition, AlterPartitionsRequest},
 };
 
-use crate::cluster::{Cluster, b, code};
+use super::cluster::{Cluster, b, code};
 
 #[test]
 fn the_elr_follows_isr_shrinks_and_expansions() {

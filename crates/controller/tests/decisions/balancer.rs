@@ -13,7 +13,7 @@ use protocol::{
     },
 };
 
-use crate::cluster::{Cluster, b, code, dir};
+use super::cluster::{Cluster, b, code, dir};
 
 pub(crate) const DELAY: u64 = 60_000;
 
@@ -449,4 +449,10 @@ fn moves_never_reduce_rack_spread() {
         "{:?}",
         world.held()
     );
+}
+
+#[test]
+fn the_obstacle_of_a_shared_rack_has_the_words_that_the_doctor_matches() {
+    let obstacle = decisions::ReassignmentObstacle::SharedRackBalancingOff;
+    assert!(obstacle.to_string().contains("share a rack"), "{obstacle}");
 }

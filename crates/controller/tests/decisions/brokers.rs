@@ -7,7 +7,7 @@ use protocol::{
     grpc::v1::{AllocateProducerIdsRequest, DamagedPartition, ElectLeadersRequest, PartitionRef, Register},
 };
 
-use crate::cluster::{Cluster, b, code, dir};
+use super::cluster::{Cluster, b, code, dir};
 
 fn three() -> Cluster {
     Cluster::with_brokers(&[1, 2, 3], |_| "")

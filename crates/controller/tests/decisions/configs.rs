@@ -7,7 +7,7 @@ use protocol::{
     grpc::v1::{AlterConfig, AlterConfigsRequest, AlterConfigsResource, ConfigOp, ConfigResourceType},
 };
 
-use crate::cluster::{Cluster, b, code};
+use super::cluster::{Cluster, b, code};
 
 fn change(key: &str, op: ConfigOp, value: Option<&str>) -> AlterConfig {
     AlterConfig {

@@ -7,7 +7,7 @@ use protocol::{
     grpc::v1::{AssignDirectoriesRequest, DirectoryAssignment, KafkaError, Register},
 };
 
-use crate::cluster::{Cluster, b, code, dir};
+use super::cluster::{Cluster, b, code, dir};
 
 /// Broker 1 has the directories 1 and 11, the others one each.
 fn three() -> Cluster {

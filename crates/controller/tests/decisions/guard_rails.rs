@@ -23,7 +23,7 @@ use protocol::{
 };
 use security::quota::{QuotaEntity, QuotaEntityName, QuotaKey};
 
-use crate::cluster::{Cluster, b, code};
+use super::cluster::{Cluster, b, code};
 
 type Resource<'a> = (ConfigResourceType, &'a str);
 

@@ -13,8 +13,8 @@ use protocol::grpc::v1::{
 };
 use protocol::{ErrorCode, TopicPartition};
 
-use crate::balancer::{DELAY, World, fill, partitions, to_first};
-use crate::cluster::{b, code, dir};
+use super::balancer::{DELAY, World, fill, partitions, to_first};
+use super::cluster::{b, code, dir};
 
 const GIB: u64 = 1 << 30;
 const NO_RACK: fn(i32) -> &'static str = |_| "";

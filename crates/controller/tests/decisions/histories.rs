@@ -20,7 +20,7 @@ use protocol::{
     },
 };
 
-use crate::cluster::{Cluster, b, code, dir};
+use super::cluster::{Cluster, b, code, dir};
 
 const BROKERS: i32 = 4;
 /// Log directories of each broker.

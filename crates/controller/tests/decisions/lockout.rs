@@ -15,7 +15,7 @@ use security::{
     acl::{AclBinding, CLUSTER, Operation, PatternType, Permission, ResourceType},
 };
 
-use crate::cluster::{Cluster, code};
+use super::cluster::{Cluster, code};
 
 const OK: ErrorCode = ErrorCode::None;
 const REJECTED: ErrorCode = ErrorCode::PolicyViolation;

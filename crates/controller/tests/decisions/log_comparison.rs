@@ -10,7 +10,7 @@ use protocol::grpc::v1::{
 };
 use protocol::{ErrorCode, Offset, TopicPartition};
 
-use crate::cluster::{Cluster, b, code};
+use super::cluster::{Cluster, b, code};
 
 struct Fixture {
     cluster: Cluster,

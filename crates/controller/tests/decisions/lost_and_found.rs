@@ -6,7 +6,7 @@ use protocol::{
     grpc::v1::{DirectoryRuns, ElectLeadersRequest, PartitionRecovery, RecoverPartitionsRequest, Register},
 };
 
-use crate::cluster::{Cluster, b, code, dir};
+use super::cluster::{Cluster, b, code, dir};
 
 const NEVER: BrokerEpoch = BrokerEpoch(-1);
 

@@ -14,7 +14,7 @@ use protocol::grpc::v1::{
 };
 use protocol::{ErrorCode, PartitionIndex, TRANSACTION_STATE, TopicId, TopicPartition};
 
-use crate::cluster::{Cluster, code};
+use super::cluster::{Cluster, code};
 
 const SOURCE_ID: TopicId = TopicId(uuid::Uuid::from_u128(900));
 const FIRST: TopicPartition = TopicPartition {

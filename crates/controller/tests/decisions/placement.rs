@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use protocol::grpc::v1::{FeatureRecord, metadata_record::Record};
 use protocol::{BrokerId, features};
 
-use crate::cluster::{Cluster, b, dir};
+use super::cluster::{Cluster, b, dir};
 
 const RACKS: [&str; 4] = ["a", "b", "c", "d"];
 

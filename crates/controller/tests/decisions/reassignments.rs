@@ -7,7 +7,7 @@ use protocol::{
     grpc::v1::{AlterPartitionReassignmentsRequest, AlterReassignment, BrokerIds, PartitionRef},
 };
 
-use crate::cluster::{Cluster, b, code};
+use super::cluster::{Cluster, b, code};
 
 fn cluster() -> Cluster {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3, 4, 5], |_| "");

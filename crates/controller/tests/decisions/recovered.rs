@@ -3,7 +3,7 @@
 use controller::decisions::{self, BrokerError};
 use protocol::TopicPartition;
 
-use crate::cluster::{Cluster, b};
+use super::cluster::{Cluster, b};
 
 fn fail(cluster: &mut Cluster, id: i32, failed: &[TopicPartition]) {
     let outcome = decisions::fail_replicas(cluster.view(), b(id), cluster.epoch(id), failed);

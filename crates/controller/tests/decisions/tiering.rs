@@ -1,7 +1,5 @@
 //! Tests for the decisions about tiered storage.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
 use controller::decisions;
 use protocol::features::{MIRROR_LINKS, TIERED_STORAGE};
 use protocol::grpc::v1::tiering_change::Change;
@@ -12,7 +10,7 @@ use protocol::grpc::v1::{
 };
 use protocol::{ErrorCode, PartitionIndex, TopicId, TopicPartition};
 
-use crate::cluster::{Cluster, code};
+use super::cluster::{Cluster, code};
 
 const ENABLE: (&str, &str) = ("remote.storage.enable", "true");
 
@@ -222,17 +220,17 @@ fn a_directory_has_at_most_one_owner() {
 #[test]
 fn a_restorable_topic_keeps_its_objects_from_purges_and_restores() {
     let mut cluster = with_store();
-    crate::undelete::enable(&mut cluster);
+    super::undelete::enable(&mut cluster);
     let tp = cluster.create("t", &[1], &[ENABLE]);
     let before = cluster.image.tiering.clone();
     let directory = &before.topics[&tp.topic_id].directory;
     delete(&mut cluster, "t");
-    crate::undelete::assert_survives_snapshot(&cluster);
+    super::undelete::assert_survives_snapshot(&cluster);
     assert_eq!(
         change(&mut cluster, purge(directory, TierPurgeState::Started)),
         ErrorCode::PolicyViolation
     );
-    crate::undelete::undelete(&mut cluster, tp, &[(1, 0)], |_| {}).unwrap();
+    super::undelete::undelete(&mut cluster, tp, &[(1, 0)], |_| {}).unwrap();
     assert_eq!(cluster.image.tiering, before);
 
     delete(&mut cluster, "t");

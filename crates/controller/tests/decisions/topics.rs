@@ -9,7 +9,7 @@ use protocol::{
     },
 };
 
-use crate::cluster::{Cluster, code, dir};
+use super::cluster::{Cluster, code, dir};
 
 fn requested_change(name: &str, partitions: i32, replication_factor: i32) -> NewTopic {
     NewTopic {

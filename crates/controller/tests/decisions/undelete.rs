@@ -1,7 +1,5 @@
 //! Tests for restoring and purging deleted topics.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
 use controller::decisions::{self, PurgeReason};
 use metadata::access::{acl_record, remove_acl_record};
 use metadata::{SnapshotReader, mirrors, snapshot_entries};
@@ -16,8 +14,8 @@ use protocol::{ClusterId, TopicPartition};
 use security::Principal;
 use security::acl::{AclBinding, NoAclPolicy, Operation, PatternType, Permission, ResourceType};
 
-use crate::cluster::{Cluster, b};
-use crate::tiering::delete;
+use super::cluster::{Cluster, b};
+use super::tiering::delete;
 
 const HOUR_MS: i64 = 3_600_000;
 

@@ -1,8 +1,5 @@
 //! Test support: controllers on loopback in one process, and a fake broker that has only a session.
 
-#![allow(dead_code, reason = "each test binary uses its own part of this")]
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
 pub(crate) mod seats;
 
 use std::net::SocketAddr;
@@ -29,7 +26,7 @@ use protocol::{
 use storage::format::meta_properties;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
@@ -562,16 +559,4 @@ pub(crate) fn hello(id: BrokerId, incarnation: IncarnationId, directory: Directo
         features: SUPPORTED.iter().map(SupportedFeatureRange::to_wire).collect(),
         ..InternalHello::default()
     }
-}
-
-/// Watches until a value is accepted.
-pub(crate) async fn wait_for<T: Clone + Send + Sync>(
-    watched: &mut watch::Receiver<T>,
-    wanted: impl FnMut(&T) -> bool,
-) -> T {
-    let value = timeout(TIMEOUT, watched.wait_for(wanted))
-        .await
-        .expect("it comes in time")
-        .expect("its sender lives");
-    value.clone()
 }

@@ -15,7 +15,7 @@ use controller::decisions::{ClusterClock, MonotonicTime};
 use metadata::{BrokerRegistration, ClusterImage};
 use protocol::{BrokerEpoch, BrokerId, IncarnationId};
 
-use crate::random::Random;
+use super::random::Random;
 use agreement::ClusterTimeEstimate;
 
 // The broker's state machine is private to its crate, on which this one must not depend.

@@ -7,7 +7,7 @@ use protocol::{
     batch::{BatchBuilder, put_varint, renew_crc},
 };
 
-use crate::{
+use super::{
     fixture::BadInputFixture,
     ground::{Topic, only_partition, produce, produce_request},
     reads::fetch_from,
@@ -205,7 +205,7 @@ fn malformed_records_in_a_valid_batch_are_rejected() {
     for (what, inside) in records {
         let mut sent = vec![around(&inside, 0, 1)];
         sent.extend((1..=4).map(|codec| around(&inside, codec, 1)));
-        let gzip = crate::bombs::gzip(&inside);
+        let gzip = super::bombs::gzip(&inside);
         sent.push(around(&gzip, 1, 1));
         let what = format!("{what}: plain, as if compressed, in gzip");
         row(&fixture, &topic, &what, ErrorCode::InvalidRecord, sent);

@@ -9,7 +9,7 @@ use protocol::{
     batch::{BatchBuilder, put_varint},
 };
 
-use crate::{
+use super::{
     fixture::BadInputFixture,
     ground::{only_partition, produce_request},
 };

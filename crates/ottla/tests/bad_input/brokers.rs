@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 use protocol::ErrorCode;
 use tempfile::TempDir;
 
-use crate::{
+use super::{
     fixture::BadInputFixture,
     ground::{TIMEOUT_MS, Topic, only_partition, produce, produce_request},
     internal::replicate_in,

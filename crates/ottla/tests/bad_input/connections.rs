@@ -8,7 +8,7 @@ use std::{
 
 use kafka_protocol::messages::ApiVersionsRequest;
 
-use crate::{fixture::BadInputFixture, ground::produce, reads::fetch_request, strangers::max_lines};
+use super::{fixture::BadInputFixture, ground::produce, reads::fetch_request, strangers::max_lines};
 use harness::{Client, batch, text};
 
 /// The timeout for the server to close a connection.

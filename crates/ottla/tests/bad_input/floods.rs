@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use bytes::{BufMut, BytesMut};
 
-use crate::fixture::BadInputFixture;
+use super::fixture::BadInputFixture;
 use harness::Client;
 
 /// The maximum number of open streams per connection, as in the server's SETTINGS frame.

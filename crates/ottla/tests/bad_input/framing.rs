@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::Decodable;
 use protocol::ErrorCode;
 
-use crate::fixture::BadInputFixture;
+use super::fixture::BadInputFixture;
 use harness::{Client, frame, text, topic_name};
 
 const CLOSED: &str = "closed without a word";
@@ -76,8 +76,8 @@ fn memory_is_released_after_a_large_frame() {
     let clients: Vec<Client> = (0..8)
         .map(|_| {
             let mut client = fixture.client();
-            let request = crate::ground::produce_request(13, &topic, -1, large.clone());
-            let response = crate::ground::only_partition(client.call(13, &request));
+            let request = super::ground::produce_request(13, &topic, -1, large.clone());
+            let response = super::ground::only_partition(client.call(13, &request));
             assert_eq!(response.error_code, ErrorCode::MessageTooLarge.code());
             client
         })

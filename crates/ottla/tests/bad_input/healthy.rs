@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 
-use crate::{
+use super::{
     ground::{Topic, produce},
     reads::fetch_from,
 };

@@ -22,7 +22,7 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-use crate::{fixture::BadInputFixture, ground::Topic};
+use super::{fixture::BadInputFixture, ground::Topic};
 
 /// The offset of the inter-broker port from the client port in `ottla dev`.
 const BROKER: u16 = 10_000;

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 
-use crate::{
+use super::{
     fixture::BadInputFixture,
     ground::{Topic, produce},
 };

@@ -1,7 +1,7 @@
 //! gRPC requests that are small on the wire but would be large in memory, because a two-byte element takes a hundred
 //! bytes when decoded.
 
-use crate::{fixture::BadInputFixture, strangers::call};
+use super::{fixture::BadInputFixture, strangers::call};
 
 const MIB: u64 = 1 << 20;
 /// The maximum gRPC request size.

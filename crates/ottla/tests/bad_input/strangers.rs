@@ -13,7 +13,7 @@ use protocol::{
 };
 use tonic::{Code, transport::Endpoint};
 
-use crate::fixture::BadInputFixture;
+use super::fixture::BadInputFixture;
 use harness::{Client, text};
 
 /// The timeout for a rate-limited log line to appear.

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 use protocol::ErrorCode;
 use uuid::Uuid;
 
-use crate::{
+use super::{
     fixture::BadInputFixture,
     ground::{TIMEOUT_MS, Topic, only_partition, produce, produce_request},
 };

@@ -2,7 +2,7 @@
 
 use harness::DevNode;
 
-use crate::everyday_commands::{command, fail, run, succeed};
+use super::everyday_commands::{command, fail, run, succeed};
 
 #[test]
 fn a_file_is_validated_applied_and_pruned() {

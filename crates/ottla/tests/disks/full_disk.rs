@@ -43,7 +43,9 @@ const VERSION: i16 = 12;
 fn on_small_disk(mount_point: &Path, line: &str) -> Command {
     let mut command = Command::new("unshare");
     let script = format!("mount -t tmpfs -o size={DISK} tmpfs \"$0\" && {line}");
-    command.args(["--mount", "sh", "-c", &script]).arg(mount_point);
+    command
+        .args(["--map-root-user", "--mount", "sh", "-c", &script])
+        .arg(mount_point);
     command
 }
 
@@ -102,21 +104,11 @@ fn create(client: &mut Client, topic: &str) -> [i32; 2] {
 }
 
 #[test]
+#[ignore = "needs user namespaces; the suite `rust-tools` runs it"]
 fn a_full_disk_rejects_produce_requests_until_a_topic_is_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let disk = dir.path().join("broker-1");
     fs::create_dir(&disk).unwrap();
-    if !on_small_disk(&disk, "true")
-        .status()
-        .is_ok_and(|status| status.success())
-    {
-        assert!(
-            std::env::var_os("STRICT_TESTS").is_none(),
-            "this test needs root to mount a tmpfs"
-        );
-        eprintln!("not tested: this machine lets nobody mount a tmpfs in a namespace");
-        return;
-    }
     let (quorum, ports) = (free_port(), [free_port(), free_port()]);
     let voters = format!("101@127.0.0.1:{quorum}");
     let controller = controller_properties(101, quorum, &voters, &dir.path().join("controller"));

@@ -1,7 +1,7 @@
 //! Addresses that are unreachable or belong to the wrong node.
 
-use crate::cluster::DoctorCluster;
-use crate::run::{doctor, expect};
+use super::cluster::DoctorCluster;
+use super::run::{doctor, expect};
 use harness::{free_port, server_node::loopback};
 
 /// A name with an empty label cannot be put in a DNS query, so no query leaves the machine.

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
-use crate::run::WAIT_TIMEOUT;
+use super::run::WAIT_TIMEOUT;
 use harness::Cluster;
 use harness::server_node::{ServerNode, broker_properties, loopback, ottla, properties};
 

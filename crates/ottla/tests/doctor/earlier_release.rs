@@ -7,7 +7,7 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Response, server::Grpc, transport::Server};
 use tonic_prost::ProstCodec;
 
-use crate::run::{doctor, expect};
+use super::run::{doctor, expect};
 
 /// A mock that serves ListBrokers, as 0.1.0 does, but none of the newer calls.
 fn old_broker() -> Router {

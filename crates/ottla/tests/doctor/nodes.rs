@@ -5,8 +5,8 @@ use std::{fs, net::TcpStream, path::PathBuf, process::Command, thread, time::Ins
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 
-use crate::cluster::{DoctorCluster, create_topic};
-use crate::run::{WAIT_TIMEOUT, doctor, expect};
+use super::cluster::{DoctorCluster, create_topic};
+use super::run::{WAIT_TIMEOUT, doctor, expect};
 use harness::server_node::{Descriptors, client, loopback, ottla};
 use harness::{batch, free_port, topic_name};
 
@@ -143,6 +143,7 @@ fn faketime() -> PathBuf {
 }
 
 #[test]
+#[ignore = "needs libfaketime; the suite `rust-tools` runs it"]
 fn a_full_disk_many_open_files_and_clock_skew_are_reported() {
     let (cluster, port) = (DoctorCluster::with_controllers(1), free_port());
     let crowded = cluster.broker(1, port, &[]);
@@ -172,6 +173,7 @@ fn a_full_disk_many_open_files_and_clock_skew_are_reported() {
 }
 
 #[test]
+#[ignore = "needs user namespaces; the suite `rust-tools` runs it"]
 fn a_filling_disk_is_reported() {
     let (cluster, port) = (DoctorCluster::with_controllers(1), free_port());
     let disk = cluster.dir().join("1");
@@ -180,22 +182,11 @@ fn a_filling_disk_is_reported() {
         let mut command = Command::new("unshare");
         let script = r#"mount -t tmpfs -o size=256m tmpfs "$0" && exec "$@""#;
         command
-            .args(["--mount", "sh", "-c", script])
+            .args(["--map-root-user", "--mount", "sh", "-c", script])
             .arg(&disk)
             .args(arguments);
         command
     };
-    if !on_small_disk(&["true"])
-        .status()
-        .is_ok_and(|status| status.success())
-    {
-        assert!(
-            std::env::var_os("STRICT_TESTS").is_none(),
-            "this test needs root to mount a tmpfs"
-        );
-        eprintln!("not tested: this machine lets nobody mount a tmpfs in a namespace");
-        return;
-    }
     let server = on_small_disk(&[env!("CARGO_BIN_EXE_ottla"), "server"]);
     let _broker = cluster.broker_by(server, 1, port, &["log.retention.check.interval.ms=150"]);
     create_topic(port, "logs", 1);

@@ -3,8 +3,8 @@
 use std::process::Command;
 use std::time::Instant;
 
-use crate::cluster::DoctorCluster;
-use crate::run::{WAIT_TIMEOUT, doctor, expect, run};
+use super::cluster::DoctorCluster;
+use super::run::{WAIT_TIMEOUT, doctor, expect, run};
 use harness::free_port;
 use harness::server_node::{loopback, ottla};
 

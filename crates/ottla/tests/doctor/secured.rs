@@ -4,8 +4,8 @@ use std::{process::Command, thread, time::Duration};
 
 use transport::{CertificateAuthority, CertificateSubject};
 
-use crate::cluster::DoctorCluster;
-use crate::run::{doctor, expect};
+use super::cluster::DoctorCluster;
+use super::run::{doctor, expect};
 use harness::free_port;
 use harness::server_node::{ServerNode, loopback};
 

@@ -1,6 +1,6 @@
 //! Checks that `docs/configuration.md` and `docs/protocol-support.md` match the tables in the code.
 //!
-//! `OTTLA_WRITE_DOCS=1 cargo test -p ottla --test documentation` regenerates an outdated page.
+//! `OTTLA_WRITE_DOCS=1 cargo test -p ottla --test integration documentation` regenerates an outdated page.
 
 use std::{env, fmt::Write, fs, path::Path};
 

@@ -11,7 +11,7 @@ use tonic_reflection::pb::v1::{
     server_reflection_request::MessageRequest, server_reflection_response::MessageResponse,
 };
 
-use crate::cluster::{Cluster, from_earliest, next, read_out, run, to, value};
+use super::cluster::{Cluster, from_earliest, next, read_out, run, to, value};
 
 /// Three partitions with two replicas each, and a different leader for each.
 const SPREAD: [&[i32]; 3] = [&[1, 2], &[2, 3], &[3, 1]];

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use protocol::grpc::v1::{NewRecord, RecordHeader};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, TIMEOUT, run, to, value};
+use super::cluster::{Cluster, TIMEOUT, run, to, value};
 
 /// The headers that the console's own pages send.
 const OWN: [(&str, &str); 3] = [

@@ -6,7 +6,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 
-use crate::cluster::{Cluster, from_earliest, next, read_out, run, to, value};
+use super::cluster::{Cluster, from_earliest, next, read_out, run, to, value};
 
 const RECORDS: usize = 3000;
 const PER_MESSAGE: usize = 10;

@@ -11,7 +11,7 @@ use protocol::grpc::v1::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Cluster, TIMEOUT, run, to, value};
+use super::cluster::{Cluster, TIMEOUT, run, to, value};
 
 const PAUSE: Duration = Duration::from_millis(50);
 

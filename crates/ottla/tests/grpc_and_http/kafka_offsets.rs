@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 
-use crate::cluster::{Cluster, TIMEOUT, run};
+use super::cluster::{Cluster, TIMEOUT, run};
 use harness::{Client, text, topic_name};
 
 const BROKERS: [usize; 3] = [1, 2, 3];

@@ -5,7 +5,7 @@ use std::time::Duration;
 use protocol::grpc::v1::{AlterQuotasRequest, FetchRequest, ProduceRequest, QuotaEntity};
 use tonic::Code;
 
-use crate::cluster::{Cluster, from_earliest, kafka_code, next, read_out, run, to, value};
+use super::cluster::{Cluster, from_earliest, kafka_code, next, read_out, run, to, value};
 
 const RATES: [&str; 2] = ["producer_byte_rate", "consumer_byte_rate"];
 

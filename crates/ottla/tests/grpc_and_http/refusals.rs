@@ -7,7 +7,7 @@ use protocol::grpc::v1::{
 };
 use tonic::{Code, Status};
 
-use crate::cluster::{Cluster, from_earliest, kafka_code, next, run, to, value};
+use super::cluster::{Cluster, from_earliest, kafka_code, next, run, to, value};
 
 fn told(status: &Status) -> (Code, i32) {
     (status.code(), kafka_code(status))

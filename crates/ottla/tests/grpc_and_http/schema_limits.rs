@@ -12,9 +12,9 @@ use schemas::{RegistryError, SchemaDefinition, SchemaOrigin, SchemaReference, Sc
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
-use crate::cluster::{Cluster, TIMEOUT, run, to};
-use crate::console::call;
-use crate::schemas::{request, succeeded};
+use super::cluster::{Cluster, TIMEOUT, run, to};
+use super::console::call;
+use super::schemas::{request, succeeded};
 
 fn workers(cpu_limit: Duration) -> Arc<SchemaWorkers> {
     let program = ottla::<&str>(&[]).get_program().into();

@@ -8,8 +8,8 @@ use harness::{attempt, succeed, wait_until};
 use protocol::grpc::v1::{FetchRequest, NewRecord};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, from_earliest, next, run, to, value};
-use crate::console::{Response, ask, call};
+use super::cluster::{Cluster, from_earliest, next, run, to, value};
+use super::console::{Response, ask, call};
 
 pub(crate) fn request(cluster: &Cluster, broker: usize, line: &str, body: &Value) -> Response {
     let body = if body.is_null() {

@@ -6,7 +6,7 @@ use protocol::grpc::v1::{
 };
 use tonic::Code;
 
-use crate::cluster::{Cluster, detail, from_earliest, kafka_code, next, run, to, value};
+use super::cluster::{Cluster, detail, from_earliest, kafka_code, next, run, to, value};
 
 #[test]
 fn a_stream_ends_when_its_topic_is_deleted() {

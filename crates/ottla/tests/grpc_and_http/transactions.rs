@@ -18,7 +18,7 @@ use protocol::grpc::v1::{
 use protocol::{ErrorCode, LOWEST_INTERNAL_VERSION, TopicId};
 use tokio::time::sleep;
 
-use crate::cluster::{Cluster, next, run};
+use super::cluster::{Cluster, next, run};
 use harness::{batch_with, text, topic_name};
 
 /// Repeats a request until it has no retriable error; returns its response.

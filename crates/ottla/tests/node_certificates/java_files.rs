@@ -12,6 +12,7 @@ KafkaServer { org.apache.kafka.common.security.plain.PlainLoginModule required u
 KafkaClient { org.apache.kafka.common.security.plain.PlainLoginModule required username="${user}" password="secret"; };"#;
 
 #[test]
+#[ignore = "needs keytool; the suite `rust-tools` runs it"]
 fn a_node_and_its_commands_read_java_stores_and_a_jaas_file() {
     let dir = tempfile::tempdir().unwrap();
     let keytool = "keytool -noprompt -storepass store-secret -storetype JKS";

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 use protocol::ErrorCode;
 use uuid::Uuid;
 
-use crate::ground::{TIMEOUT_MS, topic};
+use super::ground::{TIMEOUT_MS, topic};
 use harness::{Client, DevNode, text, topic_name};
 
 pub(crate) fn create_topics(node: &DevNode, version: i16) {

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 use protocol::ErrorCode;
 use uuid::Uuid;
 
-use crate::{ADVERTISED, ground::topic, transactions};
+use super::{ADVERTISED, ground::topic, transactions};
 use harness::{DevNode, text, topic_name};
 
 pub(crate) fn metadata(node: &DevNode, version: i16) {

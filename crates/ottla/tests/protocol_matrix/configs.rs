@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 
-use crate::ground::topic;
+use super::ground::topic;
 use harness::{Client, DevNode, text};
 
 const TOPIC: i8 = 2;

@@ -6,7 +6,7 @@ use kafka_protocol::messages::{
 use protocol::ErrorCode;
 use uuid::Uuid;
 
-use crate::{
+use super::{
     ground::{Topic, topic, wait_for},
     groups::{coordinator, group_id},
 };

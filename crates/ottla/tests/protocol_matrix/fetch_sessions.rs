@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 
-use crate::{
+use super::{
     ground::{TIMEOUT_MS, Topic, produce, topic, wait_for},
     offsets::delete_records_request,
     records::fetch_request,

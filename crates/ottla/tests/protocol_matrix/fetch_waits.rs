@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use protocol::ErrorCode;
 
-use crate::{
+use super::{
     configs::set,
     ground::{produce, topic},
     records::fetch_request,

@@ -4,7 +4,7 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
-use crate::{
+use super::{
     ground::topic,
     group_offsets::commit,
     groups::{coordinator, stable},

@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::HeartbeatRequest;
 
-use crate::{
+use super::{
     ground::{produce, topic, wait_for},
     group_administration::rows,
     group_offsets::commit,
@@ -91,7 +91,7 @@ fn markers_and_aborted_records_add_no_time_lag() {
     assert_eq!(commit(&mut client, 9, group, &topic.name, 0).0, 0);
     // The first measurement shows zero seconds for any lag. The lag of a real record shows when the second measurement
     // has run.
-    let other = crate::ground::topic(&node, "beside-before-markers");
+    let other = super::ground::topic(&node, "beside-before-markers");
     produce(&mut client, &other, batch(&[b"v"]));
     assert_eq!(commit(&mut client, 9, group, &other.name, 0).0, 0);
     let seconds = |topic: &str| shown(&node, "ottla_group_lag_seconds", group, topic);

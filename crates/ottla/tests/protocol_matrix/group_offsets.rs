@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 
-use crate::{
+use super::{
     ground::topic,
     groups::{coordinator, group_id},
 };

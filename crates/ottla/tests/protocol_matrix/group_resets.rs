@@ -7,7 +7,7 @@ use kafka_protocol::messages::{HeartbeatRequest, LeaveGroupRequest};
 use protocol::batch::BatchBuilder;
 use serde_json::Value;
 
-use crate::{
+use super::{
     consumer_groups::{LEAVES, Member},
     ground::{Topic, produce, topic},
     group_administration::{refused, rows},

@@ -5,7 +5,7 @@ use kafka_protocol::messages::{
     offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
 };
 
-use crate::{
+use super::{
     ground::topic,
     group_offsets::committed,
     groups::{coordinator, group_id, stable},

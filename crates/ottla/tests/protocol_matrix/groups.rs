@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 
-use crate::ground::wait_for;
+use super::ground::wait_for;
 use harness::{Client, DevNode, text};
 
 const METADATA: &[u8] = b"what the member says";

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 
-use crate::ground::{produce, topic};
+use super::ground::{produce, topic};
 use harness::{Client, DevNode, batch, text, topic_name};
 
 /// Describes the node's only log directory, for one topic or, with `None`, for all.

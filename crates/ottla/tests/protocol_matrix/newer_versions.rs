@@ -1,22 +1,21 @@
-//! The API versions whose messages `protocol::messages` declares, because the codec crate lacks them.
+//! The newest versions of APIs, where they need other cases than the older versions.
 
-use kafka_protocol::messages::{self as codec, add_partitions_to_txn_request as add_partitions};
-use kafka_protocol::protocol::Encodable;
-use protocol::messages::{
-    AddRaftVoterRequest, ApiVersionsRequest, DeleteGroupsRequest, DescribeLogDirsRequest, ListOffsetsRequest,
-    OffsetCommitRequest, OffsetFetchRequest, TxnOffsetCommitRequest, UnregisterControllerRequest,
-    WriteTxnMarkersRequest, add_raft_voter_request, list_offsets_request, offset_commit_request,
-    offset_fetch_request, txn_offset_commit_request, write_txn_markers_request,
+use kafka_protocol::messages::{
+    self as codec, AddRaftVoterRequest, ApiVersionsRequest, DeleteGroupsRequest, DescribeLogDirsRequest,
+    ListOffsetsRequest, OffsetCommitRequest, OffsetFetchRequest, TxnOffsetCommitRequest,
+    UnregisterControllerRequest, WriteTxnMarkersRequest, add_partitions_to_txn_request as add_partitions,
+    add_raft_voter_request, list_offsets_request, offset_commit_request, offset_fetch_request,
+    txn_offset_commit_request, write_txn_markers_request,
 };
 use protocol::{ApiKey, ErrorCode};
 use uuid::Uuid;
 
-use crate::consumer_groups::Member;
-use crate::ground::{TIMEOUT_MS, produce, topic, wait_for};
-use crate::group_offsets::committed;
-use crate::groups::coordinator;
-use crate::transactions::{Writer, stable};
-use crate::{ADVERTISED, Case};
+use super::consumer_groups::Member;
+use super::ground::{TIMEOUT_MS, produce, topic, wait_for};
+use super::group_offsets::committed;
+use super::groups::coordinator;
+use super::transactions::{Writer, stable};
+use super::{ADVERTISED, Case};
 use harness::{Client, DevNode, batch, free_port, text, topic_name};
 
 const NO_SUCH_ID: Uuid = Uuid::from_u128(404);
@@ -51,23 +50,21 @@ fn commit(
     partitions: &[(Uuid, i32)],
 ) -> Vec<ErrorCode> {
     let topics = partitions.iter().map(|&(topic_id, partition_index)| {
-        offset_commit_request::OffsetCommitRequestTopic {
-            topic_id,
-            partitions: vec![offset_commit_request::OffsetCommitRequestPartition {
-                partition_index,
-                committed_offset: 7,
-                committed_leader_epoch: 3,
-                committed_metadata: Some(text("note")),
-            }],
-        }
+        offset_commit_request::OffsetCommitRequestTopic::default()
+            .with_topic_id(topic_id)
+            .with_partitions(vec![
+                offset_commit_request::OffsetCommitRequestPartition::default()
+                    .with_partition_index(partition_index)
+                    .with_committed_offset(7)
+                    .with_committed_leader_epoch(3)
+                    .with_committed_metadata(Some(text("note"))),
+            ])
     });
-    let request = OffsetCommitRequest {
-        group_id: text(group),
-        member_id: text(member.0),
-        generation_id_or_member_epoch: member.1,
-        topics: topics.collect(),
-        ..Default::default()
-    };
+    let request = OffsetCommitRequest::default()
+        .with_group_id(text(group).into())
+        .with_member_id(text(member.0))
+        .with_generation_id_or_member_epoch(member.1)
+        .with_topics(topics.collect());
     let topics = client.call(10, &request).topics;
     let answered = topics
         .iter()
@@ -81,18 +78,18 @@ fn commit(
 
 /// The topic id, offset and error of partition 0 of these topics, or of all topics.
 fn fetch(client: &mut Client, group: &str, ids: Option<&[Uuid]>) -> Vec<(Uuid, i64, ErrorCode)> {
-    let wanted = |&topic_id: &Uuid| offset_fetch_request::OffsetFetchRequestTopics {
-        topic_id,
-        partition_indexes: vec![0],
+    let wanted = |&topic_id: &Uuid| {
+        offset_fetch_request::OffsetFetchRequestTopics::default()
+            .with_topic_id(topic_id)
+            .with_partition_indexes(vec![0])
     };
-    let request = OffsetFetchRequest {
-        groups: vec![offset_fetch_request::OffsetFetchRequestGroup {
-            group_id: text(group),
-            topics: ids.map(|ids| ids.iter().map(wanted).collect()),
-            ..Default::default()
-        }],
-        require_stable: false,
-    };
+    let request = OffsetFetchRequest::default()
+        .with_groups(vec![
+            offset_fetch_request::OffsetFetchRequestGroup::default()
+                .with_group_id(text(group).into())
+                .with_topics(ids.map(|ids| ids.iter().map(wanted).collect())),
+        ])
+        .with_require_stable(false);
     let fetched = client.call(10, &request).groups.remove(0);
     assert_eq!((fetched.group_id.as_str(), fetched.error_code), (group, 0));
     let offsets = fetched.topics.iter().map(|topic| {
@@ -159,22 +156,22 @@ fn offset_fetch(node: &DevNode, _: i16) {
 }
 
 fn commit_in_transaction(writer: &mut Writer, group: &str, member: (&str, i32), topic_id: Uuid) -> ErrorCode {
-    let request = TxnOffsetCommitRequest {
-        transactional_id: writer.id.0.clone(),
-        group_id: text(group),
-        producer_id: writer.producer_id.0,
-        producer_epoch: writer.epoch,
-        member_id: text(member.0),
-        generation_id_or_member_epoch: member.1,
-        group_instance_id: None,
-        topics: vec![txn_offset_commit_request::TxnOffsetCommitRequestTopic {
-            topic_id,
-            partitions: vec![txn_offset_commit_request::TxnOffsetCommitRequestPartition {
-                committed_offset: 8,
-                ..Default::default()
-            }],
-        }],
-    };
+    let request = TxnOffsetCommitRequest::default()
+        .with_transactional_id(writer.id.clone())
+        .with_group_id(text(group).into())
+        .with_producer_id(writer.producer_id)
+        .with_producer_epoch(writer.epoch)
+        .with_member_id(text(member.0))
+        .with_generation_id_or_member_epoch(member.1)
+        .with_group_instance_id(None)
+        .with_topics(vec![
+            txn_offset_commit_request::TxnOffsetCommitRequestTopic::default()
+                .with_topic_id(topic_id)
+                .with_partitions(vec![
+                    txn_offset_commit_request::TxnOffsetCommitRequestPartition::default()
+                        .with_committed_offset(8),
+                ]),
+        ]);
     let topic = writer.client.call(6, &request).topics.remove(0);
     assert_eq!(topic.topic_id, topic_id);
     error(topic.partitions[0].error_code)
@@ -262,18 +259,13 @@ fn api_versions(node: &DevNode, version: i16) {
         (Some(own_cluster), -1, ErrorCode::InvalidRequest),
         (None, own_node, ErrorCode::InvalidRequest),
     ] {
-        let request = ApiVersionsRequest {
-            client_software_name: text("test"),
-            client_software_version: text("1.0"),
-            cluster_id: cluster_id.map(text),
-            node_id,
-        };
-        let mut frame = vec![0, 18, 0, 5, 0, 0, 0, 77, 0xff, 0xff, 0];
-        request.encode(&mut frame, version).unwrap();
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(text("test"))
+            .with_client_software_version(text("1.0"))
+            .with_cluster_id(cluster_id.map(text))
+            .with_node_id(node_id);
         let mut client = node.client();
-        client.send_frame(&frame);
-        // The response has the layout of version 4.
-        let response = client.receive::<codec::ApiVersionsRequest>(4, 77);
+        let response = client.call(version, &request);
         assert_eq!(error(response.error_code), expected, "{request:?}");
         if expected == ErrorCode::RebootstrapRequired {
             client.expect_silent_close("a client that expects another node");
@@ -316,17 +308,15 @@ fn list_offsets(node: &DevNode, version: i16) {
     let mut client = node.client();
     produce(&mut client, &topic, batch(&[b"a"]));
     let mut list = |version, timestamp| {
-        let request = ListOffsetsRequest {
-            replica_id: -1,
-            topics: vec![list_offsets_request::ListOffsetsTopic {
-                name: text(&topic.name),
-                partitions: vec![list_offsets_request::ListOffsetsPartition {
-                    timestamp,
-                    ..Default::default()
-                }],
-            }],
-            ..Default::default()
-        };
+        let request = ListOffsetsRequest::default()
+            .with_replica_id((-1).into())
+            .with_topics(vec![
+                list_offsets_request::ListOffsetsTopic::default()
+                    .with_name(text(&topic.name).into())
+                    .with_partitions(vec![
+                        list_offsets_request::ListOffsetsPartition::default().with_timestamp(timestamp),
+                    ]),
+            ]);
         let found = client
             .call(version, &request)
             .topics
@@ -391,21 +381,18 @@ fn write_markers(node: &DevNode, version: i16) {
     let mut writer = Writer::new(node, 4, &topic.name);
     assert_eq!(writer.write(13, &topic), (0, 0));
     let abort = |producer_epoch| {
-        let marker = write_txn_markers_request::WritableTxnMarker {
-            producer_id: writer.producer_id.0,
-            producer_epoch,
-            transaction_version: 2,
-            topics: vec![write_txn_markers_request::WritableTxnMarkerTopic {
-                name: text(&topic.name),
-                partition_indexes: vec![0],
-            }],
-            ..Default::default()
-        };
+        let marker = write_txn_markers_request::WritableTxnMarker::default()
+            .with_producer_id(writer.producer_id)
+            .with_producer_epoch(producer_epoch)
+            .with_transaction_version(2)
+            .with_topics(vec![
+                write_txn_markers_request::WritableTxnMarkerTopic::default()
+                    .with_name(text(&topic.name).into())
+                    .with_partition_indexes(vec![0]),
+            ]);
         let response = node.client().call(
             version,
-            &WriteTxnMarkersRequest {
-                markers: vec![marker],
-            },
+            &WriteTxnMarkersRequest::default().with_markers(vec![marker]),
         );
         error(response.markers[0].topics[0].partitions[0].error_code)
     };
@@ -418,7 +405,7 @@ fn write_markers(node: &DevNode, version: i16) {
 fn describe_log_dirs(node: &DevNode, version: i16) {
     let response = node
         .client()
-        .call(version, &DescribeLogDirsRequest { topics: None });
+        .call(version, &DescribeLogDirsRequest::default().with_topics(None));
     let directory = &response.results[0];
     assert_eq!(
         (response.error_code, directory.error_code, directory.is_cordoned),
@@ -435,9 +422,7 @@ fn delete_groups(node: &DevNode, version: i16) {
         commit(&mut client, group, ("", -1), &[(id, 0)]),
         [ErrorCode::None]
     );
-    let request = DeleteGroupsRequest {
-        groups_names: vec![text(group)],
-    };
+    let request = DeleteGroupsRequest::default().with_groups_names(vec![text(group).into()]);
     for expected in [ErrorCode::None, ErrorCode::GroupIdNotFound] {
         let result = client.call(version, &request).results.remove(0);
         assert_eq!(
@@ -448,16 +433,15 @@ fn delete_groups(node: &DevNode, version: i16) {
 }
 
 fn add_raft_voter(node: &DevNode, version: i16) {
-    let request = AddRaftVoterRequest {
-        cluster_id: Some(text("another")),
-        voter_id: 77,
-        listeners: vec![add_raft_voter_request::Listener {
-            name: text("CONTROLLER"),
-            host: text("127.0.0.1"),
-            port: free_port(),
-        }],
-        ..Default::default()
-    };
+    let request = AddRaftVoterRequest::default()
+        .with_cluster_id(Some(text("another")))
+        .with_voter_id(77)
+        .with_listeners(vec![
+            add_raft_voter_request::Listener::default()
+                .with_name(text("CONTROLLER"))
+                .with_host(text("127.0.0.1"))
+                .with_port(free_port()),
+        ]);
     assert_eq!(
         error(node.client().call(version, &request).error_code),
         ErrorCode::InconsistentClusterId
@@ -474,7 +458,10 @@ fn unregister_controller(node: &DevNode, version: i16) {
         (77, ErrorCode::ControllerIdNotRegistered),
         (active, ErrorCode::InvalidRequest),
     ] {
-        let response = client.call(version, &UnregisterControllerRequest { controller_id });
+        let response = client.call(
+            version,
+            &UnregisterControllerRequest::default().with_controller_id(controller_id),
+        );
         assert_eq!(error(response.error_code), expected, "{response:?}");
     }
 }

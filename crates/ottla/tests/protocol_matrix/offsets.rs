@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 };
 use protocol::{ErrorCode, batch::BatchBuilder};
 
-use crate::ground::{TIMEOUT_MS, Topic, produce, topic};
+use super::ground::{TIMEOUT_MS, Topic, produce, topic};
 use harness::{Client, DevNode, batch, batch_with, topic_name};
 
 const EARLY: i64 = 1_700_000_000_000;

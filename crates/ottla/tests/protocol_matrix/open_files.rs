@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
     produce_request::{PartitionProduceData, TopicProduceData},
 };
 
-use crate::ground::{TIMEOUT_MS, wait_for};
+use super::ground::{TIMEOUT_MS, wait_for};
 use harness::{Client, Cluster, batch, http_get, records_of, server_node::ottla, topic_name};
 
 const DESCRIPTORS: usize = 256;

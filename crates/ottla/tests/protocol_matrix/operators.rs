@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 };
 use protocol::ErrorCode;
 
-use crate::ground::topic;
+use super::ground::topic;
 use harness::{DevNode, free_port, text, topic_name};
 
 pub(crate) fn describe_acls(node: &DevNode, version: i16) {

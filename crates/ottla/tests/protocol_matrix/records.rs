@@ -12,7 +12,7 @@ use protocol::{
 };
 use uuid::Uuid;
 
-use crate::{
+use super::{
     ground::{Topic, only_partition, produce as produce_batch, produce_request, topic},
     transactions,
 };
@@ -247,7 +247,7 @@ pub(crate) fn fetch(node: &DevNode, version: i16) {
     assert_eq!(refused.records.as_deref(), Some(&[][..]));
 
     if version >= 7 {
-        crate::fetch_sessions::lifecycle(node, version);
+        super::fetch_sessions::lifecycle(node, version);
         let unknown = fetch_request(version, &topic, 0)
             .with_session_id(77)
             .with_session_epoch(3);

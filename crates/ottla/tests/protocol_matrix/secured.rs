@@ -8,8 +8,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::Request;
 use protocol::{ApiKey, ErrorCode};
 
-use crate::several_nodes::{alter_config, create_topic};
-use crate::versions;
+use super::several_nodes::{alter_config, create_topic};
+use super::versions;
 
 const BROKER: i32 = 1;
 const CONTROLLER: i32 = 101;
@@ -168,7 +168,7 @@ fn every_version_of_logins_acls_and_tokens_succeeds() {
 /// Sends an empty request, and returns its API key once a response has come.
 fn ask<R: Request + Default>(client: &mut Client) -> i16 {
     client.call(
-        *versions(ApiKey::from_code(R::KEY).unwrap()).start(),
+        *versions(ApiKey::try_from(R::KEY).unwrap()).start(),
         &R::default(),
     );
     R::KEY
@@ -206,7 +206,7 @@ fn a_controller_answers_every_api_that_it_advertises_and_no_other() {
         ask::<m::SaslAuthenticateRequest>,
         ask::<m::UnregisterBrokerRequest>,
         ask::<m::UpdateFeaturesRequest>,
-        ask::<protocol::messages::UnregisterControllerRequest>,
+        ask::<m::UnregisterControllerRequest>,
     ];
     let mut answered: Vec<_> = cases.iter().map(|case| case(&mut admin)).collect();
     answered.push(ApiKey::SaslHandshake as i16);
@@ -299,7 +299,7 @@ fn denials_are_reported_where_kafka_reports_them() {
     }
     create_topic(&mut admin, "t", &[BROKER]);
     assert_eq!(
-        alice.call(2, &crate::several_nodes::election("t")).error_code,
+        alice.call(2, &super::several_nodes::election("t")).error_code,
         DENIED
     );
 

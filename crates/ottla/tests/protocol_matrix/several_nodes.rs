@@ -2,21 +2,19 @@
 
 use harness::kafka_requests::{self, Producer, TOPIC};
 use harness::{Client, Cluster, batch, free_port, text, topic_name, wait_until};
-use kafka_protocol::messages::{
-    self as m,
-    alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
-    create_topics_request::{CreatableReplicaAssignment, CreatableTopic},
-    fetch_request::{FetchPartition, FetchTopic},
-    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
-    list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+use kafka_protocol::messages::add_raft_voter_request::Listener;
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
 };
-use protocol::messages::{
-    AddRaftVoterRequest, UnregisterControllerRequest, add_raft_voter_request::Listener,
-};
+use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{self as m, AddRaftVoterRequest, UnregisterControllerRequest};
 use protocol::{ApiKey, ErrorCode};
 
-use crate::ground::TIMEOUT_MS;
-use crate::versions;
+use super::ground::TIMEOUT_MS;
+use super::versions;
 
 const BROKER: i8 = 4;
 
@@ -282,18 +280,17 @@ fn features_and_voters_change_through_a_controller_listener() {
         cluster.set_on(voter_id, "controller.quorum.bootstrap.servers", Some(&first));
         cluster.format(voter_id, &["--no-initial-controllers"]);
         cluster.start(&[voter_id]);
-        let listeners = vec![Listener {
-            name: text("CONTROLLER"),
-            host: text("127.0.0.1"),
-            port: cluster.port(voter_id),
-        }];
-        let request = AddRaftVoterRequest {
-            cluster_id: None,
-            timeout_ms: TIMEOUT_MS,
-            voter_id,
-            listeners,
-            ..Default::default()
-        };
+        let listeners = vec![
+            Listener::default()
+                .with_name(text("CONTROLLER"))
+                .with_host(text("127.0.0.1"))
+                .with_port(cluster.port(voter_id)),
+        ];
+        let request = AddRaftVoterRequest::default()
+            .with_cluster_id(None)
+            .with_timeout_ms(TIMEOUT_MS)
+            .with_voter_id(voter_id)
+            .with_listeners(listeners);
         let response = client.call(version, &request);
         assert_eq!(response.error_code, 0, "{response:?}");
     }
@@ -321,9 +318,7 @@ fn features_and_voters_change_through_a_controller_listener() {
     let active = client.call(1, &controllers).controller_id.0;
     let response = Client::connect(cluster.address(active)).call(
         0,
-        &UnregisterControllerRequest {
-            controller_id: standbys[1],
-        },
+        &UnregisterControllerRequest::default().with_controller_id(standbys[1]),
     );
     assert_eq!(response.error_code, 0, "{response:?}");
 }
@@ -339,7 +334,7 @@ fn cordoned_directories_get_no_new_replicas() {
     let mut client = Client::connect(cluster.address(1));
     let directories = |client: &mut Client| -> Vec<_> {
         let described = client
-            .call(5, &protocol::messages::DescribeLogDirsRequest { topics: None })
+            .call(5, &m::DescribeLogDirsRequest::default().with_topics(None))
             .results;
         described
             .iter()

@@ -4,20 +4,19 @@ use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
 use kafka_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
-use kafka_protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupDescribeRequest,
-    ShareGroupHeartbeatRequest,
-};
-use protocol::ErrorCode;
-use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use protocol::messages::share_acknowledge_request::{
+use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
-use protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
-use protocol::messages::{DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest, ShareFetchRequest};
+use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
+    ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
+};
+use protocol::ErrorCode;
 
-use crate::ground::{Topic, produce, topic, wait_for};
-use crate::groups::{coordinator, group_id};
+use super::ground::{Topic, produce, topic, wait_for};
+use super::groups::{coordinator, group_id};
 use harness::{Client, DevNode, batch, records_of, text, topic_name};
 
 const MEMBER: &str = "member";
@@ -55,13 +54,17 @@ impl Queue {
 
     /// The start offset and lag of each partition.
     fn offsets(&mut self, version: i16) -> Vec<(i64, i64)> {
-        let groups = vec![DescribeShareGroupOffsetsRequestGroup {
-            group_id: text(&self.topic.name),
-            topics: None,
-        }];
+        let groups = vec![
+            DescribeShareGroupOffsetsRequestGroup::default()
+                .with_group_id(text(&self.topic.name).into())
+                .with_topics(None),
+        ];
         let group = self
             .client
-            .call(version, &DescribeShareGroupOffsetsRequest { groups })
+            .call(
+                version,
+                &DescribeShareGroupOffsetsRequest::default().with_groups(groups),
+            )
             .groups
             .remove(0);
         assert_eq!(group.error_code, 0);
@@ -87,19 +90,18 @@ impl Queue {
 
     /// Opens a share session, and acquires both records.
     fn acquire(&mut self, version: i16) {
-        let request = ShareFetchRequest {
-            group_id: Some(text(&self.topic.name)),
-            member_id: Some(text(MEMBER)),
-            max_wait_ms: 30_000,
-            min_bytes: 1,
-            max_records: 10,
-            batch_size: 10,
-            topics: vec![FetchTopic {
-                topic_id: self.topic.id,
-                partitions: vec![FetchPartition::default()],
-            }],
-            ..Default::default()
-        };
+        let request = ShareFetchRequest::default()
+            .with_group_id(Some(text(&self.topic.name).into()))
+            .with_member_id(Some(text(MEMBER)))
+            .with_max_wait_ms(30_000)
+            .with_min_bytes(1)
+            .with_max_records(10)
+            .with_batch_size(10)
+            .with_topics(vec![
+                FetchTopic::default()
+                    .with_topic_id(self.topic.id)
+                    .with_partitions(vec![FetchPartition::default()]),
+            ]);
         let response = self.client.call(version, &request);
         assert_eq!(response.error_code, 0, "{response:?}");
         let partition = &response.responses[0].partitions[0];
@@ -108,7 +110,11 @@ impl Queue {
             .map(|range| (range.first_offset, range.last_offset, range.delivery_count))
             .collect();
         assert_eq!((partition.error_code, acquired), (0, vec![(0, 1, 1)]));
-        assert_eq!(records_of(&partition.records).len(), 1, "one batch");
+        assert_eq!(
+            records_of(partition.records.as_ref().unwrap()).len(),
+            1,
+            "one batch"
+        );
     }
 }
 
@@ -132,23 +138,24 @@ pub(crate) fn fetch(node: &DevNode, version: i16) {
 pub(crate) fn acknowledge(node: &DevNode, version: i16) {
     let mut queue = Queue::new(node, &format!("share-acknowledge-{version}"));
     queue.acquire(2);
-    let request = ShareAcknowledgeRequest {
-        group_id: Some(text(&queue.topic.name)),
-        member_id: Some(text(MEMBER)),
-        share_session_epoch: 1,
-        is_renew_ack: false,
-        topics: vec![AcknowledgeTopic {
-            topic_id: queue.topic.id,
-            partitions: vec![AcknowledgePartition {
-                partition_index: 0,
-                acknowledgement_batches: vec![AcknowledgementBatch {
-                    first_offset: 0,
-                    last_offset: 0,
-                    acknowledge_types: vec![ACCEPT],
-                }],
-            }],
-        }],
-    };
+    let request = ShareAcknowledgeRequest::default()
+        .with_group_id(Some(text(&queue.topic.name).into()))
+        .with_member_id(Some(text(MEMBER)))
+        .with_share_session_epoch(1)
+        .with_topics(vec![
+            AcknowledgeTopic::default()
+                .with_topic_id(queue.topic.id)
+                .with_partitions(vec![
+                    AcknowledgePartition::default()
+                        .with_partition_index(0)
+                        .with_acknowledgement_batches(vec![
+                            AcknowledgementBatch::default()
+                                .with_first_offset(0)
+                                .with_last_offset(0)
+                                .with_acknowledge_types(vec![ACCEPT]),
+                        ]),
+                ]),
+        ]);
     let response = queue.client.call(version, &request);
     assert_eq!(
         (

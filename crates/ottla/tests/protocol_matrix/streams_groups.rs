@@ -2,19 +2,16 @@
 //! described. The client's ACLs apply to the topology's topics.
 
 use harness::{Client, DevNode, text};
-use kafka_protocol::messages::{CreateAclsRequest, create_acls_request::AclCreation};
-use protocol::ErrorCode;
-use protocol::messages::{
-    streams_group_describe_request::StreamsGroupDescribeRequest,
-    streams_group_describe_response::DescribedGroup,
-    streams_group_heartbeat_request::{
-        KeyValue, StreamsGroupHeartbeatRequest, Subtopology, TopicInfo, Topology,
-    },
-    streams_group_heartbeat_response::StreamsGroupHeartbeatResponse,
-    streams_group_topology_description_update_request::StreamsGroupTopologyDescriptionUpdateRequest,
+use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::streams_group_describe_response::DescribedGroup;
+use kafka_protocol::messages::streams_group_heartbeat_request::{KeyValue, Subtopology, TopicInfo, Topology};
+use kafka_protocol::messages::{
+    CreateAclsRequest, StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest,
+    StreamsGroupHeartbeatResponse, StreamsGroupTopologyDescriptionUpdateRequest,
 };
+use protocol::ErrorCode;
 
-use crate::{
+use super::{
     ground::{topic, wait_for},
     groups::coordinator,
 };
@@ -42,33 +39,31 @@ impl Member {
 
     /// Joins or rejoins.
     fn join(&mut self) -> StreamsGroupHeartbeatResponse {
-        let changelog = TopicInfo {
-            name: text(&format!("{}-changelog", self.group)),
-            topic_configs: vec![KeyValue {
-                key: text(self.retention_key),
-                value: text("-1"),
-            }],
-            ..TopicInfo::default()
-        };
-        let subtopologies = vec![Subtopology {
-            subtopology_id: text("0"),
-            source_topics: vec![text(&self.group)],
-            state_changelog_topics: vec![changelog],
-            ..Subtopology::default()
-        }];
-        let request = StreamsGroupHeartbeatRequest {
-            group_id: text(&self.group),
-            member_id: text("member"),
-            rebalance_timeout_ms: 30_000,
-            topology: Some(Topology {
-                epoch: 0,
-                subtopologies,
-            }),
-            active_tasks: Some(Vec::new()),
-            standby_tasks: Some(Vec::new()),
-            warmup_tasks: Some(Vec::new()),
-            ..StreamsGroupHeartbeatRequest::default()
-        };
+        let changelog = TopicInfo::default()
+            .with_name(text(&format!("{}-changelog", self.group)).into())
+            .with_topic_configs(vec![
+                KeyValue::default()
+                    .with_key(text(self.retention_key))
+                    .with_value(text("-1")),
+            ]);
+        let subtopologies = vec![
+            Subtopology::default()
+                .with_subtopology_id(text("0"))
+                .with_source_topics(vec![text(&self.group).into()])
+                .with_state_changelog_topics(vec![changelog]),
+        ];
+        let request = StreamsGroupHeartbeatRequest::default()
+            .with_group_id(text(&self.group).into())
+            .with_member_id(text("member"))
+            .with_rebalance_timeout_ms(30_000)
+            .with_topology(Some(
+                Topology::default()
+                    .with_epoch(0)
+                    .with_subtopologies(subtopologies),
+            ))
+            .with_active_tasks(Some(Vec::new()))
+            .with_standby_tasks(Some(Vec::new()))
+            .with_warmup_tasks(Some(Vec::new()));
         self.client.call(self.version, &request)
     }
 
@@ -82,11 +77,10 @@ impl Member {
     }
 
     fn describe(&mut self) -> DescribedGroup {
-        let request = StreamsGroupDescribeRequest {
-            group_ids: vec![text(&self.group); 2],
-            include_authorized_operations: true,
-            include_topology_description: true,
-        };
+        let request = StreamsGroupDescribeRequest::default()
+            .with_group_ids(vec![text(&self.group).into(); 2])
+            .with_include_authorized_operations(true)
+            .with_include_topology_description(self.version >= 1);
         let mut groups = self.client.call(self.version, &request).groups;
         assert_eq!(groups.len(), 1, "a repeated group is described once");
         groups.remove(0)
@@ -125,11 +119,9 @@ pub(crate) fn describe(node: &DevNode, version: i16) {
 }
 
 pub(crate) fn topology_description_update(node: &DevNode, version: i16) {
-    let request = StreamsGroupTopologyDescriptionUpdateRequest {
-        group_id: text("streams-description"),
-        member_id: text("member"),
-        ..StreamsGroupTopologyDescriptionUpdateRequest::default()
-    };
+    let request = StreamsGroupTopologyDescriptionUpdateRequest::default()
+        .with_group_id(text("streams-description").into())
+        .with_member_id(text("member"));
     assert_eq!(
         node.client().call(version, &request).error_code,
         ErrorCode::UnsupportedVersion.code()

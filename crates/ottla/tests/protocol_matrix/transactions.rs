@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
 
-use crate::{
+use super::{
     ground::{Topic, only_partition, produce_request, topic, wait_for},
     group_offsets::committed,
     groups::{coordinator, group_id},

@@ -9,7 +9,7 @@ use protocol::grpc::v1::{
 };
 use serde_json::Value;
 
-use crate::{
+use super::{
     ground::{topic, wait_for},
     transactions::{FIRST_PROTOCOL, Writer},
 };

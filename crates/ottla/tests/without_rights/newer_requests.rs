@@ -6,19 +6,9 @@ use protocol::ErrorCode::{
     ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed,
     TransactionalIdAuthorizationFailed,
 };
-use protocol::messages as declared;
 
-use crate::requests::Answered;
+use super::requests::Answered;
 use harness::{frame, text};
-
-/// Builds a declared request or one of its parts, with defaults for the other fields.
-macro_rules! new {
-    ($($path:ident)::+ { $($field:ident: $value:expr),* }) => {{
-        #[allow(clippy::needless_update, reason = "some structs have no other fields")]
-        let value = declared::$($path)::+ { $($field: $value,)* ..Default::default() };
-        value
-    }};
-}
 
 /// The request and its expected response, if this file has them.
 pub(crate) fn about(key: ApiKey, version: i16, name: &str) -> Option<(bytes::Bytes, Answered)> {
@@ -31,63 +21,59 @@ pub(crate) fn about(key: ApiKey, version: i16, name: &str) -> Option<(bytes::Byt
     let group = codec::GroupId(name.clone());
     let request = match (key, version) {
         (ApiKey::ListOffsets, 11) => {
-            let partition = new!(list_offsets_request::ListOffsetsPartition { timestamp: -1 });
-            let topic = new!(list_offsets_request::ListOffsetsTopic {
-                name: group.0,
-                partitions: vec![partition]
-            });
-            framed!(new!(ListOffsetsRequest { topics: vec![topic] }))
+            let partition = codec::list_offsets_request::ListOffsetsPartition::default().with_timestamp(-1);
+            let topic = codec::list_offsets_request::ListOffsetsTopic::default()
+                .with_name(name.into())
+                .with_partitions(vec![partition]);
+            framed!(codec::ListOffsetsRequest::default().with_topics(vec![topic]))
         }
         (ApiKey::OffsetCommit, 10) => {
-            let partition = new!(offset_commit_request::OffsetCommitRequestPartition {});
-            let topic = new!(offset_commit_request::OffsetCommitRequestTopic {
-                partitions: vec![partition]
-            });
-            framed!(new!(OffsetCommitRequest {
-                group_id: name,
-                topics: vec![topic]
-            }))
+            let partition = codec::offset_commit_request::OffsetCommitRequestPartition::default();
+            let topic = codec::offset_commit_request::OffsetCommitRequestTopic::default()
+                .with_partitions(vec![partition]);
+            framed!(
+                codec::OffsetCommitRequest::default()
+                    .with_group_id(group)
+                    .with_topics(vec![topic])
+            )
         }
         (ApiKey::OffsetFetch, 10) => {
-            let group = new!(offset_fetch_request::OffsetFetchRequestGroup {
-                group_id: name,
-                topics: None
-            });
-            framed!(new!(OffsetFetchRequest { groups: vec![group] }))
+            let group = codec::offset_fetch_request::OffsetFetchRequestGroup::default()
+                .with_group_id(group)
+                .with_topics(None);
+            framed!(codec::OffsetFetchRequest::default().with_groups(vec![group]))
         }
         (ApiKey::TxnOffsetCommit, 6) => {
-            let partition = new!(txn_offset_commit_request::TxnOffsetCommitRequestPartition {});
-            let topic = new!(txn_offset_commit_request::TxnOffsetCommitRequestTopic {
-                partitions: vec![partition]
-            });
-            framed!(new!(TxnOffsetCommitRequest {
-                transactional_id: name.clone(),
-                group_id: name,
-                topics: vec![topic]
-            }))
+            let partition = codec::txn_offset_commit_request::TxnOffsetCommitRequestPartition::default();
+            let topic = codec::txn_offset_commit_request::TxnOffsetCommitRequestTopic::default()
+                .with_partitions(vec![partition]);
+            framed!(
+                codec::TxnOffsetCommitRequest::default()
+                    .with_transactional_id(name.into())
+                    .with_group_id(group)
+                    .with_topics(vec![topic])
+            )
         }
         (ApiKey::AddPartitionsToTxn, 4..) => framed!(codec::AddPartitionsToTxnRequest::default()),
         (ApiKey::WriteTxnMarkers, 2) => {
-            let topic = new!(write_txn_markers_request::WritableTxnMarkerTopic {
-                name: group.0,
-                partition_indexes: vec![0]
-            });
-            let marker = new!(write_txn_markers_request::WritableTxnMarker { topics: vec![topic] });
-            framed!(new!(WriteTxnMarkersRequest {
-                markers: vec![marker]
-            }))
+            let topic = codec::write_txn_markers_request::WritableTxnMarkerTopic::default()
+                .with_name(name.into())
+                .with_partition_indexes(vec![0]);
+            let marker =
+                codec::write_txn_markers_request::WritableTxnMarker::default().with_topics(vec![topic]);
+            framed!(codec::WriteTxnMarkersRequest::default().with_markers(vec![marker]))
         }
-        (ApiKey::DescribeLogDirs, 5) => framed!(new!(DescribeLogDirsRequest { topics: None })),
-        (ApiKey::DeleteGroups, 3) => framed!(new!(DeleteGroupsRequest {
-            groups_names: vec![name]
-        })),
+        (ApiKey::DescribeLogDirs, 5) => framed!(codec::DescribeLogDirsRequest::default().with_topics(None)),
+        (ApiKey::DeleteGroups, 3) => {
+            framed!(codec::DeleteGroupsRequest::default().with_groups_names(vec![group]))
+        }
         (ApiKey::AddRaftVoter, 1) => {
-            let listener = new!(add_raft_voter_request::Listener {});
-            framed!(new!(AddRaftVoterRequest {
-                listeners: vec![listener]
-            }))
+            let listener = codec::add_raft_voter_request::Listener::default();
+            framed!(codec::AddRaftVoterRequest::default().with_listeners(vec![listener]))
         }
-        (ApiKey::UnregisterController, _) => framed!(new!(UnregisterControllerRequest { controller_id: 9 })),
+        (ApiKey::UnregisterController, _) => {
+            framed!(codec::UnregisterControllerRequest::default().with_controller_id(9))
+        }
         (ApiKey::ShareGroupHeartbeat, _) => {
             framed!(
                 codec::ShareGroupHeartbeatRequest::default()
@@ -98,24 +84,23 @@ pub(crate) fn about(key: ApiKey, version: i16, name: &str) -> Option<(bytes::Byt
         (ApiKey::ShareGroupDescribe, _) => {
             framed!(codec::ShareGroupDescribeRequest::default().with_group_ids(vec![group]))
         }
-        (ApiKey::ShareFetch, _) => framed!(new!(ShareFetchRequest {
-            group_id: Some(name),
-            member_id: Some(member)
-        })),
+        (ApiKey::ShareFetch, _) => framed!(
+            codec::ShareFetchRequest::default()
+                .with_group_id(Some(group))
+                .with_member_id(Some(member))
+        ),
         (ApiKey::ShareAcknowledge, _) => {
-            framed!(new!(ShareAcknowledgeRequest {
-                group_id: Some(name),
-                member_id: Some(member),
-                share_session_epoch: 1
-            }))
+            framed!(
+                codec::ShareAcknowledgeRequest::default()
+                    .with_group_id(Some(group))
+                    .with_member_id(Some(member))
+                    .with_share_session_epoch(1)
+            )
         }
         (ApiKey::DescribeShareGroupOffsets, _) => {
-            use declared::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup as Group;
-            let groups = vec![Group {
-                group_id: name,
-                topics: None,
-            }];
-            framed!(declared::DescribeShareGroupOffsetsRequest { groups })
+            use codec::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup as Group;
+            let groups = vec![Group::default().with_group_id(group).with_topics(None)];
+            framed!(codec::DescribeShareGroupOffsetsRequest::default().with_groups(groups))
         }
         (ApiKey::AlterShareGroupOffsets, _) => {
             framed!(codec::AlterShareGroupOffsetsRequest::default().with_group_id(group))
@@ -123,18 +108,20 @@ pub(crate) fn about(key: ApiKey, version: i16, name: &str) -> Option<(bytes::Byt
         (ApiKey::DeleteShareGroupOffsets, _) => {
             framed!(codec::DeleteShareGroupOffsetsRequest::default().with_group_id(group))
         }
-        (ApiKey::StreamsGroupHeartbeat, _) => framed!(new!(StreamsGroupHeartbeatRequest {
-            group_id: name,
-            member_id: member
-        })),
-        (ApiKey::StreamsGroupDescribe, _) => framed!(new!(StreamsGroupDescribeRequest {
-            group_ids: vec![name]
-        })),
+        (ApiKey::StreamsGroupHeartbeat, _) => framed!(
+            codec::StreamsGroupHeartbeatRequest::default()
+                .with_group_id(group)
+                .with_member_id(member)
+        ),
+        (ApiKey::StreamsGroupDescribe, _) => {
+            framed!(codec::StreamsGroupDescribeRequest::default().with_group_ids(vec![group]))
+        }
         (ApiKey::StreamsGroupTopologyDescriptionUpdate, _) => {
-            framed!(new!(StreamsGroupTopologyDescriptionUpdateRequest {
-                group_id: name,
-                member_id: member
-            }))
+            framed!(
+                codec::StreamsGroupTopologyDescriptionUpdateRequest::default()
+                    .with_group_id(group)
+                    .with_member_id(member)
+            )
         }
         _ => return None,
     };

@@ -38,7 +38,7 @@ fn group(name: &str) -> GroupId {
 /// The request and its expected response. `None` if the API needs no permission, or if this version refers to resources
 /// only by id.
 pub(crate) fn about(key: ApiKey, version: i16, name: &str) -> Option<(Bytes, Answered)> {
-    if let Some(requested) = crate::newer_requests::about(key, version, name) {
+    if let Some(requested) = super::newer_requests::about(key, version, name) {
         return Some(requested);
     }
     let requested = match key {

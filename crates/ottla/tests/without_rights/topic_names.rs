@@ -22,7 +22,7 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
-use crate::{
+use super::{
     ALL, ALLOW, AUTHORIZER, GROUP, LITERAL, OPEN_AT_FIRST, STRANGER, TRANSACTIONAL_ID, close,
     make_what_exists,
 };

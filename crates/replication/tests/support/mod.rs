@@ -1,8 +1,7 @@
 //! Brokers without a network: replica managers on temporary directories, a controller that accepts every request, and
 //! direct calls in place of the replication streams.
 
-// Each test file uses its own part of this module.
-#![allow(dead_code)]
+#![allow(dead_code, reason = "the coordinator's tests use only a part of this module")]
 
 use std::path::PathBuf;
 use std::sync::Arc;

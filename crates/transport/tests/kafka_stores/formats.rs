@@ -4,7 +4,7 @@ use security::Secret;
 use security::tls::{KeyStore, StorePasswords};
 use transport::{CertificateStoreError, ReloadOutcome, ServerTls, StoreContents, TlsError, key_store_as_pem};
 
-use crate::support::{CA, LOCALHOST, PASSWORD, Pki, handshake};
+use super::support::{CA, LOCALHOST, PASSWORD, Pki, handshake};
 
 /// Makes keytool encrypt as Java 8 and 11 do, with fewer rounds.
 const JAVA_8: &str = "-J-Dkeystore.pkcs12.certProtectionAlgorithm=PBEWithSHA1AndRC2_40 -J-Dkeystore.pkcs12.certPbeIterationCount=9 \
@@ -32,6 +32,7 @@ fn store_problem(pki: &Pki, keys: &str, passwords: [Option<&str>; 3]) -> Option<
 }
 
 #[tokio::test]
+#[ignore = "needs keytool; the suite `rust-tools` runs it"]
 async fn keytool_stores_serve_as_key_store_and_trust_store() {
     let pki = Pki::new();
     // Java omits the public key from an EC private key.

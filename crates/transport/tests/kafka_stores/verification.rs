@@ -9,7 +9,7 @@ use security::tls::{NodeTlsSettings, PlaintextToTlsMigrationStage, TlsVersion};
 use tokio::io::AsyncWriteExt;
 use transport::{ClientTls, ServerTls};
 
-use crate::support::{CA, LOCALHOST, Pki, handshake};
+use super::support::{CA, LOCALHOST, Pki, handshake};
 
 /// Whether a server that trusts `trust` accepts a client that sends exactly the certificates in `chain` and signs with `key`.
 /// TLS 1.2 and 1.3 must agree.
@@ -174,12 +174,6 @@ async fn a_pinned_certificate_is_trusted_and_can_issue_only_if_it_is_a_ca() {
             may_issue
         );
     }
-    // keytool's self-signed certificates have no basic constraints either, and Java only pins them.
-    pki.issue("pinned", "pinned", "subjectKeyIdentifier=hash");
-    pki.issue("child", "pinned", LOCALHOST);
-    pki.keytool("-keystore pinned.jks -storetype JKS -importcert -file pinned.crt");
-    assert!(accepts(&pki, "pinned.jks", "pinned.crt", "pinned.key").await);
-    assert!(!accepts(&pki, "pinned.jks", "child.crt", "child.key").await);
     pki.issue_expired("pinned", "pinned", CA);
     assert!(!accepts(&pki, "pinned.crt", "pinned.crt", "pinned.key").await);
     pki.issue("localhost", "localhost", CA);
@@ -191,6 +185,18 @@ async fn a_pinned_certificate_is_trusted_and_can_issue_only_if_it_is_a_ca() {
     )
     .await
     .unwrap();
+}
+
+#[tokio::test]
+#[ignore = "needs keytool; the suite `rust-tools` runs it"]
+async fn a_certificate_without_basic_constraints_in_a_java_trust_store_is_only_pinned() {
+    let pki = Pki::new();
+    // keytool's self-signed certificates have no basic constraints, and Java only pins them.
+    pki.issue("pinned", "pinned", "subjectKeyIdentifier=hash");
+    pki.issue("child", "pinned", LOCALHOST);
+    pki.keytool("-keystore pinned.jks -storetype JKS -importcert -file pinned.crt");
+    assert!(accepts(&pki, "pinned.jks", "pinned.crt", "pinned.key").await);
+    assert!(!accepts(&pki, "pinned.jks", "child.crt", "child.key").await);
 }
 
 #[tokio::test]

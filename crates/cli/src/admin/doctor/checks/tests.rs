@@ -735,7 +735,7 @@ fn a_shared_rack_is_reported_once() {
     };
     let stuck = StuckReplica {
         topic: "orders".to_owned(),
-        why: controller::decisions::ReassignmentObstacle::SharedRackBalancingOff.to_string(),
+        why: "two replicas share a rack, and balancing is off".to_owned(),
         ..Default::default()
     };
     assert_eq!(checks(Vec::new()), [CheckKind::Rack]);

@@ -1,8 +1,6 @@
 //! The client commands. This file checks that `ottla consume --group` commits exactly the printed records, and
 //! leaves the group on a signal.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
 mod apply;
 mod everyday_commands;
 mod handover;

@@ -1,8 +1,5 @@
 //! Brokers on a network: each serves its internal port on loopback and fetches from the others'.
 
-// Each test file uses its own part of this module.
-#![allow(dead_code)]
-
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,8 +2,6 @@
 //! leader failures, and rejections carry Kafka's error codes. Also tests the requests that brokers forward for Kafka
 //! clients, group administration, the console's calls and the schema registry.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
 mod calls;
 mod cluster;
 mod console;

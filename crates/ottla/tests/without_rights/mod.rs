@@ -4,8 +4,6 @@
 //! With `OTTLA_JUDGE=host:port`, the requests go to a running Apache Kafka with the same two settings, to confirm that
 //! the expected responses are Kafka's (`tests/clients/test_security_rights.py`).
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
 mod newer_requests;
 mod requests;
 mod topic_names;

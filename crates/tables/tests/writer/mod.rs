@@ -1,7 +1,5 @@
 //! The writers of tables in simulated time. `sleep` only advances that time.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 mod world;
 
 use std::sync::Arc;

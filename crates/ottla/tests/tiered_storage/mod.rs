@@ -1,7 +1,5 @@
 //! Tiered storage on clusters of real processes. The store is a folder, except in `s3`.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 mod compaction;
 mod deletion;
 mod faults;

@@ -1,8 +1,6 @@
 //! Tests `ottla doctor` against real processes. Each test causes a problem and checks the reported text. Only nodes of
 //! an earlier release are mocks.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
 mod addresses;
 mod cluster;
 mod command_line;

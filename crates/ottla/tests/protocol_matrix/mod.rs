@@ -2,8 +2,6 @@
 //! decoded in that version and checked. An API without a test case fails. The APIs that cannot succeed on one open
 //! node also have cases in `secured` and `several_nodes`.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
-
 mod access;
 mod admin;
 mod cluster;
@@ -11,7 +9,7 @@ mod configs;
 mod consumer_groups;
 mod fetch_sessions;
 mod fetch_waits;
-mod ground;
+pub(crate) mod ground;
 mod group_administration;
 mod group_lag;
 mod group_offsets;
@@ -217,7 +215,7 @@ fn every_advertised_version_is_served() {
         .iter()
         .map(|api| {
             (
-                ApiKey::from_code(api.api_key).unwrap(),
+                ApiKey::try_from(api.api_key).unwrap(),
                 api.min_version,
                 api.max_version,
             )

@@ -1,9 +1,7 @@
 //! Sends invalid input to the real binary over real sockets. After each case the process must be alive, its memory must
 //! be bounded, and a healthy client that produces and consumes throughout must be unaffected.
 //!
-//! `cargo test -p ottla --test bad_input -- --nocapture` prints the response to each case.
-
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
+//! `cargo test -p ottla --test integration bad_input -- --nocapture` prints the response to each case.
 
 mod batches;
 mod bombs;
@@ -12,8 +10,6 @@ mod connections;
 mod fixture;
 mod floods;
 mod framing;
-#[path = "../protocol_matrix/ground.rs"]
-mod ground;
 mod healthy;
 mod internal;
 mod reads;
@@ -21,3 +17,5 @@ mod small_things;
 mod strangers;
 mod topics;
 mod web_pages;
+
+use crate::protocol_matrix::ground;

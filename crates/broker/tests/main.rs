@@ -1,0 +1,10 @@
+//! The integration tests. They are modules of one binary, because each further binary adds to the build time.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod controller_client;
+mod fake_controller;
+mod isr_channel;
+mod listener;
+mod module_layers;
+mod session;

@@ -1,0 +1,26 @@
+//! The integration tests. They are modules of one binary, because each further binary adds to the build time.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod bad_input;
+mod command_line;
+mod crate_arrows;
+mod disks;
+mod doctor;
+mod documentation;
+mod first_release;
+mod grpc_and_http;
+mod mirror_links;
+mod node_certificates;
+mod operator_mistakes;
+mod protocol_matrix;
+mod quorum;
+mod raised_minimum;
+mod reassignments;
+mod refused_starts;
+mod rolling_restart;
+mod share_groups;
+mod tiered_storage;
+mod users_and_rights;
+mod without_rights;
+mod wrong_clock;

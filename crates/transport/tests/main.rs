@@ -1,0 +1,4 @@
+//! The integration tests. They are modules of one binary, because each further binary adds to the build time.
+
+mod handshake;
+mod kafka_stores;

@@ -1,0 +1,6 @@
+//! The integration tests. They are modules of one binary, because each further binary adds to the build time.
+
+mod histories;
+mod key_histories;
+mod planted;
+mod planted_keys;
