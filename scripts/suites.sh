@@ -122,7 +122,7 @@ suite_clients() { tests/clients/run.sh; }
 suite browser default "node chromium kill" "the console in a browser"
 suite_browser() { tests/console/run.sh --short; }
 
-# This runs in the background, after the Rust tests are compiled.
+# These run in the background, after the Rust tests are compiled.
 stage=lints
 
 suite clippy default clippy "Rust lints"
@@ -130,6 +130,14 @@ suite_clippy() {
   local level=--cap-lints=warn
   if enforces_rust_lints; then level=--deny=warnings; fi
   cargo clippy --workspace --all-targets --locked --quiet -- $level
+}
+
+suite rustdoc default "" "the links in the crates' documentation, and with --full its examples"
+suite_rustdoc() {
+  local level=--cap-lints=warn
+  if enforces_rust_lints; then level=--deny=warnings; fi
+  RUSTDOCFLAGS=$level cargo doc "${as_tested[@]}" --no-deps --locked --quiet
+  if $full; then cargo test --workspace --locked --doc; fi
 }
 
 # This runs in the background, beside the next stage.
@@ -180,14 +188,6 @@ suite chaos default "" "30 seconds of faults, and a loss that the checker must n
 suite_chaos() {
   scripts/chaos.sh --debug --seconds 30 --seed 1
   scripts/chaos.sh --debug --control
-}
-
-suite rustdoc full "" "the links and examples in the crates' documentation"
-suite_rustdoc() {
-  local level=--cap-lints=warn
-  if enforces_rust_lints; then level=--deny=warnings; fi
-  RUSTDOCFLAGS=$level cargo doc "${as_tested[@]}" --no-deps --locked --quiet
-  cargo test --workspace --locked --doc
 }
 
 # This only computes. It follows `build_ahead` at the lowest priority, beside the next stage.

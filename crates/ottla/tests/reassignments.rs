@@ -71,7 +71,7 @@ impl Writer {
             while !told.load(Ordering::Relaxed) {
                 writeln!(lines, "{count}").unwrap();
                 count += 1;
-                thread::sleep(Duration::from_millis(2));
+                thread::sleep(Duration::from_millis(20));
             }
             (count, lines)
         });

@@ -31,7 +31,14 @@ fn members() -> Vec<Value> {
 
 /// The builds of libraries for cargo's arguments in `selection`, as "name version:features".
 fn libraries(selection: &str) -> BTreeSet<String> {
-    cargo(&format!("tree --prefix=none --format={{p}}:{{f}} {selection}"))
+    let version = cargo("--version --verbose");
+    let host = version
+        .lines()
+        .find_map(|line| line.strip_prefix("host: "))
+        .unwrap();
+    // Without a target, cargo merges the trees of build dependencies with the others, and hides some builds.
+    let tree = format!("tree --target={host} --prefix=none --format={{p}}:{{f}} {selection}");
+    cargo(&tree)
         .lines()
         .filter(|line| !line.is_empty() && !line.contains(root().to_str().unwrap()))
         .map(|line| line.trim_end_matches(" (*)").to_owned())

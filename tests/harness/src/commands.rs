@@ -7,7 +7,8 @@ use std::{env, thread};
 
 /// The timeout for one step of a test. It is generous, because the machine may be busy.
 pub const TIMEOUT: Duration = Duration::from_secs(180);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The binary that Cargo built for the running test. Older versions of Cargo set no variable at run time.
 pub(crate) fn binary() -> PathBuf {
@@ -36,11 +37,11 @@ pub fn attempt(command: &mut Command) -> (bool, String) {
     (output.status.success(), text.unwrap())
 }
 
-/// Polls `condition` until it holds, for at most [`TIMEOUT`].
+/// Polls `condition` until it holds, for at most [`TIMEOUT`]. The interval grows, because many conditions start a process.
 pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
+    let started = Instant::now();
     while !condition() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        thread::sleep(POLL_INTERVAL);
+        assert!(started.elapsed() < TIMEOUT, "timed out waiting until {what}");
+        thread::sleep((started.elapsed() / 4).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL));
     }
 }

@@ -104,7 +104,7 @@ fn create(client: &mut Client, topic: &str) -> [i32; 2] {
 }
 
 #[test]
-#[ignore = "needs user namespaces; the suite `rust-tools` runs it"]
+#[ignore = "needs user namespaces; the suite `rust-tmpfs` runs it"]
 fn a_full_disk_rejects_produce_requests_until_a_topic_is_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let disk = dir.path().join("broker-1");

@@ -173,7 +173,7 @@ fn a_full_disk_many_open_files_and_clock_skew_are_reported() {
 }
 
 #[test]
-#[ignore = "needs user namespaces; the suite `rust-tools` runs it"]
+#[ignore = "needs user namespaces; the suite `rust-tmpfs` runs it"]
 fn a_filling_disk_is_reported() {
     let (cluster, port) = (DoctorCluster::with_controllers(1), free_port());
     let disk = cluster.dir().join("1");
