@@ -26,6 +26,7 @@ elif [ $# -gt 0 ]; then
 else
   changed=$(git diff --name-only --no-renames HEAD && git ls-files --others --exclude-standard)
   if grep -q '^proto/' <<<"$changed"; then changed+=$'\ncrates/protocol-grpc/'; fi
+  if grep -qE '^fuzz/(src|corpus)/' <<<"$changed"; then changed+=$'\ncrates/broker-api/'; fi
   # That crate's tests check the manifests, and that every file of tests is compiled.
   if grep -qE 'Cargo\.(toml|lock)$|/tests/.*\.rs$' <<<"$changed"; then changed+=$'\ntests/features/'; fi
   if grep -qE '\.(sh|py)$' <<<"$changed"; then lint_scripts=true; fi

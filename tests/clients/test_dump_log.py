@@ -130,7 +130,7 @@ def write_random_cleanings(folder):
     storage crate's own property test, a folder for each."""
     root = Path(__file__).resolve().parents[2]
     test = "log::compact::tests::model::a_compacted_log_is_equivalent_to_the_full_log"
-    command = ["cargo", "test", "--quiet", "--locked", "--workspace", "--lib", "--", "--exact", test]
+    command = ["cargo", "test", "--quiet", "--locked", "-p", "storage", "--lib", "--", "--exact", test]
     settings = {"OTTLA_CLEANED_SEGMENTS": str(folder), "PROPTEST_CASES": "20"}
     done = subprocess.run(
         command, cwd=root, env=os.environ | settings, capture_output=True, text=True, timeout=1800, check=False

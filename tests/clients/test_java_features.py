@@ -1,5 +1,6 @@
 """The client features that the manual names, through the Java client. The cases are in java/src/Features.java."""
 
+import glob
 import os
 import subprocess
 import unittest
@@ -60,7 +61,8 @@ class JavaFeaturesTest(unittest.TestCase):
             f"{host}:{int(port) + _CONTROLLER_PORT_OFFSET}",
             str(cluster.data / "streams"),
         ]
-        path = f"{os.environ['JAVA_PROGRAMS']}:{os.environ['KAFKA_JARS']}/*"
+        jars = sorted(glob.glob(os.path.join(os.environ["KAFKA_JARS"], "*.jar")))
+        path = ":".join([*jars, os.environ["JAVA_PROGRAMS"]])
         java = [
             "java",
             *SHORT_LIVED,

@@ -20,7 +20,7 @@ class RightsTest(unittest.TestCase):
         kafka = RealKafka(settings=_SETTINGS)
         self.addCleanup(kafka.close)
         kafka.start()
-        command = ["cargo", "test", "--quiet", "--locked", "--workspace", "--test", "without_rights"]
+        command = ["cargo", "test", "--quiet", "--locked", "-p", "ottla", "--test", "integration", "without_rights::"]
         environment = {**os.environ, "OTTLA_JUDGE": kafka.bootstrap}
         judged = subprocess.run(command, cwd=_ROOT, env=environment, capture_output=True, text=True, check=False)
         self.assertEqual(judged.returncode, 0, judged.stdout[-4000:] + judged.stderr[-2000:])

@@ -48,7 +48,7 @@ class StreamsTest(WaitingTest):
             "state": self.folder / instance,
         }
         jars = sorted(glob.glob(os.path.join(os.environ["KAFKA_JARS"], "*.jar")))
-        path = ":".join([os.environ["JAVA_PROGRAMS"], *jars])
+        path = ":".join([*jars, os.environ["JAVA_PROGRAMS"]])
         quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
         words = [f"{key}={value}" for key, value in settings.items()]
         running = Running(["java", *SHORT_LIVED, quiet, "-cp", path, "WordCount", *words])
