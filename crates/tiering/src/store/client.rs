@@ -65,6 +65,14 @@ impl Connector {
             })),
         }
     }
+
+    /// Ends every write. A bucket has no directories, so its objects are already durable.
+    async fn make_durable(&self, key: &str) -> Result<(), Error> {
+        match self {
+            Self::Folder(folder) => folder.sync_directories(key).await,
+            Self::Cloud(_) => Ok(()),
+        }
+    }
 }
 
 /// The library's own output would include the credentials.
@@ -270,13 +278,14 @@ impl Bucket for StoreClient {
     }
 
     fn put(&self, key: &str, bytes: Bytes) -> StoreFuture<()> {
-        let path = Path::parse(key);
+        let (connector, path, owned_key) = (self.connector.clone(), Path::parse(key), key.to_owned());
         self.run_on_store("write", key, WRITE_TIMEOUT, move |store| async move {
             let length = bytes.len() as u64;
             match store.beside_logs {
                 Some(folder) => write_in_steps(folder.path_to_filesystem(&path?)?, bytes).await?,
                 None => drop(store.objects.put(&path?, bytes.into()).await?),
             }
+            connector.make_durable(&owned_key).await?;
             metrics::counter!(metric_names::UPLOADED_BYTES).increment(length);
             Ok(())
         })
@@ -368,13 +377,15 @@ impl PartUpload for MultipartWrite {
             key,
             mut upload,
         } = *self;
+        let (connector, owned_key) = (client.connector.clone(), key.clone());
         client.run("write", &key, WRITE_TIMEOUT, async move {
             let completed = upload.complete().await;
             if completed.is_err() {
                 // If this fails too, the bucket's lifecycle rule removes the parts.
                 let _ = upload.abort().await;
             }
-            completed.map(drop)
+            completed?;
+            connector.make_durable(&owned_key).await
         })
     }
 

@@ -35,12 +35,38 @@ impl Folder {
             objects: files,
         })
     }
+
+    /// Makes the names of the directories in a written object's key durable. A write syncs only the directories that it creates,
+    /// but a failed or concurrent write may have created them without syncing them.
+    pub(super) async fn sync_directories(&self, key: &str) -> Result<(), Error> {
+        let parents = parents_of_directories(&self.root, key);
+        run_blocking(move || {
+            parents.iter().try_for_each(|parent| match File::open(parent) {
+                // The object has already been deleted, with its emptied directories.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+                opened => opened?.sync_all(),
+            })
+        })
+        .await
+    }
+}
+
+/// The directories that hold the names of the directories in `key`.
+fn parents_of_directories(root: &Path, key: &str) -> Vec<PathBuf> {
+    let parents = Path::new(key.trim_start_matches('/')).ancestors().skip(2);
+    parents
+        .map(|parent| root.join(parent).components().collect())
+        .collect()
 }
 
 /// Writes a file atomically and durably, and syncs it in steps.
 pub(super) async fn write_in_steps(path: PathBuf, bytes: Bytes) -> Result<(), Error> {
-    let written = tokio::task::spawn_blocking(move || replace(&path, &bytes)).await?;
-    written.map_err(|error| Error::Generic {
+    run_blocking(move || replace(&path, &bytes)).await
+}
+
+async fn run_blocking(operation: impl FnOnce() -> io::Result<()> + Send + 'static) -> Result<(), Error> {
+    let result = tokio::task::spawn_blocking(operation).await?;
+    result.map_err(|error| Error::Generic {
         store: "LocalFileSystem",
         source: error.into(),
     })
@@ -70,5 +96,18 @@ fn create_temporary(directory: &Path, path: &Path) -> io::Result<(File, PathBuf)
             Err(error) if error.kind() == io::ErrorKind::NotFound => create_dir_durably(directory)?,
             created => return Ok((created?, temporary.into())),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_directory_of_a_key_is_synced_in_its_parent() {
+        let parents = |key| parents_of_directories(Path::new("/store"), key);
+        let expected = ["/store/cluster/topic", "/store/cluster", "/store"].map(PathBuf::from);
+        assert_eq!(parents("cluster/topic/0/1.segment"), expected);
+        assert!(parents("object").is_empty());
     }
 }
