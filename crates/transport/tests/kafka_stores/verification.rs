@@ -190,7 +190,7 @@ async fn a_pinned_certificate_is_trusted_and_can_issue_only_if_it_is_a_ca() {
 #[tokio::test]
 #[ignore = "needs keytool; the suite `rust-tools` runs it"]
 async fn a_certificate_without_basic_constraints_in_a_java_trust_store_is_only_pinned() {
-    let pki = Pki::new();
+    let pki = with_server();
     // keytool's self-signed certificates have no basic constraints, and Java only pins them.
     pki.issue("pinned", "pinned", "subjectKeyIdentifier=hash");
     pki.issue("child", "pinned", LOCALHOST);
