@@ -1,0 +1,1 @@
+"""Ottla or Apache Kafka under lasting faults: see docs/internals/benchmarking.md."""

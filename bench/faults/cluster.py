@@ -1,0 +1,168 @@
+"""Three brokers and three controllers. Ottla and Kafka get the same configuration files."""
+
+import os
+import subprocess
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from .network import MACHINES, Loopback, Switch, address, host_name, serve_names
+
+CLIENT_PORT, _INTERNAL_PORT, _CONTROLLER_PORT = 9092, 9093, 9094
+BOOTSTRAP = ",".join(f"{address(machine)}:{CLIENT_PORT}" for machine in MACHINES)
+_CLUSTER_ID = "4L6g3nShT-eMCtK--X86sw"
+_LOGIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="p" user_node="p";'
+
+
+@dataclass(frozen=True)
+class System:
+    """The commands of a system, and the text by which its log reports an event."""
+
+    format: list[str]
+    server: list[str]
+    elected: str
+    fenced: str
+
+
+def java(*arguments: str) -> list[str]:
+    small = ["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]
+    logging = ["-Dorg.slf4j.simpleLogger.showDateTime=true", "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS"]
+    return ["java", *small, *logging, "-cp", f"{os.environ['KAFKA_JARS']}/*", *arguments]
+
+
+def kafka() -> System:
+    storage = java("kafka.tools.StorageTool", "format")
+    return System(storage, java("kafka.Kafka"), "Becoming the active controller at epoch", "Fencing broker")
+
+
+def ottla() -> System:
+    binary = os.environ["OTTLA_BIN"]
+    return System([binary, "format"], [binary, "server", "--config"], ": active controller epoch=", "fencing a broker")
+
+
+@dataclass(frozen=True)
+class Environment:
+    slow_lookups: bool = False
+    sync_ms: int = 0
+    round_trip_ms: int = 0
+    tls_and_sasl: bool = False
+    can_unplug: bool = False
+    separate_controllers: bool = False
+    settings: Sequence[str] = ()
+
+
+class Cluster:
+    """Broker N runs on machine N. It is also a controller, unless the separate controller 100 + N runs beside it."""
+
+    def __init__(self, system: System, environment: Environment, folder: Path) -> None:
+        self.folder = folder
+        self.controllers = [machine + 100 * environment.separate_controllers for machine in MACHINES]
+        self.nodes = sorted({*MACHINES, *self.controllers})
+        needs_switch = environment.round_trip_ms or environment.can_unplug
+        self.network = Switch(environment.round_trip_ms / 1000) if needs_switch else Loopback()
+        self._system, self._environment = system, environment
+        self._processes: dict[int, subprocess.Popen[bytes]] = {}
+        self._variables = dict(os.environ)
+        serve_names(folder, environment.slow_lookups)
+        if environment.sync_ms:
+            library = folder / "slow-sync.so"
+            _run("cc", "-shared", "-fPIC", "-o", library, Path(__file__).parent.parent / "slow-sync.c")
+            self._variables |= {"LD_PRELOAD": str(library), "SYNC_DELAY_US": str(environment.sync_ms * 1000)}
+        security = self._set_up_security() if environment.tls_and_sasl else []
+        for node in self.nodes:
+            self._config(node).write_text("\n".join([*self._settings(node), *security, *environment.settings, ""]))
+            _run(*system.format, "--cluster-id", _CLUSTER_ID, "--config", self._config(node))
+
+    def start(self, *nodes: int) -> None:
+        for node in nodes:
+            command = [*self.network.command_prefix(node % 100), *self._system.server, str(self._config(node))]
+            with self._log(node).open("ab") as log:
+                self._processes[node] = subprocess.Popen(command, stdout=log, stderr=log, env=self._variables)
+
+    def kill(self, *nodes: int) -> None:
+        processes = [self._processes.pop(node) for node in nodes]
+        for process in processes:
+            process.kill()
+        for process in processes:
+            process.wait()
+
+    def close(self) -> None:
+        self.kill(*self._processes)
+
+    def brokers(self) -> list[int]:
+        """The brokers that have not been killed. Raises ChildProcessError if a node has ended by itself."""
+        running = dict(self._processes)
+        for node, process in running.items():
+            if process.poll() is not None and node in self._processes:
+                errors = [line for line in self._log(node).read_text().splitlines() if "ERROR" in line]
+                raise ChildProcessError(f"node {node} ended with {process.returncode}; first errors: {errors[:2]}")
+        return [node for node in MACHINES if node in running]
+
+    def elections(self) -> list[tuple[int, int]]:
+        """The epoch and the node of each controller that has become active, in order."""
+        return sorted(
+            (int(rest.split(maxsplit=1)[0].rstrip(",")), node)
+            for node in self.controllers
+            for rest in self._log(node).read_text().split(self._system.elected)[1:]
+        )
+
+    def active_controller(self) -> int:
+        return self.elections()[-1][1]
+
+    def fencings(self) -> int:
+        return sum(self._log(node).read_text().count(self._system.fenced) for node in self.controllers)
+
+    def _config(self, node: int) -> Path:
+        return self.folder / f"node-{node}.properties"
+
+    def _log(self, node: int) -> Path:
+        return self.folder / f"node-{node}.log"
+
+    def _settings(self, node: int) -> list[str]:
+        roles = []
+        ports: dict[str, int] = {}
+        if node in MACHINES:
+            roles.append("broker")
+            ports.update(CLIENTS=CLIENT_PORT, INTERNAL=_INTERNAL_PORT)
+        if node in self.controllers:
+            roles.append("controller")
+            ports.update(CONTROLLER=_CONTROLLER_PORT)
+        ip, host = address(node % 100), host_name(node % 100)
+        advertised = (f"{name}://{ip if name == 'CLIENTS' else host}:{port}" for name, port in ports.items())
+        voters = (f"{voter}@{host_name(voter % 100)}:{_CONTROLLER_PORT}" for voter in self.controllers)
+        protocol = "SASL_SSL" if self._environment.tls_and_sasl else "PLAINTEXT"
+        return [
+            f"node.id={node}",
+            "process.roles=" + ",".join(roles),
+            "controller.quorum.voters=" + ",".join(voters),
+            "controller.listener.names=CONTROLLER",
+            "inter.broker.listener.name=INTERNAL",
+            f"listener.security.protocol.map=CLIENTS:PLAINTEXT,INTERNAL:{protocol},CONTROLLER:{protocol}",
+            "listeners=" + ",".join(f"{name}://{ip}:{port}" for name, port in ports.items()),
+            "advertised.listeners=" + ",".join(advertised),
+            f"log.dirs={self.folder}/data-{node}",
+        ]
+
+    def _set_up_security(self) -> list[str]:
+        authority, keystore = self.folder / "ca", self.folder / "nodes.pem"
+        certificates = [os.environ["OTTLA_BIN"], "certificates"]
+        hosts = (f"--host={host_name(machine)}" for machine in MACHINES)
+        _run(*certificates, "create-authority", "--authority", authority)
+        _run(*certificates, "issue", "--authority", authority, "--name=node", *hosts, "--out", keystore)
+        return [
+            "ssl.keystore.type=PEM",
+            f"ssl.keystore.location={keystore}",
+            "ssl.truststore.type=PEM",
+            f"ssl.truststore.location={authority}/ca.pem",
+            "sasl.enabled.mechanisms=PLAIN",
+            "sasl.mechanism.inter.broker.protocol=PLAIN",
+            "sasl.mechanism.controller.protocol=PLAIN",
+            f"listener.name.internal.plain.sasl.jaas.config={_LOGIN}",
+            f"listener.name.controller.plain.sasl.jaas.config={_LOGIN}",
+        ]
+
+
+def _run(*command: str | Path) -> None:
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise ChildProcessError(f"{command} ended with {done.returncode}: {done.stderr[-1000:]}")
