@@ -3,7 +3,7 @@
 
 Prints a Markdown table, and exits with 1 unless every mutation is caught. Any failing seed counts as a catch, so the
 seeds must pass without a mutation. Each patch is applied in this work tree and then reverted, so do not edit or build
-in it meanwhile.
+in it meanwhile. A line "Options: …" in a patch's description gives the simulator's options for it.
 """
 
 import argparse
@@ -39,6 +39,10 @@ class Mutation:
 
     def files(self) -> set[str]:
         return set(re.findall(r"^(?:--- a|\+\+\+ b)/([^\t\n]+)", self.patch.decode(), re.MULTILINE))
+
+    def options(self) -> list[str]:
+        line = re.search(r"^Options: (.*)", self.patch.decode(), re.MULTILINE)
+        return line[1].split() if line else []
 
     def apply(self, *flags: str) -> bool:
         # Inside another work tree, git would skip the patch's files and still succeed.
@@ -114,8 +118,8 @@ def build() -> bool:
     return built.returncode == 0
 
 
-def simulate(seconds: int) -> Outcome:
-    ran = execute(str(TARGET / "simulator/sim"), "--seconds", str(seconds), "--stop-at-first", "--json")
+def simulate(seconds: int, options: list[str]) -> Outcome:
+    ran = execute(str(TARGET / "simulator/sim"), "--seconds", str(seconds), "--stop-at-first", "--json", *options)
     try:
         report = json.loads(ran.stdout.splitlines()[-1])
         seeds, took, failures = report["seeds"], report["seconds"], report["failures"]
@@ -130,7 +134,7 @@ def run(mutation: Mutation, seconds: int) -> Outcome:
     with applied(mutation) as is_applied:
         if not is_applied:
             return Outcome("does not apply")
-        return simulate(seconds) if build() else Outcome("does not build")
+        return simulate(seconds, mutation.options()) if build() else Outcome("does not build")
 
 
 def run_all(mutations: list[Mutation], seconds: int) -> bool:

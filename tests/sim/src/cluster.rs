@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    environment::scaled,
     os::{self, DiskId, MachineId, ProcessId, kernel},
     report,
 };
@@ -33,7 +34,7 @@ pub(crate) struct Cluster {
     /// The machine on which the operator runs commands.
     workstation: MachineId,
     id: String,
-    raft: RaftSettings,
+    pub(crate) raft: RaftSettings,
 }
 
 pub(crate) struct Node {
@@ -41,6 +42,8 @@ pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) machine: MachineId,
     pub(crate) address: Ipv4Addr,
+    /// The name or the address by which the other nodes know it.
+    pub(crate) host: String,
     pub(crate) is_broker: bool,
     pub(crate) is_controller: bool,
     /// The disks of the log directories.
@@ -112,12 +115,15 @@ pub(crate) struct Layout {
     pub(crate) brokers: i32,
     /// The first three brokers are the controllers too.
     pub(crate) is_combined: bool,
+    /// The nodes know each other by name. Clients always use addresses.
+    pub(crate) has_host_names: bool,
 }
 
 impl Layout {
     pub(crate) const SMALLEST: Self = Self {
         brokers: 3,
         is_combined: true,
+        has_host_names: false,
     };
 }
 
@@ -135,11 +141,17 @@ impl Cluster {
             let disks = (0..if is_broker { rng.random_range(1..=2) } else { 1 })
                 .map(disk)
                 .collect();
+            let address = kernel(|kernel| kernel.address(machine));
             Node {
                 id,
                 name,
                 machine,
-                address: kernel(|kernel| kernel.address(machine)),
+                address,
+                host: if layout.has_host_names {
+                    os::Kernel::host_name(machine)
+                } else {
+                    address.to_string()
+                },
                 is_broker,
                 is_controller,
                 disks,
@@ -168,19 +180,21 @@ impl Cluster {
     }
 
     fn properties(&self, node: &Node) -> String {
-        let Node { id, address, .. } = node;
-        let voter = |node: &Node| format!("{}@{}:{CONTROLLER_PORT}", node.id, node.address);
+        let Node {
+            id, address, host, ..
+        } = node;
+        let voter = |node: &Node| format!("{}@{}:{CONTROLLER_PORT}", node.id, node.host);
         let voters: Vec<_> = self.controllers().map(voter).collect();
         let (mut roles, mut listeners) = (Vec::new(), Vec::new());
         if node.is_broker {
             roles.push("broker");
             listeners.push(format!(
-                "PLAINTEXT://{address}:{CLIENT_PORT},INTERNAL://{address}:{REPLICATION_PORT}"
+                "PLAINTEXT://{address}:{CLIENT_PORT},INTERNAL://{host}:{REPLICATION_PORT}"
             ));
         }
         if node.is_controller {
             roles.push("controller");
-            listeners.push(format!("CONTROLLER://{address}:{CONTROLLER_PORT}"));
+            listeners.push(format!("CONTROLLER://{host}:{CONTROLLER_PORT}"));
         }
         format!(
             "node.id={id}\nprocess.roles={}\nlisteners={}\ncontroller.quorum.voters={}\nlog.dirs={}\n\
@@ -233,6 +247,12 @@ impl Cluster {
         self.nodes.iter().filter(|node| node.is_controller)
     }
 
+    pub(crate) fn controller(&self, id: i32) -> &Node {
+        self.controllers()
+            .find(|node| node.id == id)
+            .expect("the controller exists")
+    }
+
     pub(crate) fn bootstrap_servers(&self) -> Vec<String> {
         self.brokers()
             .take(3)
@@ -240,7 +260,7 @@ impl Cluster {
             .collect()
     }
 
-    /// Runs an `ottla` command against the cluster, and returns its output. It is killed after a minute.
+    /// Runs an `ottla` command against the cluster, and returns its output. It is killed after [`COMMAND_TIMEOUT`].
     pub(crate) async fn command(&self, line: &str) -> Result<String, String> {
         let line = format!("{line} --bootstrap-server {}", self.bootstrap_servers().join(","));
         run(self.workstation, "operator", &line, COMMAND_TIMEOUT).await
@@ -252,8 +272,9 @@ impl Cluster {
         run(self.workstation, "operator", &line, COMMAND_TIMEOUT).await
     }
 
-    /// Repeats a command until it succeeds, and fails `check` if it has not by the timeout.
+    /// Repeats a command until it succeeds, and fails `check` if it has not by the timeout, which is [`scaled`].
     pub(crate) async fn insist(&self, check: &str, line: &str, timeout: Duration) -> String {
+        let timeout = scaled(timeout);
         let deadline = Instant::now() + timeout;
         loop {
             match self.command(line).await {
@@ -332,10 +353,11 @@ impl Node {
         if let Some((_, stop)) = &*self.process.borrow() {
             stop.cancel();
         }
-        if !self.ends_within(SHUTDOWN_TIMEOUT).await {
+        let timeout = scaled(SHUTDOWN_TIMEOUT);
+        if !self.ends_within(timeout).await {
             report::fail(
                 "shutdown-hangs",
-                format_args!("{} still runs after {SHUTDOWN_TIMEOUT:?}", self.name),
+                format_args!("{} still runs after {timeout:?}", self.name),
             );
         }
     }
@@ -404,7 +426,7 @@ pub(crate) async fn run(
         CancellationToken::new(),
         RaftSettings::default(),
     );
-    ends_within(process, timeout).await;
+    ends_within(process, scaled(timeout)).await;
     let result = kernel(|kernel| {
         kernel.kill(process);
         kernel.result(process)

@@ -5,7 +5,7 @@ use std::{
     collections::BTreeMap,
     fs::{self, OpenOptions},
     io,
-    os::unix::fs::FileExt,
+    os::unix::fs::{FileExt, MetadataExt},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -16,15 +16,18 @@ use tokio::time::sleep;
 use crate::{
     cluster::{Cluster, Node},
     durability,
+    environment::scaled,
     faults::random_duration,
     operator,
-    os::{Outage, kernel},
+    os::{DiskId, Inode, Outage, kernel},
     recovery, report,
 };
 
 #[derive(Clone, Copy, Debug)]
-enum Damage {
+pub(crate) enum Damage {
     FlippedBit,
+    /// Reads of one sector fail with EIO.
+    BadSector,
     Cut,
     Removed,
     OlderFile,
@@ -38,14 +41,16 @@ type Files = BTreeMap<PathBuf, Vec<u8>>;
 const CHECKS: u32 = 6;
 
 pub(crate) async fn inject(cluster: &Cluster, rng: &mut StdRng) {
-    use Damage::{Cut, FlippedBit, OlderDisks, OlderFile, Removed};
+    use Damage::{BadSector, Cut, FlippedBit, OlderDisks, OlderFile, Removed};
     let candidates = cluster
         .brokers()
         .filter(|node| node.is_member.get() && !node.is_controller);
     let Some(node) = candidates.choose(rng) else {
         return;
     };
-    let damage = [FlippedBit, FlippedBit, Cut, Removed, OlderFile, OlderDisks][rng.random_range(0..6)];
+    let damage = [
+        FlippedBit, FlippedBit, BadSector, BadSector, Cut, Removed, OlderFile, OlderDisks,
+    ][rng.random_range(0..8)];
     let older = read_files(node);
     sleep(random_duration(rng)).await;
     durability::excuse(node.machine);
@@ -63,12 +68,12 @@ pub(crate) async fn inject(cluster: &Cluster, rng: &mut StdRng) {
     report::count(format!("{damage:?}"), 1);
     drop(hold);
     for _ in 0..CHECKS {
-        sleep(Duration::from_secs(4)).await;
+        sleep(scaled(Duration::from_secs(4))).await;
         if cluster.command("partitions verify").await.is_ok() && recovery::doctor(cluster).await.is_ok() {
             return;
         }
     }
-    let is_repairable = wants_segment && matches!(damage, FlippedBit | Cut | Removed);
+    let is_repairable = wants_segment && matches!(damage, FlippedBit | BadSector | Cut | Removed);
     if is_repairable && cluster.command("partitions verify").await.is_err() {
         report::fail(
             "damage-not-repaired",
@@ -114,20 +119,49 @@ fn apply(
             && wants_segment == path.extension().is_some_and(|extension| extension == "log")
             && (has_changed || !matches!(damage, Damage::OlderFile))
     };
-    let Some((path, bytes)) = current.iter().filter(is_suitable).choose(rng) else {
+    let Some((path, _)) = current.iter().filter(is_suitable).choose(rng) else {
         return Ok(());
     };
-    // A preallocated file ends in zeroes.
-    let at = rng.random_range(0..=bytes.iter().rposition(|&byte| byte != 0).unwrap_or(0));
-    tracing::warn!(at, "{damage:?}: {}", path.display());
-    let file = OpenOptions::new().write(true).open(path)?;
-    match damage {
-        Damage::FlippedBit => file.write_all_at(&[bytes[at] ^ (1 << rng.random_range(0..8))], at as u64)?,
-        Damage::Cut => file.set_len(at as u64)?,
-        Damage::Removed => fs::remove_file(path)?,
-        Damage::OlderFile | Damage::OlderDisks => fs::write(path, &older[path])?,
+    if matches!(damage, Damage::OlderFile) {
+        tracing::warn!("{damage:?}: {}", path.display());
+        fs::write(path, &older[path])?;
+        return fs::File::open(path)?.sync_all();
     }
-    file.sync_all()
+    damage_file(damage, path, rng);
+    Ok(())
+}
+
+/// Damages a file that is not empty, in one of the ways that need no older copy.
+pub(crate) fn damage_file(damage: Damage, path: &Path, rng: &mut StdRng) {
+    let mut apply = || {
+        let bytes = fs::read(path)?;
+        // A preallocated file ends in zeroes.
+        let at = rng.random_range(0..=bytes.iter().rposition(|&byte| byte != 0).unwrap_or(0));
+        tracing::warn!(at, len = bytes.len(), "{damage:?}: {}", path.display());
+        let file = OpenOptions::new().write(true).open(path)?;
+        match damage {
+            Damage::FlippedBit => {
+                file.write_all_at(&[bytes[at] ^ (1 << rng.random_range(0..8))], at as u64)?
+            }
+            Damage::BadSector => {
+                let (disk, inode) = locate(path)?;
+                kernel(|kernel| kernel.disk(disk).lose_sector(inode, at));
+            }
+            Damage::Cut => file.set_len(at as u64)?,
+            Damage::Removed => fs::remove_file(path)?,
+            Damage::OlderFile | Damage::OlderDisks => unreachable!("{damage:?} needs an older copy"),
+        }
+        file.sync_all()
+    };
+    apply().expect("the driver's disk operations succeed");
+}
+
+pub(crate) fn has_bad_sector(path: &Path) -> bool {
+    locate(path).is_ok_and(|(disk, inode)| kernel(|kernel| kernel.disk(disk).has_bad_sector(inode)))
+}
+
+fn locate(path: &Path) -> io::Result<(DiskId, Inode)> {
+    fs::metadata(path).map(|file| (libc::minor(file.dev()) as DiskId, file.ino()))
 }
 
 /// The files in a node's log directories at one moment.

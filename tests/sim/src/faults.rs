@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use crate::{
     cluster::{Blocked, CONTROLLER_PORT, Cluster, Counted, Node, REPLICATION_PORT},
+    environment::scaled,
     os::{CrashTrap, DiskFaults, DiskOperation, Outage, kernel},
 };
 
@@ -190,7 +191,7 @@ impl Fault {
                 sleep(duration).await;
                 kernel(|kernel| kernel.disk(disk).fill(None));
                 // The node may still be on its way out.
-                sleep(Duration::from_secs(3)).await;
+                sleep(scaled(Duration::from_secs(3))).await;
             }
             Self::DiskError => {
                 let operation =

@@ -186,7 +186,7 @@ async fn recover_quorum(cluster: &Cluster, blocked: Option<Blocked>, rng: &mut S
         node.replace_disk(0);
         cluster.format_node(node, "--no-initial-controllers").await;
         drop(is_down);
-        command(cluster, &format!("quorum add {}:{CONTROLLER_PORT}", node.address)).await;
+        command(cluster, &format!("quorum add {}:{CONTROLLER_PORT}", node.host)).await;
     }
     report::count("quorums recovered", 1);
 }

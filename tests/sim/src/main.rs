@@ -9,6 +9,7 @@ mod clients;
 mod cluster;
 mod damage;
 mod durability;
+mod environment;
 mod episodes;
 mod faults;
 mod losses;
@@ -24,7 +25,9 @@ mod tiering;
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{Args, Parser, ValueEnum, builder::PossibleValuesParser};
+
+use crate::environment::Environment;
 
 /// Runs Ottla's real code under simulated faults, in virtual time.
 #[derive(Debug, Parser)]
@@ -47,9 +50,8 @@ struct Arguments {
     /// Run each seed again with its log, and fail unless the traces are equal.
     #[arg(long)]
     twice: bool,
-    /// Run only eight seconds of random faults, whatever the seed's last digit. This suits an unoptimised build.
-    #[arg(long)]
-    short: bool,
+    #[command(flatten)]
+    choices: Choices,
     /// Start no further seed after a failure.
     #[arg(long)]
     stop_at_first: bool,
@@ -58,11 +60,38 @@ struct Arguments {
     json: bool,
 }
 
+// What the command line decides in place of the seed's last digit.
+#[derive(Clone, Debug, Args)]
+struct Choices {
+    /// Run only eight seconds of random faults, whatever the seed's last digit. This suits an unoptimised build.
+    #[arg(long)]
+    short: bool,
+    /// Run in this environment. Without --short or --episode, every seed then runs like one that ends in 6.
+    #[arg(long)]
+    environment: Option<Environment>,
+    /// Run only this episode.
+    #[arg(long, conflicts_with = "short", value_parser = PossibleValuesParser::new(episodes::names()))]
+    episode: Option<String>,
+}
+
+impl Choices {
+    /// The options that make the same choices.
+    fn options(&self) -> Vec<String> {
+        let environment = self.environment.and_then(|it| it.to_possible_value());
+        let options = [
+            self.short.then(|| "--short".to_owned()),
+            environment.map(|it| format!("--environment={}", it.get_name())),
+            self.episode.as_ref().map(|name| format!("--episode={name}")),
+        ];
+        options.into_iter().flatten().collect()
+    }
+}
+
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let has_passed = match arguments.seed {
         Some(seed) => {
-            let outcome = report::run_seed(seed, arguments.short, !arguments.quiet);
+            let outcome = report::run_seed(seed, &arguments.choices, !arguments.quiet);
             if arguments.json {
                 println!("{}", serde_json::json!(outcome));
             } else {

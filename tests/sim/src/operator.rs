@@ -29,6 +29,7 @@ use crate::{
     clients::{Topic, TopicKind},
     cluster::{CLIENT_PORT, CONTROLLER_PORT, Cluster, Counted, Node},
     durability,
+    environment::scaled,
     faults::random_duration,
     os::{Outage, kernel},
     recovery, report,
@@ -278,23 +279,7 @@ impl<'a> Operator<'a> {
         else {
             return false;
         };
-        let hold = node.hold();
-        kernel(|kernel| kernel.cause(&Outage::PowerLoss(vec![node.machine])));
-        node.replace_disk(0);
-        self.cluster.format_node(node, "--no-initial-controllers").await;
-        drop(hold);
-        let line = format!("quorum replace {} {}:{CONTROLLER_PORT}", node.id, node.address);
-        let deadline = Instant::now() + COMPLETION_TIMEOUT;
-        while let Err(output) = self.cluster.command(&line).await {
-            // An attempt that was interrupted may have taken effect.
-            if output.contains("is already in the quorum") {
-                break;
-            }
-            if Instant::now() > deadline {
-                report::fail("command-fails", format_args!("`ottla {line}`: {output}"));
-            }
-            sleep(Duration::from_secs(1)).await;
-        }
+        replace_controller(self.cluster, node).await;
         true
     }
 
@@ -312,6 +297,27 @@ impl<'a> Operator<'a> {
                 );
             }
         }
+    }
+}
+
+/// Gives a controller an empty disk, and makes it a voter again.
+pub(crate) async fn replace_controller(cluster: &Cluster, node: &Node) {
+    let hold = node.hold();
+    kernel(|kernel| kernel.cause(&Outage::PowerLoss(vec![node.machine])));
+    node.replace_disk(0);
+    cluster.format_node(node, "--no-initial-controllers").await;
+    drop(hold);
+    let line = format!("quorum replace {} {}:{CONTROLLER_PORT}", node.id, node.host);
+    let deadline = Instant::now() + scaled(COMPLETION_TIMEOUT);
+    while let Err(output) = cluster.command(&line).await {
+        // An attempt that was interrupted may have taken effect.
+        if output.contains("is already in the quorum") {
+            break;
+        }
+        if Instant::now() > deadline {
+            report::fail("command-fails", format_args!("`ottla {line}`: {output}"));
+        }
+        sleep(Duration::from_secs(1)).await;
     }
 }
 

@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     cluster::{Cluster, Node},
+    environment::scaled,
     report,
 };
 
@@ -41,12 +42,13 @@ pub(crate) async fn doctor(cluster: &Cluster) -> Result<(), String> {
 
 /// Waits until `ottla doctor` finds no problem.
 pub(crate) async fn expect_healthy(cluster: &Cluster) {
-    let deadline = Instant::now() + TIMEOUT;
+    let timeout = scaled(TIMEOUT);
+    let deadline = Instant::now() + timeout;
     while let Err(output) = doctor(cluster).await {
         if Instant::now() > deadline {
             report::fail(
                 "not-whole",
-                format_args!("`ottla doctor` still fails after {TIMEOUT:?}:\n{output}"),
+                format_args!("`ottla doctor` still fails after {timeout:?}:\n{output}"),
             );
         }
         for node in cluster.brokers().filter(|node| needs_restart(&output, node.id)) {
@@ -77,12 +79,13 @@ fn needs_restart(report: &str, broker: i32) -> bool {
 
 /// Waits until no broker keeps a stray replica. A topic that is not synced may lose records, which a stray then keeps.
 pub(crate) async fn expect_no_strays(cluster: &Cluster) {
-    let deadline = Instant::now() + TIMEOUT;
+    let timeout = scaled(TIMEOUT);
+    let deadline = Instant::now() + timeout;
     while let Some(stray) =
         entries(cluster).find(|path| path.ends_with("-stray") && !path.contains("/page-cache-"))
     {
         if Instant::now() > deadline {
-            report::fail("stray", format_args!("{stray} is still there after {TIMEOUT:?}"));
+            report::fail("stray", format_args!("{stray} is still there after {timeout:?}"));
         }
         sleep(Duration::from_secs(1)).await;
     }
@@ -109,7 +112,7 @@ pub(crate) fn expect_no_damaged_bytes(node: &Node, replica: &str) {
 /// Waits until the controllers have the same entry at each offset of their metadata logs. A purge can hide a difference, so
 /// this waits only until a controller must have caught up.
 pub(crate) async fn expect_equal_metadata_logs(cluster: &Cluster) {
-    let deadline = Instant::now() + Duration::from_secs(10);
+    let deadline = Instant::now() + scaled(Duration::from_secs(10));
     while let Some(offset) = first_difference(cluster) {
         if Instant::now() > deadline {
             report::fail(

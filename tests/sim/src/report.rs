@@ -12,7 +12,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tracing_subscriber::{EnvFilter, fmt::format::Writer};
 
-use crate::{os, scenario};
+use crate::{Choices, os, scenario};
 
 /// The real time after which a run counts as an endless loop.
 const TIMEOUT: Duration = Duration::from_secs(900);
@@ -22,6 +22,8 @@ const TIMEOUT: Duration = Duration::from_secs(900);
 pub(crate) struct Outcome {
     pub(crate) seed: u64,
     pub(crate) is_short: bool,
+    /// The options that repeat the run, besides its seed.
+    pub(crate) options: Vec<String>,
     pub(crate) simulated_seconds: f64,
     pub(crate) trace: u64,
     /// How often each fault, command and client operation happened.
@@ -41,7 +43,7 @@ static END: OnceLock<mpsc::Sender<End>> = OnceLock::new();
 static COUNTS: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
 
 /// A process can run only one seed.
-pub(crate) fn run_seed(seed: u64, is_short: bool, with_log: bool) -> Outcome {
+pub(crate) fn run_seed(seed: u64, choices: &Choices, with_log: bool) -> Outcome {
     if with_log {
         let filter = std::env::var("OTTLA_LOG").unwrap_or_else(|_| "info,openraft=error".to_owned());
         tracing_subscriber::fmt()
@@ -64,8 +66,9 @@ pub(crate) fn run_seed(seed: u64, is_short: bool, with_log: bool) -> Outcome {
         }
     }));
     ottla::prepare_embedded();
+    let own = choices.clone();
     os::run(seed, move || {
-        scenario::run(seed, is_short);
+        scenario::run(seed, &own);
         end(None, false);
     });
     let (mut outcome, backtrace) = receiver.recv_timeout(TIMEOUT).unwrap_or_else(|_| {
@@ -85,7 +88,8 @@ pub(crate) fn run_seed(seed: u64, is_short: bool, with_log: bool) -> Outcome {
         println!("{backtrace}");
     }
     outcome.seed = seed;
-    outcome.is_short = is_short;
+    outcome.is_short = choices.short;
+    outcome.options = choices.options();
     outcome
 }
 
@@ -166,7 +170,7 @@ impl Display for Outcome {
             trace,
             ..
         } = self;
-        let option = if self.is_short { " --short" } else { "" };
+        let options: String = self.options.iter().flat_map(|option| [" ", option]).collect();
         match &self.failure {
             None => write!(
                 f,
@@ -174,7 +178,7 @@ impl Display for Outcome {
             ),
             Some(Failure { check, detail }) => write!(
                 f,
-                "seed {seed} failed at {simulated_seconds:.3} s: {check}: {detail}\n  repeat it: scripts/simulate.sh --seed {seed}{option}"
+                "seed {seed} failed at {simulated_seconds:.3} s: {check}: {detail}\n  repeat it: scripts/simulate.sh --seed {seed}{options}"
             ),
         }
     }

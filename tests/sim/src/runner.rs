@@ -14,7 +14,7 @@ use std::{
 use serde_json::json;
 
 use crate::{
-    Arguments, os,
+    Arguments, Choices, os,
     report::{Failure, Outcome},
 };
 
@@ -58,22 +58,22 @@ pub(crate) fn run(arguments: &Arguments) -> bool {
 }
 
 fn run_checked(seed: u64, arguments: &Arguments) -> Outcome {
-    let mut outcome = run_child(seed, arguments.short, &["--quiet"]);
+    let mut outcome = run_child(seed, &arguments.choices, &["--quiet"]);
     if arguments.twice && outcome.failure.is_none() {
-        let (first, second) = (outcome.trace, run_child(seed, arguments.short, &[]).trace);
+        let (first, second) = (outcome.trace, run_child(seed, &arguments.choices, &[]).trace);
         let detail = format!("one run has the trace {first:016x}, and another {second:016x}");
         outcome.failure = (first != second).then(|| Failure::new("different-traces", detail));
     }
     outcome
 }
 
-fn run_child(seed: u64, is_short: bool, options: &[&str]) -> Outcome {
+fn run_child(seed: u64, choices: &Choices, options: &[&str]) -> Outcome {
     let run = || {
         // This path still works after the binary has been rebuilt.
         let mut command = Command::new("/proc/self/exe");
         let output = command
             .args(["--json", "--seed", &seed.to_string()])
-            .args(is_short.then_some("--short"))
+            .args(choices.options())
             .args(options)
             .output()?;
         let last_line = output
@@ -86,7 +86,8 @@ fn run_child(seed: u64, is_short: bool, options: &[&str]) -> Outcome {
     };
     run().unwrap_or_else(|error: anyhow::Error| Outcome {
         seed,
-        is_short,
+        is_short: choices.short,
+        options: choices.options(),
         failure: Some(Failure::new("no-result", error)),
         ..Outcome::default()
     })

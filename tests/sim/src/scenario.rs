@@ -1,7 +1,8 @@
 //! One run: the seed chooses a cluster, its clients and a subset of the faults and operations. Then the cluster must recover.
 //!
 //! Seeds that end in 7 begin with [`losses`], those that end in 8 add [`tiering`], and those that end in 9 add [`mirroring`].
-//! Those that end in 3 or 8 have [`tables`], and those that end in 1 or 4 run the [`episodes`] instead.
+//! Those that end in 3 or 8 have [`tables`], and those that end in 1, 2 or 4 run [`episodes`] instead. Those that end in 6
+//! have a slow [`environment`].
 
 use std::{fmt::Write, time::Duration};
 
@@ -10,9 +11,12 @@ use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tokio::time::sleep;
 
 use crate::{
+    Choices,
     clients::{self, Clients, History, Workload},
     cluster::{Cluster, Layout},
-    damage, durability, episodes,
+    damage, durability,
+    environment::{self, Environment, scaled, scaled_ms},
+    episodes,
     faults::Fault,
     losses, mirroring,
     operator::{Operation, Operator},
@@ -32,6 +36,14 @@ const SETTINGS: &[(&str, &[&str])] = &[
     ("log.segment.delete.delay.ms", &["1000"]),
 ];
 
+/// The defaults, in place of the values that suit only a fast environment.
+const DEFAULT_SETTINGS: &[(&str, &[&str])] = &[
+    ("replica.lag.time.max.ms", &["30000"]),
+    ("ottla.journal.bytes", &["268435456"]),
+    ("ottla.flush.threads", &["8"]),
+    ("num.io.threads", &["8"]),
+];
+
 /// The longest time with faults, in all rounds together.
 const PERIOD_MS: u64 = 50_000;
 const SHORT_PERIOD_MS: u64 = 8_000;
@@ -42,24 +54,43 @@ enum Event {
     Operation(Operation),
 }
 
-pub(crate) fn run(seed: u64, is_short: bool) {
-    let kind = if is_short { 0 } else { seed % 10 };
+pub(crate) fn run(seed: u64, choices: &Choices) {
+    let (is_short, only) = (choices.short, choices.episode.as_deref());
+    let kind = match only {
+        Some(name) if episodes::BAD_MOMENTS.iter().any(|episode| episode.0 == name) => 1,
+        Some(_) => 2,
+        None if is_short => 0,
+        None if choices.environment.is_some() => 6,
+        None => seed % 10,
+    };
+    let environment = choices.environment.unwrap_or(match kind {
+        6 => Environment::SLOW[(seed / 10 % 3) as usize],
+        _ => Environment::Fast,
+    });
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     // The kernel's generator starts from the seed itself.
     let rng = &mut StdRng::seed_from_u64(!seed);
     runtime.expect("a runtime can be built").block_on(async {
+        environment.apply(choices.environment.is_some(), rng);
         let layout = Layout {
             brokers: rng.random_range(3..=4),
-            is_combined: rng.random_bool(0.2) && ![1, 4, 7].contains(&kind),
+            is_combined: rng.random_bool(0.2) && ![1, 2, 4, 7].contains(&kind),
+            has_host_names: environment == Environment::SlowLookups || seed / 10 % 2 == 1,
         };
         let store = [3, 8].contains(&kind).then(tiering::add_store);
         let further = match kind {
+            _ if kind == 2 || environment::is_slow() => DEFAULT_SETTINGS,
             1 | 4 => episodes::SETTINGS,
             3 | 8 => tiering::SETTINGS,
             _ => &[],
         };
         let settings = &choose_settings(seed, further, rng);
-        let cluster = &Cluster::format("", layout, settings, rng).await;
+        let mut cluster = Cluster::format("", layout, settings, rng).await;
+        if kind == 2 {
+            // An episode makes changes until a snapshot is due.
+            cluster.raft.snapshot_every = 15;
+        }
+        let cluster = &cluster;
         if let Some(fourth) = cluster.brokers().nth(3) {
             fourth.is_member.set(rng.random_bool(0.8));
         }
@@ -80,7 +111,17 @@ pub(crate) fn run(seed: u64, is_short: bool) {
                     .await;
                 }
                 None if kind == 9 => mirroring::exercise(cluster, settings, rng).await,
-                None if [1, 4].contains(&kind) => episodes::exercise(cluster, rng).await,
+                None if [1, 4].contains(&kind) => {
+                    episodes::exercise(cluster, episodes::BAD_MOMENTS, only, rng).await
+                }
+                None if kind == 2 => {
+                    let all = [episodes::ANY_ENVIRONMENT, episodes::LASTING_FAULTS].concat();
+                    episodes::exercise(cluster, &all, only, rng).await;
+                }
+                None if kind == 6 => {
+                    episodes::exercise(cluster, episodes::ANY_ENVIRONMENT, only, rng).await;
+                    exercise(cluster, Workload::choose(rng), 1, rng, async |_| {}).await;
+                }
                 None => {
                     if kind == 7 {
                         losses::exercise(cluster, rng).await;
@@ -110,6 +151,9 @@ fn choose_settings(seed: u64, further: &[(&'static str, &[&'static str])], rng: 
     let mut text = String::new();
     for (key, value) in chosen.chain(clients::NODE_SETTINGS.iter().copied()) {
         let _ = writeln!(text, "{key}={value}");
+    }
+    for &(key, ms) in clients::NODE_TIMEOUTS {
+        let _ = writeln!(text, "{key}={}", scaled_ms(ms));
     }
     let _ = writeln!(text, "num.replica.fetchers={}", if seed % 3 == 2 { 3 } else { 1 });
     tracing::info!("settings:\n{text}");
@@ -189,10 +233,14 @@ async fn exercise_for(
     tracing::info!("{workload}; {kinds:?}");
 
     let operator = Operator::new(cluster, workload.topics());
+    if environment::is_slow() {
+        // A creation that times out during the start may still take effect, and its repetitions would then fail.
+        recovery::expect_healthy(cluster).await;
+    }
     operator.create_topics().await;
     let clients = Clients::start(&cluster.bootstrap_servers(), &workload, rng);
     if has_damage {
-        sleep(Duration::from_secs(8)).await;
+        sleep(scaled(Duration::from_secs(8))).await;
         damage::inject(cluster, rng).await;
         recovery::expect_healthy(cluster).await;
     }

@@ -16,6 +16,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Ledger, Topic, TopicKind, probe};
+use crate::environment::scaled;
 use crate::report::fail;
 
 const METADATA_MAX_AGE: Duration = Duration::from_secs(5);
@@ -141,7 +142,7 @@ impl Client {
                 };
                 shared.all().len()
             ],
-            request_timeout: Duration::from_millis(rng.random_range(1500..5000)),
+            request_timeout: scaled(Duration::from_millis(rng.random_range(1500..5000))),
             rng,
             failures: 0,
             addresses: BTreeMap::new(),
@@ -265,7 +266,8 @@ impl Client {
             .choose(&mut self.rng)
             .expect("there is a broker")
             .clone();
-        self.call_at(address, LOOKUP_TIMEOUT, version, request).await
+        self.call_at(address, scaled(LOOKUP_TIMEOUT), version, request)
+            .await
     }
 
     async fn call_at<R: Request<Response: Send> + Sync>(

@@ -11,7 +11,7 @@ use super::client::{Client, Coordinator, Shared};
 use super::final_read::{self, Contents};
 use super::ledger::{Item, Ledger, Transaction};
 use super::workload::{COPIES, Role};
-use super::{Clients, PROGRESS_TIMEOUT, TopicKind, Workload, group};
+use super::{Clients, TopicKind, Workload, group, progress_timeout};
 use crate::report::fail;
 
 /// The committed offset of each group in each partition of the main topic. −1 stands for none.
@@ -38,7 +38,7 @@ pub(crate) enum Extent {
 impl History {
     /// Adds the groups' offsets, which [`Self::check_copy`] compares.
     pub(crate) async fn with_positions(mut self) -> Self {
-        let positions = timeout(PROGRESS_TIMEOUT, self.positions()).await;
+        let positions = timeout(progress_timeout(), self.positions()).await;
         self.positions = positions
             .unwrap_or_else(|_| super::fail_without_progress(&self.reader.name, &self.reader.ledger()));
         self
@@ -52,7 +52,7 @@ impl History {
 
     /// Checks the same cluster again, after a fault without clients.
     pub(crate) async fn check_again(mut self) -> Self {
-        let Ok(contents) = timeout(PROGRESS_TIMEOUT, final_read::read_all(&mut self.reader)).await else {
+        let Ok(contents) = timeout(progress_timeout(), final_read::read_all(&mut self.reader)).await else {
             super::fail_without_progress(&self.reader.name, &self.reader.ledger());
         };
         final_read::check(&mut self.reader.ledger(), &contents);
@@ -87,7 +87,7 @@ impl History {
             final_read::check(&mut self.reader.ledger(), &self.contents);
             self.check_positions(&original, extent).await;
         };
-        if timeout(2 * PROGRESS_TIMEOUT, check).await.is_err() {
+        if timeout(2 * progress_timeout(), check).await.is_err() {
             super::fail_without_progress(&self.reader.name, &self.reader.ledger());
         }
         self
@@ -202,7 +202,7 @@ impl History {
 
     /// Checks that no group would skip a record. A complete copy must also get the original's offsets soon.
     async fn check_positions(&mut self, original: &Positions, extent: &Extent) {
-        let deadline = Instant::now() + PROGRESS_TIMEOUT;
+        let deadline = Instant::now() + progress_timeout();
         for (key @ (name, index), &limit) in original {
             // The main topic's partitions are the first ones.
             let end = self.contents[*index as usize].end;

@@ -23,11 +23,15 @@ use rand::RngExt;
 
 use super::client::{Client, Coordinator, check};
 use super::workload::MAIN;
-use crate::{durability, report::fail};
+use crate::{
+    durability,
+    environment::{scaled, scaled_ms},
+    report::fail,
+};
 
 pub(super) const GROUP: &str = "group";
-const SESSION_TIMEOUT_MS: i32 = 6_000;
-const REBALANCE_TIMEOUT_MS: i32 = 3_000;
+const SESSION_TIMEOUT_MS: u64 = 6_000;
+const REBALANCE_TIMEOUT_MS: u64 = 3_000;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Protocol {
@@ -87,10 +91,15 @@ impl GroupHistory {
         fail(
             check,
             format!(
-                "broker {broker} returns offset {found} for {MAIN}-{partition}, after it acknowledged {acknowledged:?}"
+                "broker {broker} returns offset {found} for partition {partition}, after {acknowledged:?} was acknowledged"
             ),
         );
     }
+}
+
+/// The first topic of a workload, or the topic of a probe.
+fn main_topic(client: &Client) -> &str {
+    client.shared.partition(0).topic
 }
 
 /// Commits an offset of the main topic, without retrying.
@@ -108,7 +117,7 @@ pub(super) async fn commit(
         .with_committed_metadata(Some(wire(&durability::mark(value))))
         .with_committed_offset(offset);
     let topic = OffsetCommitRequestTopic::default()
-        .with_name(wire(MAIN))
+        .with_name(wire(main_topic(client)))
         .with_partitions(vec![partition]);
     let request = OffsetCommitRequest::default()
         .with_group_id(wire(group))
@@ -126,9 +135,9 @@ pub(super) async fn fetch_offsets(
     broker: i32,
     group: &str,
 ) -> Result<BTreeMap<i32, i64>, ErrorCode> {
-    let partitions = (0..client.shared.of_topic(MAIN).len() as i32).collect();
+    let partitions = (0..client.shared.of_topic(main_topic(client)).len() as i32).collect();
     let topic = OffsetFetchRequestTopic::default()
-        .with_name(wire(MAIN))
+        .with_name(wire(main_topic(client)))
         .with_partition_indexes(partitions);
     let request = OffsetFetchRequest::default()
         .with_group_id(wire(group))
@@ -144,14 +153,13 @@ pub(super) async fn fetch_offsets(
 
 /// Commits a new offset for a random partition, and records the outcome.
 async fn commit_next(client: &mut Client, broker: i32, member: &Member) -> Result<(), ErrorCode> {
-    let partition = client
-        .rng
-        .random_range(0..client.shared.of_topic(MAIN).len() as i32);
+    let partitions = client.shared.of_topic(main_topic(client)).len() as i32;
+    let partition = client.rng.random_range(0..partitions);
     let offset = client.ledger().group.commits.len();
     client.ledger().group.commits.push((partition, Outcome::Unknown));
     let result = commit(client, broker, GROUP, member, partition, offset as i64).await;
     tracing::debug!(
-        "{}: {member:?} commits offset {offset} for {MAIN}-{partition} at broker {broker}: {result:?}",
+        "{}: {member:?} commits offset {offset} for partition {partition} at broker {broker}: {result:?}",
         client.name
     );
     let mut ledger = client.ledger();
@@ -173,9 +181,27 @@ async fn commit_next(client: &mut Client, broker: i32, member: &Member) -> Resul
 
 /// Commits, and then checks all offsets. A coordinator that has been replaced may still serve reads, but the commit proves that
 /// this one has everything that was acknowledged before.
-async fn commit_and_check(client: &mut Client, broker: i32, member: &Member) -> Result<(), ErrorCode> {
+pub(super) async fn commit_and_check(
+    client: &mut Client,
+    broker: i32,
+    member: &Member,
+) -> Result<(), ErrorCode> {
     let acknowledged = client.ledger().group.acknowledged.clone();
     commit_next(client, broker, member).await?;
+    check_offsets(client, broker, acknowledged).await
+}
+
+/// Checks that a broker returns no offset older than those that have been acknowledged by now.
+pub(super) async fn check_current(client: &mut Client, broker: i32) -> Result<(), ErrorCode> {
+    let acknowledged = client.ledger().group.acknowledged.clone();
+    check_offsets(client, broker, acknowledged).await
+}
+
+async fn check_offsets(
+    client: &mut Client,
+    broker: i32,
+    acknowledged: BTreeMap<i32, usize>,
+) -> Result<(), ErrorCode> {
     for (partition, found) in fetch_offsets(client, broker, GROUP).await? {
         client
             .ledger()
@@ -226,8 +252,8 @@ impl Membership {
         let request = JoinGroupRequest::default()
             .with_group_id(wire(GROUP))
             .with_member_id(wire(&self.member.id))
-            .with_session_timeout_ms(SESSION_TIMEOUT_MS)
-            .with_rebalance_timeout_ms(REBALANCE_TIMEOUT_MS)
+            .with_session_timeout_ms(scaled_ms(SESSION_TIMEOUT_MS))
+            .with_rebalance_timeout_ms(scaled_ms(REBALANCE_TIMEOUT_MS))
             .with_protocol_type(wire("consumer"))
             .with_protocols(vec![protocol]);
         let joined = client.call(broker, 7, &request).await?;
@@ -296,7 +322,7 @@ impl Membership {
         }
         let request = heartbeat(&self.member)
             .with_member_epoch(self.member.epoch)
-            .with_rebalance_timeout_ms(REBALANCE_TIMEOUT_MS)
+            .with_rebalance_timeout_ms(scaled_ms(REBALANCE_TIMEOUT_MS))
             .with_subscribed_topic_names(Some(vec![wire(MAIN)]))
             .with_topic_partitions(Some(self.owned.clone()));
         let response = client.call(broker, 1, &request).await?;
@@ -339,7 +365,7 @@ impl Membership {
 /// Stays in the group and commits. After the faults, it returns once a commit has been acknowledged.
 pub(super) async fn run(mut client: Client, protocol: Protocol) {
     // A join takes up to the rebalance timeout.
-    client.request_timeout += Duration::from_millis(REBALANCE_TIMEOUT_MS as u64);
+    client.request_timeout += scaled(Duration::from_millis(REBALANCE_TIMEOUT_MS));
     let mut membership = Membership {
         member: Member::NONE,
         owned: Vec::new(),

@@ -35,6 +35,7 @@ pub(crate) use self::probe::Probe;
 pub(crate) use self::rows::Row;
 use self::workload::Role;
 pub(crate) use self::workload::{Topic, TopicKind, Workload};
+use crate::environment::scaled;
 use crate::report::{self, fail};
 
 /// The broker settings that the clients rely on. The first lets them read from followers, and the others shorten timers.
@@ -56,13 +57,19 @@ pub(crate) const NODE_SETTINGS: &[(&str, &str)] = &[
     ("group.consumer.min.heartbeat.interval.ms", "1000"),
     ("group.consumer.heartbeat.interval.ms", "1000"),
     ("group.consumer.min.session.timeout.ms", "6000"),
-    ("group.consumer.session.timeout.ms", "6000"),
     ("group.share.min.record.lock.duration.ms", "3000"),
-    ("group.share.record.lock.duration.ms", "3000"),
+];
+
+/// The broker settings that limit how long a client may take, in milliseconds. They grow in a slow environment.
+pub(crate) const NODE_TIMEOUTS: &[(&str, u64)] = &[
+    ("group.consumer.session.timeout.ms", 6_000),
+    ("group.share.record.lock.duration.ms", 3_000),
 ];
 
 /// How long the clients may take to finish in a healthy cluster. The final read may take as long again.
-const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
+fn progress_timeout() -> Duration {
+    scaled(Duration::from_secs(60))
+}
 
 /// The running clients.
 pub(crate) struct Clients {
@@ -109,7 +116,7 @@ impl Clients {
     /// be healthy.
     pub(crate) async fn finish(self) -> History {
         self.shared.ledger().stopping = true;
-        let deadline = Instant::now() + PROGRESS_TIMEOUT;
+        let deadline = Instant::now() + progress_timeout();
         for (name, task) in self.tasks {
             match timeout_at(deadline, task).await {
                 Ok(Ok(())) => {}
@@ -118,7 +125,7 @@ impl Clients {
             }
         }
         let mut reader = self.reader;
-        let Ok(contents) = timeout(PROGRESS_TIMEOUT, final_read::read_all(&mut reader)).await else {
+        let Ok(contents) = timeout(progress_timeout(), final_read::read_all(&mut reader)).await else {
             fail_without_progress(&reader.name, &reader.ledger());
         };
         final_read::check(&mut reader.ledger(), &contents);
@@ -138,6 +145,9 @@ fn fail_without_progress(name: &str, ledger: &Ledger) -> ! {
     let last = ledger.last_errors.get(name).map_or("none", String::as_str);
     fail(
         "no-progress",
-        format!("{name} did not finish in {PROGRESS_TIMEOUT:?}; its last error: {last}"),
+        format!(
+            "{name} did not finish in {:?}; its last error: {last}",
+            progress_timeout()
+        ),
     )
 }

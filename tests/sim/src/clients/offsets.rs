@@ -13,7 +13,7 @@ use rand::RngExt;
 use super::client::{Client, PartitionId, check};
 use super::ledger::{Item, Ledger};
 use super::{TopicKind, consumer::Isolation, retention, workload::TRIMMED};
-use crate::{durability, report::fail};
+use crate::{durability, environment::scaled_ms, report::fail};
 
 pub(super) const LATEST: i64 = -1;
 pub(super) const EARLIEST: i64 = -2;
@@ -244,5 +244,5 @@ pub(super) fn delete_request(topic: &str, index: i32, offset: i64) -> DeleteReco
         .with_partitions(vec![wanted]);
     DeleteRecordsRequest::default()
         .with_topics(vec![topic])
-        .with_timeout_ms(1200)
+        .with_timeout_ms(scaled_ms(1200))
 }

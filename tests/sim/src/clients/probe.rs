@@ -1,5 +1,7 @@
 //! A client for one partition, which a script drives step by step. Its records are not in the ledger, so they may be lost.
 
+mod service;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +19,7 @@ use kafka_protocol::messages::{
     MetadataRequest, ProduceRequest,
 };
 use kafka_protocol::protocol::Request;
+use protocol::ErrorCode;
 use protocol::batch::{self, BatchBuilder, BatchIterator};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::{Instant, sleep, timeout};
@@ -24,8 +27,9 @@ use uuid::Uuid;
 
 use super::client::{Client, Coordinator, Shared, check};
 use super::records::{Batch, TRANSACTIONAL};
-use super::{PROGRESS_TIMEOUT, Topic, TopicKind, consumer::Isolation, offsets, producer, transactions};
+use super::{Topic, TopicKind, consumer::Isolation, offsets, producer, progress_timeout, transactions};
 use crate::cluster::{CLIENT_PORT, Cluster};
+use crate::episodes::command;
 use crate::report::fail;
 
 pub(super) const TOPIC: &str = "probe";
@@ -49,10 +53,28 @@ fn first_batch((producer_id, producer_epoch): (i64, i16), attributes: i16) -> Ba
     }
 }
 
-fn reassignment(replicas: &[i32]) -> String {
+fn fetch_request(offset: i64) -> FetchRequest {
+    let partition = FetchPartition::default()
+        .with_fetch_offset(offset)
+        .with_partition_max_bytes(i32::MAX);
+    let topic = FetchTopic::default()
+        .with_topic(wire(TOPIC))
+        .with_partitions(vec![partition]);
+    FetchRequest::default().with_topics(vec![topic])
+}
+
+fn end_request((id, epoch): (i64, i16), commit: bool) -> EndTxnRequest {
+    EndTxnRequest::default()
+        .with_transactional_id(wire(TOPIC))
+        .with_producer_id(id.into())
+        .with_producer_epoch(epoch)
+        .with_committed(commit)
+}
+
+fn reassignment((topic, partition): (&str, i32), replicas: &[i32]) -> String {
     let ids: Vec<_> = replicas.iter().map(i32::to_string).collect();
     format!(
-        "partitions reassign --topic {TOPIC} --partition 0 --to {}",
+        "partitions reassign --topic {topic} --partition {partition} --to {}",
         ids.join(",")
     )
 }
@@ -86,6 +108,10 @@ impl Probe {
                 .addresses
                 .insert(node.id, format!("{}:{CLIENT_PORT}", node.address));
         }
+        Self::with_client(client)
+    }
+
+    fn with_client(client: Client) -> Self {
         Self {
             client,
             id: Uuid::nil(),
@@ -114,7 +140,7 @@ impl Probe {
         request: &R,
         code: impl Fn(&R::Response) -> i16,
     ) -> R::Response {
-        let deadline = Instant::now() + PROGRESS_TIMEOUT;
+        let deadline = Instant::now() + progress_timeout();
         loop {
             let response = self.client.call(broker, version, request).await;
             match response.and_then(|response| check(code(&response)).map(|()| response)) {
@@ -164,9 +190,7 @@ impl Probe {
 
     /// Starts a reassignment.
     pub(crate) async fn reassign(&mut self, cluster: &Cluster, replicas: &[i32]) {
-        cluster
-            .insist("command-fails", &reassignment(replicas), PROGRESS_TIMEOUT)
-            .await;
+        command(cluster, &reassignment((TOPIC, 0), replicas)).await;
         self.replicas = replicas.to_vec();
     }
 
@@ -175,7 +199,7 @@ impl Probe {
         self.replicas.sort_by_key(|&id| id != leader);
         let node = cluster.broker(leader);
         cluster
-            .command_at(node, &reassignment(&self.replicas))
+            .command_at(node, &reassignment((TOPIC, 0), &self.replicas))
             .await
             .is_ok()
             && cluster
@@ -185,7 +209,7 @@ impl Probe {
     }
 
     pub(crate) async fn elect(&mut self, cluster: &Cluster, leader: i32) {
-        let deadline = Instant::now() + PROGRESS_TIMEOUT;
+        let deadline = Instant::now() + progress_timeout();
         while !self.try_elect(cluster, leader).await {
             if Instant::now() > deadline {
                 fail(
@@ -230,7 +254,7 @@ impl Probe {
         request: &R,
         is_done: impl Fn(Option<Uuid>) -> bool,
     ) -> Option<Uuid> {
-        let deadline = Instant::now() + PROGRESS_TIMEOUT;
+        let deadline = Instant::now() + progress_timeout();
         while Instant::now() < deadline {
             let _ = self.client.call(broker, version, request).await;
             let metadata = self
@@ -284,16 +308,18 @@ impl Probe {
 
     /// Sends one record once, and returns whether it was acknowledged.
     pub(crate) async fn try_write(&mut self, leader: i32, acks: i16) -> bool {
+        self.write_once(leader, acks).await.is_ok()
+    }
+
+    /// Sends one record once, and returns its offset.
+    async fn write_once(&mut self, leader: i32, acks: i16) -> Result<i64, ErrorCode> {
         let (request, record) = self.produce_request(acks, 100, BatchBuilder::default());
-        let Ok(response) = self.client.call(leader, 11, &request).await else {
-            return false;
-        };
+        let response = self.client.call(leader, 11, &request).await?;
         let result = &response.responses[0].partition_responses[0];
-        if result.error_code == 0 {
-            // A record that was acknowledged at this offset before must still be there.
-            self.expected.entry(result.base_offset).or_insert(record);
-        }
-        result.error_code == 0
+        check(result.error_code)?;
+        // A record that was acknowledged at this offset before must still be there.
+        self.expected.entry(result.base_offset).or_insert(record);
+        Ok(result.base_offset)
     }
 
     /// Writes a record or a tombstone, and returns its offset. It is not expected to stay.
@@ -344,7 +370,7 @@ impl Probe {
         );
     }
 
-    /// The broker that coordinates the transactions.
+    /// The broker that coordinates the transactions. The balancer or a preferred election may replace it at any time.
     pub(crate) async fn coordinator(&mut self) -> i32 {
         self.client
             .coordinator(&Coordinator::Transaction(TOPIC.to_owned()))
@@ -360,7 +386,7 @@ impl Probe {
     ) -> R::Response {
         let coordinator = kind(TOPIC.to_owned());
         match timeout(
-            PROGRESS_TIMEOUT,
+            progress_timeout(),
             self.client.call_coordinator(&coordinator, version, request, code),
         )
         .await
@@ -403,15 +429,25 @@ impl Probe {
 
     /// Ends the transaction, which gives the producer a new epoch.
     pub(crate) async fn end_transaction(&mut self, producer: &mut (i64, i16), commit: bool) {
-        let request = EndTxnRequest::default()
-            .with_transactional_id(wire(TOPIC))
-            .with_producer_id(producer.0.into())
-            .with_producer_epoch(producer.1)
-            .with_committed(commit);
+        let request = end_request(*producer, commit);
         let response = self
             .call_coordinator(Coordinator::Transaction, 5, &request, |r| r.error_code)
             .await;
         *producer = (response.producer_id.0, response.producer_epoch);
+    }
+
+    /// Aborts a transaction whose commit got no response. Returns false if the coordinator rejects that.
+    pub(crate) async fn try_abort(&mut self, producer: (i64, i16)) -> bool {
+        let request = end_request(producer, false);
+        let response = self
+            .call_coordinator(Coordinator::Transaction, 5, &request, |r| {
+                match check(r.error_code) {
+                    Err(ErrorCode::InvalidTxnState) => 0,
+                    _ => r.error_code,
+                }
+            })
+            .await;
+        response.error_code == 0
     }
 
     /// Notes that the records which were acknowledged after `committed` belong to aborted transactions.
@@ -451,7 +487,7 @@ impl Probe {
 
     /// Waits until all replicas have the same log start offset and committed records, which include the expected ones.
     pub(crate) async fn expect_records(&mut self, check: &str) {
-        let deadline = Instant::now() + PROGRESS_TIMEOUT;
+        let deadline = Instant::now() + progress_timeout();
         while let Err(error) = self.compare_replicas().await {
             if Instant::now() > deadline {
                 fail(check, format_args!("{TOPIC}: {error}"));
@@ -473,15 +509,7 @@ impl Probe {
         }
         let (start, mut first) = (start.context("no replica leads")?, None);
         for &broker in &self.replicas {
-            let partition = FetchPartition::default()
-                .with_fetch_offset(start)
-                .with_partition_max_bytes(i32::MAX);
-            let topic = FetchTopic::default()
-                .with_topic(wire(TOPIC))
-                .with_partitions(vec![partition]);
-            let mut request = FetchRequest::default()
-                .with_isolation_level(Isolation::Committed as i8)
-                .with_topics(vec![topic]);
+            let mut request = fetch_request(start).with_isolation_level(Isolation::Committed as i8);
             let (mut records, mut aborted) = (Records::new(), BTreeSet::new());
             loop {
                 let response = self.client.call(broker, 12, &request).await;

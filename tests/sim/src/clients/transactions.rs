@@ -22,7 +22,7 @@ use super::ledger::{Transaction, TransactionId};
 use super::records::{Batch, Writer};
 use super::workload::{COMPACTED, COPIES, MAIN};
 use super::{TopicKind, group, producer};
-use crate::{durability, report::fail};
+use crate::{durability, environment::scaled, report::fail};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Protocol {
@@ -74,7 +74,7 @@ pub(super) fn offset_request(
 impl Session {
     /// Fences earlier sessions, and waits until their last transaction is complete.
     async fn start(client: &mut Client, process: u32, protocol: Protocol) -> Self {
-        let timeout = Duration::from_millis(client.pick(&[2_000, 5_000, 15_000]));
+        let timeout = scaled(Duration::from_millis(client.pick(&[2_000, 5_000, 15_000])));
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(wire(&client.name)))
             .with_transaction_timeout_ms(timeout.as_millis() as i32);
@@ -291,7 +291,7 @@ pub(super) async fn run(mut client: Client, process: u32, protocol: Protocol) {
                 19..27 => session.end(&mut client, id, false).await,
                 27 => {
                     // The commit races with the coordinator's timeout.
-                    sleep(session.timeout.min(Duration::from_secs(5))).await;
+                    sleep(session.timeout.min(scaled(Duration::from_secs(5)))).await;
                     client.pause(1500).await;
                     session.end(&mut client, id, true).await
                 }
@@ -305,7 +305,7 @@ pub(super) async fn run(mut client: Client, process: u32, protocol: Protocol) {
             };
         }
         if result.is_ok() && is_last {
-            if session.can_continue(&client) && session.timeout < Duration::from_secs(5) {
+            if session.can_continue(&client) && session.timeout < scaled(Duration::from_secs(5)) {
                 session.begin(&client);
                 // The final read waits until the coordinator has aborted this, whether or not the write succeeds.
                 session.write(&mut client, partition, 1).await.ok();

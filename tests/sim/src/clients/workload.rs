@@ -5,6 +5,7 @@ use std::fmt;
 use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 
 use super::{consumer::Isolation, group, producer::Mode, transactions};
+use crate::environment::scaled_ms;
 
 /// The topic that every run has. Groups and the copier consume it.
 pub(super) const MAIN: &str = "main";
@@ -83,6 +84,10 @@ impl Topic {
                 set("segment.ms", &["3000", "600000"]);
                 set("flush.messages", &["10", "9223372036854775807"]);
             }
+        }
+        // A roll takes several syncs, so slow disks would do little else.
+        for (_, value) in configs.iter_mut().filter(|(key, _)| key == "segment.ms") {
+            *value = scaled_ms(value.parse().expect("it is a number")).to_string();
         }
         Self {
             name: name.to_owned(),

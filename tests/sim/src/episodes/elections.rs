@@ -5,7 +5,7 @@ use std::{path::Path, time::Duration};
 use rand::{RngExt, rngs::StdRng};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{FENCING_TIME, expire_records, shuffled_brokers};
+use super::{FENCING_TIME, expect_resigned, expire_records, shuffled_brokers};
 use crate::{
     clients::Probe,
     cluster::{Blocked, CONTROLLER_PORT, Cluster, REPLICATION_PORT},
@@ -82,13 +82,7 @@ pub(super) async fn cut_off_leader(cluster: &Cluster, probe: &mut Probe, rng: &m
     probe.create_through(other, &replicas, &[]).await;
     let blocked = cluster.isolate(&[node], CONTROLLER_PORT);
     sleep(FENCING_TIME + Duration::from_secs(1)).await;
-    if probe.try_write(leader, 1).await {
-        let detail = format_args!(
-            "{} acknowledges a write long after its session has ended",
-            node.name
-        );
-        report::fail("fenced-leader", detail);
-    }
+    expect_resigned(probe, leader).await;
     drop(blocked);
     probe.expect_records("lost-write").await;
 }

@@ -1,9 +1,12 @@
 //! Orders of events that random faults rarely produce, or whose promise holds only without other faults. None may lose a
 //! record. Each creates the topic of a [`Probe`] in a healthy cluster.
 
+mod availability;
+mod damage;
 mod disks;
 mod elections;
 mod isr;
+mod quorum;
 mod topics;
 mod transactions;
 
@@ -19,6 +22,12 @@ use crate::{clients::Probe, cluster::Cluster, recovery, report};
 pub(crate) const SETTINGS: &[(&str, &[&str])] = &[("replica.lag.time.max.ms", &["2000", "5000"])];
 /// Longer than `broker.session.timeout.ms`.
 const FENCING_TIME: Duration = Duration::from_secs(5);
+/// The default of `replica.lag.time.max.ms`.
+const LAG_TIME: Duration = Duration::from_secs(30);
+/// The longest time without service after the loss of a leader and a controller.
+const FAILOVER_TIME: Duration = Duration::from_secs(20);
+/// The longest that a write, an offset commit and their reads may take together, if no leader changes.
+const ROUND_TIME: Duration = Duration::from_secs(3);
 
 type Episode = for<'a> fn(&'a Cluster, &'a mut Probe, &'a mut StdRng) -> LocalBoxFuture<'a, ()>;
 
@@ -28,36 +37,73 @@ macro_rules! episodes {
     };
 }
 
-/// Runs all episodes, in any order.
-pub(crate) async fn exercise(cluster: &Cluster, rng: &mut StdRng) {
-    let mut episodes = episodes![
-        disks::interrupt_large_write,
-        elections::bring_back_former_leader,
-        elections::crash_during_truncation,
-        elections::cut_off_leader,
-        elections::elect_at_random,
-        elections::elect_during_read,
-        elections::elect_during_write,
-        elections::elect_replica_that_missed_deletion,
-        elections::fail_leaders_disk,
-        elections::lose_broker_and_controller,
-        elections::retry_truncated_batch,
-        elections::wipe_electable_replica,
-        isr::rejoin_slowly,
-        isr::shrink_with_old_settings,
-        topics::change_during_controller_faults,
-        topics::crash_during_removal,
-        topics::move_between_disks,
-        topics::move_clocks_forward,
-        topics::undelete,
-        transactions::abandon_transaction,
-        transactions::commit_while_metadata_lags,
-        transactions::delay_marker,
-        transactions::lose_coordinator_before_last_marker,
-        transactions::lose_decision,
-        transactions::lose_marker,
-        transactions::truncate_after_abort,
-    ];
+/// These depend on short timers and a fast environment.
+pub(crate) const BAD_MOMENTS: &[(&str, Episode)] = &episodes![
+    disks::interrupt_large_write,
+    elections::bring_back_former_leader,
+    elections::crash_during_truncation,
+    elections::cut_off_leader,
+    elections::elect_at_random,
+    elections::elect_during_read,
+    elections::elect_during_write,
+    elections::elect_replica_that_missed_deletion,
+    elections::fail_leaders_disk,
+    elections::lose_broker_and_controller,
+    elections::retry_truncated_batch,
+    elections::wipe_electable_replica,
+    isr::rejoin_slowly,
+    isr::shrink_with_old_settings,
+    topics::change_during_controller_faults,
+    topics::crash_during_removal,
+    topics::move_between_disks,
+    topics::move_clocks_forward,
+    topics::undelete,
+    transactions::abandon_transaction,
+    transactions::commit_while_metadata_lags,
+    transactions::delay_marker,
+    transactions::lose_coordinator_before_last_marker,
+    transactions::lose_decision,
+    transactions::lose_marker,
+    transactions::truncate_after_abort,
+];
+
+/// These hold in every environment, and with combined nodes.
+pub(crate) const ANY_ENVIRONMENT: &[(&str, Episode)] =
+    &episodes![availability::lose_active_controller, availability::stay_stable,];
+
+/// These need separate controllers, and the default of `replica.lag.time.max.ms`.
+pub(crate) const LASTING_FAULTS: &[(&str, Episode)] = &episodes![
+    availability::hang_disks,
+    availability::lose_machine,
+    availability::slow_down_disks,
+    availability::stop_replicating,
+    damage::damage_controller,
+    damage::lose_sector,
+    damage::send_damaged_snapshot,
+    quorum::cut_off_coordinator,
+    quorum::cut_off_small_isr,
+    quorum::cut_off_whole_isr,
+    quorum::cut_off_with_follower,
+    quorum::lose_quorum,
+    quorum::lose_quorum_with_authorizer,
+];
+
+pub(crate) fn names() -> impl Iterator<Item = &'static str> {
+    [BAD_MOMENTS, ANY_ENVIRONMENT, LASTING_FAULTS]
+        .into_iter()
+        .flatten()
+        .map(|episode| episode.0)
+}
+
+/// Runs the episodes in any order, or `only` the one with that name.
+pub(crate) async fn exercise(
+    cluster: &Cluster,
+    episodes: &[(&str, Episode)],
+    only: Option<&str>,
+    rng: &mut StdRng,
+) {
+    let mut episodes = episodes.to_vec();
+    episodes.retain(|episode| only.is_none_or(|name| name == episode.0));
     episodes.shuffle(rng);
     for (name, episode) in episodes {
         recovery::expect_healthy(cluster).await;
@@ -72,6 +118,16 @@ pub(crate) async fn exercise(cluster: &Cluster, rng: &mut StdRng) {
 
 pub(crate) async fn command(cluster: &Cluster, line: &str) {
     cluster.insist("command-fails", line, recovery::TIMEOUT).await;
+}
+
+/// Checks that a broker which has been fenced and replaced no longer leads.
+async fn expect_resigned(probe: &mut Probe, broker: i32) {
+    if probe.try_write(broker, 1).await {
+        report::fail(
+            "fenced-leader",
+            format_args!("broker {broker} acknowledges a write long after its session has ended"),
+        );
+    }
 }
 
 /// Lets retention delete all records of the probe's topic on the brokers that run.

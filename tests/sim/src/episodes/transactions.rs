@@ -9,6 +9,7 @@ use super::{FENCING_TIME, shuffled_brokers};
 use crate::{
     clients::Probe,
     cluster::{Blocked, CONTROLLER_PORT, Cluster, REPLICATION_PORT},
+    recovery,
 };
 
 /// Creates the topic again and again, and commits a transaction in it at once, often before the coordinator knows it.
@@ -65,6 +66,8 @@ pub(super) async fn delay_marker(cluster: &Cluster, probe: &mut Probe, rng: &mut
 }
 
 /// A coordinator crashes before its decision to commit is replicated. Its successor aborts the transaction.
+///
+/// If another broker coordinates by then, the crash only delays the decision, and the transaction must be committed.
 pub(super) async fn lose_decision(cluster: &Cluster, probe: &mut Probe, rng: &mut StdRng) {
     let mut producer = probe.start_producer().await;
     let coordinator = cluster.broker(probe.coordinator().await);
@@ -72,6 +75,12 @@ pub(super) async fn lose_decision(cluster: &Cluster, probe: &mut Probe, rng: &mu
     probe.write(coordinator.id, -1, 100).await;
     let committed = probe.expected.clone();
     probe.write_in_transaction(coordinator.id, producer).await;
+    if rng.random_bool(0.2) {
+        // A restart moves the coordinator.
+        coordinator.shut_down().await;
+        probe.elect(cluster, coordinator.id).await;
+        recovery::expect_healthy(cluster).await;
+    }
     let blocked = cluster.isolate(&[coordinator], REPLICATION_PORT);
     let commit = timeout(
         Duration::from_millis(300),
@@ -81,11 +90,17 @@ pub(super) async fn lose_decision(cluster: &Cluster, probe: &mut Probe, rng: &mu
     let is_down = coordinator.kill(rng);
     coordinator.reset_connections(rng);
     drop(blocked);
-    if !is_acknowledged {
-        probe.end_transaction(&mut producer, false).await;
-        probe.expect_aborted_except(committed);
-    }
-    drop(is_down);
+    let abort = async {
+        if !is_acknowledged && probe.try_abort(producer).await {
+            probe.expect_aborted_except(committed);
+        }
+    };
+    // A coordinator that has the decision responds only once this broker has its marker.
+    let restart = async {
+        sleep(FENCING_TIME).await;
+        drop(is_down);
+    };
+    tokio::join!(abort, restart);
     probe.expect_records("torn").await;
 }
 
@@ -124,8 +139,12 @@ pub(super) async fn lose_coordinator_before_last_marker(
     let leader_is_down = cluster.broker(brokers[0]).kill(rng);
     // A request that is repeated gets no response before the last marker is written.
     let commit = timeout(FENCING_TIME, probe.end_transaction(&mut producer, true));
-    let _ = tokio::join!(commit, sleep(FENCING_TIME));
+    let (committed, ()) = tokio::join!(commit, sleep(FENCING_TIME));
     drop((cluster.broker(coordinator).kill(rng), leader_is_down));
+    // If the coordinator had moved to that leader, the request may not have arrived.
+    if committed.is_err() {
+        probe.end_transaction(&mut producer, true).await;
+    }
     probe.expect_records("commit-incomplete").await;
 }
 

@@ -21,6 +21,8 @@ pub(super) struct Contents {
     pub(super) reserved: usize,
     /// Covers every durable byte that has changed since [`Self::take_durable_change`].
     durable_change: Option<Range<usize>>,
+    /// The bytes that cannot be read until they are overwritten or cut off.
+    bad_sector: Range<usize>,
 }
 
 #[derive(Clone, Default)]
@@ -77,6 +79,17 @@ impl Contents {
         count
     }
 
+    pub(super) fn lose_sector(&mut self, at: usize) {
+        let start = at - at % SECTOR;
+        self.bad_sector = start..self.len().min(start + SECTOR);
+    }
+
+    /// How many bytes can be read from `at` on, if a bad sector limits that.
+    pub(super) fn readable(&self, at: usize) -> Option<usize> {
+        (!self.bad_sector.is_empty() && at < self.bad_sector.end)
+            .then(|| self.bad_sector.start.saturating_sub(at))
+    }
+
     pub(super) fn write(&mut self, at: usize, bytes: Vec<u8>) {
         self.change(Change::Write { at, bytes });
     }
@@ -87,7 +100,11 @@ impl Contents {
     }
 
     fn change(&mut self, change: Change) {
-        self.cached.apply(&change);
+        let changed = self.cached.apply(&change);
+        self.bad_sector.end = self.bad_sector.end.min(self.len());
+        if changed.start <= self.bad_sector.start && self.bad_sector.end <= changed.end {
+            self.bad_sector = 0..0;
+        }
         self.unsynced.push_back(change);
     }
 
@@ -200,6 +217,22 @@ mod tests {
         file.sync(version, false);
         let expected = [vec![1], vec![1, 2], vec![1, 2, 3], vec![1, 0], vec![1, 0, 0]];
         assert_eq!(after_power_losses(&file), expected.into());
+    }
+
+    #[test]
+    fn a_bad_sector_lasts_until_it_is_overwritten_or_cut_off() {
+        let mut file = Contents::default();
+        file.write(0, vec![1; 2000]);
+        file.lose_sector(600);
+        file.write(600, vec![2; 1000]);
+        assert_eq!(
+            [12, 1023, 1024].map(|at| file.readable(at)),
+            [Some(500), Some(0), None]
+        );
+        let mut cut = file.clone();
+        cut.set_len(512);
+        file.write(512, vec![3; 512]);
+        assert_eq!([file.readable(0), cut.readable(0)], [None, None]);
     }
 
     #[test]

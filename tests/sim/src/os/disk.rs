@@ -49,6 +49,8 @@ pub(crate) struct DiskFaults {
     pub(crate) hung_until: Duration,
     /// The most that a sync takes in addition. Other operations take a tenth of that.
     pub(crate) delay: Duration,
+    /// About how long every sync takes in addition.
+    pub(crate) sync_delay: Duration,
     /// The next operation of this kind fails with EIO.
     pub(crate) failing: Option<DiskOperation>,
     /// The probability with which any operation fails with EIO.
@@ -188,6 +190,18 @@ impl Disk {
 
     pub(super) fn contents(&mut self, inode: Inode) -> Result<&mut Contents, Errno> {
         self.file(inode)?.contents.as_mut().ok_or(libc::EISDIR)
+    }
+
+    /// Makes the sector with this byte of a file unreadable.
+    pub(crate) fn lose_sector(&mut self, inode: Inode, at: usize) {
+        if let Ok(contents) = self.contents(inode) {
+            contents.lose_sector(at);
+        }
+    }
+
+    pub(crate) fn has_bad_sector(&mut self, inode: Inode) -> bool {
+        self.contents(inode)
+            .is_ok_and(|contents| contents.readable(0).is_some())
     }
 
     pub(super) fn truncate(&mut self, inode: Inode, len: usize) -> Result<(), Errno> {

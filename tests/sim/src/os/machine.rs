@@ -12,6 +12,8 @@ pub(crate) type DiskId = usize;
 
 /// The process that injects the faults and runs the clients. It never fails, and its disk operations take no time.
 pub(crate) const DRIVER: ProcessId = 0;
+/// The address of the first machine.
+pub(super) const DRIVER_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 100);
 /// Holds every path that is on no other disk. It never fails.
 pub(super) const ROOT_DISK: DiskId = 0;
 /// The wall-clock time at which every run starts: 2026-01-01.
@@ -60,7 +62,7 @@ impl Kernel {
     pub(crate) fn add_machine(&mut self) -> MachineId {
         let id = self.machines.len();
         self.machines.push(Machine {
-            address: Ipv4Addr::new(10, 0, 0, 100 + id as u8),
+            address: Ipv4Addr::from_bits(DRIVER_ADDRESS.to_bits() + id as u32),
             cores: [1, 2, 2, 4][self.rng.random_range(0..4)],
             // With the low limit, the cache of open segment files evicts.
             open_file_limit: [1 << 16, 1 << 16, 320][self.rng.random_range(0..3)],
@@ -115,6 +117,10 @@ impl Kernel {
 
     pub(crate) fn address(&self, machine: MachineId) -> Ipv4Addr {
         self.machines[machine].address
+    }
+
+    pub(crate) fn host_name(machine: MachineId) -> String {
+        format!("machine-{machine}.test")
     }
 
     pub(super) fn wall_clock(&self, machine: MachineId) -> Duration {

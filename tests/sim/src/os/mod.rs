@@ -1,4 +1,4 @@
-//! A simulated operating system: threads, time, randomness, disks and TCP, all decided by one seed.
+//! A simulated operating system: threads, time, randomness, disks, host names and TCP, all decided by one seed.
 //!
 //! The simulator's binary defines the C library's functions itself ([`calls`]), so the product and its libraries run
 //! unchanged. Threads are real, but only one runs at a time ([`scheduler`]). [`guard`] ends the run if a thread reaches
@@ -52,6 +52,10 @@ pub(crate) struct Kernel {
     scheduler: Scheduler,
     descriptors: Descriptors,
     pub(crate) network: Network,
+    /// The time of every name lookup.
+    pub(crate) lookup_time: Duration,
+    /// About how long every sync takes in addition.
+    pub(crate) sync_delay: Duration,
     processes: Vec<Process>,
     machines: Vec<Machine>,
     disks: Vec<Disk>,
@@ -105,6 +109,8 @@ impl Kernel {
             scheduler: Scheduler::new(&mut rng),
             descriptors: Descriptors::default(),
             network: Network::new(&mut rng),
+            lookup_time: Duration::ZERO,
+            sync_delay: Duration::ZERO,
             processes: Vec::new(),
             machines: Vec::new(),
             disks: Vec::new(),

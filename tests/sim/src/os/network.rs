@@ -8,7 +8,7 @@ use std::{
 
 use rand::{RngExt, rngs::StdRng};
 
-use super::Errno;
+use super::{Errno, machine::DRIVER_ADDRESS};
 
 /// A socket's id is never reused.
 pub(super) type SocketId = u64;
@@ -23,6 +23,8 @@ pub(crate) struct Network {
     pub(crate) blocked: Vec<(Ipv4Addr, Ipv4Addr, Option<u16>)>,
     /// The most that a packet from or to an address takes in addition.
     pub(crate) delays: BTreeMap<Ipv4Addr, Duration>,
+    /// What a round trip between two machines takes in addition. The driver's links stay fast, so its checks stay exact.
+    pub(crate) round_trip: Duration,
     /// The sockets whose readiness may have changed.
     pub(super) changed: Vec<SocketId>,
     powered_off: BTreeSet<Ipv4Addr>,
@@ -68,6 +70,7 @@ impl Network {
         Self {
             blocked: Vec::new(),
             delays: BTreeMap::new(),
+            round_trip: Duration::ZERO,
             changed: Vec::new(),
             powered_off: BTreeSet::new(),
             closing: BTreeSet::new(),
@@ -229,7 +232,16 @@ impl Network {
         };
         let ends = socket.local.iter().chain(&socket.peer);
         let delay: Duration = ends.filter_map(|end| self.delays.get(end.ip())).sum();
-        let arrival = now + (self.latency + delay).mul_f64(rng.random_range(0.2..1.0));
+        let is_distant = socket.local.zip(socket.peer).is_some_and(|(local, peer)| {
+            local.ip() != peer.ip() && ![local.ip(), peer.ip()].contains(&&DRIVER_ADDRESS)
+        });
+        let transit = match packet {
+            _ if !is_distant => Duration::ZERO,
+            // Its arrival establishes both ends.
+            Packet::Connect => self.round_trip,
+            _ => self.round_trip / 2,
+        };
+        let arrival = now + transit + (self.latency + delay).mul_f64(rng.random_range(0.2..1.0));
         if socket.outgoing.is_empty() {
             self.deliveries.insert((arrival, id));
         }

@@ -34,7 +34,9 @@ replace! {
         if kernel(|kernel| kernel.rng.random_bool(0.2)) {
             return Err(libc::EAGAIN);
         }
+        // A bad sector is never cached.
         files::read_cached(fd, first_slice(slices, count), Some(at as usize))
+            .map_err(|error| if error == libc::EIO { libc::EAGAIN } else { error })
     }
 
     fn write(fd: c_int, buffer: *const c_void, len: usize) -> isize {

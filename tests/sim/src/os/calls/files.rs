@@ -134,22 +134,33 @@ fn runs_tasks() -> bool {
     std::sync::Arc::strong_count(&unused) > 1
 }
 
+/// Fails the run if a thread that serves requests is about to wait for `what`.
+pub(super) fn forbid_worker(what: std::fmt::Arguments<'_>) {
+    if kernel(Kernel::is_serving_worker) && runs_tasks() {
+        crate::report::fail_with_backtrace(
+            "worker-blocks",
+            format_args!("a worker thread of tokio waits for {what}"),
+        );
+    }
+}
+
 /// Comes before the effect of every disk operation. It takes the operation's time, and may fail it or end the process.
 pub(super) fn operate(disk: DiskId, operation: DiskOperation) -> Result<(), Errno> {
     if disk == ROOT_DISK || running(|kernel| kernel.thread().process == DRIVER) {
         return Ok(());
     }
-    if kernel(Kernel::is_serving_worker) && runs_tasks() {
-        let detail = format_args!("a worker thread of tokio waits for the disk: {operation:?}");
-        crate::report::fail_with_backtrace("worker-blocks", detail);
-    }
+    forbid_worker(format_args!("the disk: {operation:?}"));
     scheduler::sleep(kernel(|kernel| {
         let disk = &mut kernel.disks[disk];
         let longest = match operation {
             DiskOperation::Sync => disk.sync_time + disk.faults.delay,
             _ => Duration::from_micros(20) + disk.faults.delay / 10,
         };
-        let stall = disk.faults.stall(operation);
+        let mut stall = disk.faults.stall(operation);
+        let lasting = kernel.sync_delay + disk.faults.sync_delay;
+        if operation == DiskOperation::Sync && !lasting.is_zero() {
+            stall += lasting.mul_f64(kernel.rng.random_range(0.95..1.0));
+        }
         let time = longest.mul_f64(kernel.rng.random_range(0.1..1.0)) + stall;
         if !(disk.faults.delay + stall).is_zero() {
             disk.faults.slow_until = disk.faults.slow_until.max(kernel.now + time);
@@ -210,8 +221,14 @@ pub(super) fn read_cached(fd: c_int, buffer: &mut [u8], at: Option<usize>) -> Re
     running(|kernel| {
         let file = kernel.open_file(fd)?;
         let mut file = file.borrow_mut();
+        let (start, is_driver) = (at.unwrap_or(file.position), kernel.thread().process == DRIVER);
         let contents = kernel.disk(file.disk).contents(file.inode)?;
-        let count = contents.read(at.unwrap_or(file.position), buffer);
+        // As on Linux, a read returns the bytes before a bad sector, and the next one fails.
+        let len = match contents.readable(start).filter(|_| !is_driver) {
+            Some(0) => return Err(libc::EIO),
+            readable => buffer.len().min(readable.unwrap_or(usize::MAX)),
+        };
+        let count = contents.read(start, &mut buffer[..len]);
         if at.is_none() {
             file.position += count;
         }

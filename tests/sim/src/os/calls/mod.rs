@@ -41,6 +41,7 @@ macro_rules! real {
 mod descriptors;
 mod directories;
 mod files;
+mod names;
 mod sockets;
 mod system;
 mod threads;
