@@ -16,8 +16,8 @@ use protocol::grpc::v1::{
     RelayWriteMarkersReply, RelayWriteMarkersRequest,
 };
 use protocol::grpc::v1::{
-    RelayCutReply, RelayCutRequest, RelaySkipShareRecordRequest, RelayTieredFollowerReply,
-    RelayTieredFollowerRequest, SkipRecordResponse,
+    RelayConfirmLeaderReply, RelayConfirmLeaderRequest, RelayCutReply, RelayCutRequest,
+    RelaySkipShareRecordRequest, RelayTieredFollowerReply, RelayTieredFollowerRequest, SkipRecordResponse,
 };
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicId};
 use tokio::time::Instant;
@@ -102,6 +102,7 @@ protocol::grpc::implement_service! {
         fn join_transaction(RelayJoinTransactionRequest) -> RelayJoinTransactionReply;
         fn inspect_mirror(RelayInspectMirrorRequest) -> RelayInspectMirrorReply;
         fn import_mirror_state(RelayImportRequest) -> RelayImportReply;
+        fn confirm_leader(RelayConfirmLeaderRequest) -> RelayConfirmLeaderReply;
         fn take_cut(RelayCutRequest) -> RelayCutReply;
         fn describe_tiered_end(RelayTieredEndRequest) -> RelayTieredEndReply;
         fn use_tiered_follower(RelayTieredFollowerRequest) -> RelayTieredFollowerReply;
@@ -297,6 +298,22 @@ impl InterBrokerForwardingService {
         reply
             .map(Response::new)
             .map_err(|error| Status::unavailable(format!("{error:#}")))
+    }
+
+    async fn confirm_leader(
+        &self,
+        request: Request<RelayConfirmLeaderRequest>,
+    ) -> Result<Response<RelayConfirmLeaderReply>, Status> {
+        let request = request.into_inner();
+        self.check_hello(request.hello.as_ref())?;
+        let follows = request.partitions.iter().map(|led| {
+            let replica = self.replica(&led.topic_id, led.partition);
+            replica.is_ok_and(|replica| replica.follows_in(LeaderEpoch(led.leader_epoch)))
+        });
+        Ok(Response::new(RelayConfirmLeaderReply {
+            follows: follows.collect(),
+            has_controller: self.broker.images.has_controller(),
+        }))
     }
 
     async fn describe_tiered_end(

@@ -111,7 +111,7 @@ impl Broker {
         let status = self.status();
         let may_leave = async {
             tokio::select! {
-                () = shutdown.cancelled() => {}
+                () = shutdown.cancelled() => self.shutdown_requested.cancel(),
                 () = self.shutdown_requested.cancelled() => {}
             }
             min_isr_wait::wait(&self.context, status).await;

@@ -31,20 +31,23 @@ pub(super) fn readiness(status: SessionStatus, sync: StartupReplicaCatchUpState)
     let detail = if status.rejects_quorum {
         "the controllers do not have the metadata that this broker has applied; see the broker's log"
             .to_owned()
-    } else if !status.registered {
-        "not registered with an active controller".to_owned()
-    } else if !status.caught_up {
-        "catching up with the cluster's metadata".to_owned()
-    } else if !status.unfenced {
-        "fenced by the controller".to_owned()
-    } else {
+    } else if status.is_ready() {
         match sync {
             StartupReplicaCatchUpState::NotStarted => "opening the client ports".to_owned(),
             StartupReplicaCatchUpState::CatchingUp(count) => {
                 format!("replicas that are not in sync yet: {count}")
             }
-            StartupReplicaCatchUpState::Done => "ready".to_owned(),
+            StartupReplicaCatchUpState::Done if status.registered => "ready".to_owned(),
+            StartupReplicaCatchUpState::Done => {
+                "serving without a controller; do not restart this broker".to_owned()
+            }
         }
+    } else if !status.registered {
+        "not registered with an active controller".to_owned()
+    } else if !status.caught_up {
+        "catching up with the cluster's metadata".to_owned()
+    } else {
+        "fenced by the controller".to_owned()
     };
     Readiness {
         ready: status.is_ready() && sync == StartupReplicaCatchUpState::Done,
@@ -74,7 +77,8 @@ pub(super) async fn follow_initial_sync(
                 .collect(),
             full_directories: broker.replicas.full_directories(),
         };
-        let behind = pending.advance(&image, &faults).len();
+        let behind = pending.advance(&image, &faults).into_iter();
+        let behind = behind.filter(|&tp| !is_only_slow(&broker, &image, tp)).count();
         if behind == 0 {
             let after_ms = broker.started.elapsed().as_millis() as u64;
             tracing::info!(
@@ -92,6 +96,19 @@ pub(super) async fn follow_initial_sync(
             () = tokio::time::sleep(std::time::Duration::from_secs(1)) => {}
         }
     }
+}
+
+/// Whether a replica has caught up, and stays out of the ISR only because its disk is slow.
+fn is_only_slow(broker: &BrokerContext, image: &ClusterImage, tp: TopicPartition) -> bool {
+    let (Ok(replica), Some(partition)) = (broker.replicas.partition(tp), image.partition(tp)) else {
+        return false;
+    };
+    let min_isr = metadata::configs::min_insync_replicas(image, replica.topic(), partition);
+    replica.has_caught_up()
+        && broker
+            .replicas
+            .slow_disks()
+            .excludes(partition, broker.config.node_id, min_isr)
 }
 
 /// The failed replicas and full log directories that this broker knows about locally, which the metadata may not show

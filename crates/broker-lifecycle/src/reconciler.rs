@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use metadata::ClusterImage;
-use protocol::grpc::v1::{DirectorySpace, InternalHello, SizedReplica};
+use metadata::{ClusterImage, SlowDisks};
+use protocol::grpc::v1::{DirectorySpace, DirectorySyncs, InternalHello, SizedReplica};
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, TopicPartition, wall_ms};
 use replication::ReplicaManager;
 use replication::streams::LocalBroker;
 use storage::LogManager;
 use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tracing::error;
 use transport::Dialer;
@@ -22,19 +24,27 @@ use super::directory_state::LogDirBrokerEpochStates;
 use super::recovered::FailedReplicas;
 use broker::control_plane::clock::ClusterClock;
 use broker::control_plane::identity::NodeIdentity;
-use broker::control_plane::session::MetadataImageListener;
+use broker::control_plane::session::{MetadataImageListener, MetadataImageStore};
+use broker::peers::confirmation::LeaderConfirmation;
 
 /// The maximum number of stray replicas that a heartbeat reports per log directory. The controller counts the others as
 /// used space.
 const REPORTED_STRAYS: usize = 100;
 /// How long one write or sync may take before the broker gives up its leaderships.
 const DISK_HANG_TIME: Duration = Duration::from_secs(20);
+/// How often a broker with a slow disk syncs on its own, so that it notices the recovery without any traffic.
+const SLOW_DISK_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Applies metadata images to this broker's replicas.
 pub(super) struct ReplicaReconciler {
     pub(super) identity: Arc<NodeIdentity>,
     pub(super) logs: Arc<LogManager>,
     pub(super) replicas: Arc<ReplicaManager>,
+    pub(super) followers: LeaderConfirmation,
+    /// The broker's metadata, if every client listener rejects requests once its ACLs or users are too old.
+    pub(super) guarded_by: Option<MetadataImageStore>,
+    pub(super) shutdown_requested: CancellationToken,
+    pub(super) next_probe: parking_lot::Mutex<Instant>,
     pub(super) clock: ClusterClock,
     pub(super) failed_once: FailedReplicas,
     /// Whether the cluster id has been written to the log directories.
@@ -87,6 +97,56 @@ impl MetadataImageListener for ReplicaReconciler {
 
     fn resign_all(&self) {
         self.replicas.resign_all();
+    }
+
+    fn lead_without_controller<'a>(
+        &'a self,
+        expiry: Instant,
+        on_expired: &'a (dyn Fn(bool) + Sync),
+    ) -> BoxFuture<'a, ()> {
+        let rejects_clients = || {
+            self.guarded_by
+                .as_ref()
+                .is_some_and(MetadataImageStore::has_access_expired)
+        };
+        let on_round = move |is_working: bool| on_expired(is_working && !rejects_clients());
+        self.followers
+            .run(expiry, || self.is_disk_hung(), on_round)
+            .boxed()
+    }
+
+    fn on_controller_contact(&self) {
+        self.replicas.on_controller_contact();
+    }
+
+    fn directory_syncs(&self) -> Vec<DirectorySyncs> {
+        let syncs = self
+            .logs
+            .sync_totals()
+            .into_iter()
+            .map(|(id, totals)| DirectorySyncs {
+                directory_id: id.to_vec().into(),
+                count: totals.count,
+                total_micros: totals.time.as_micros() as u64,
+            });
+        syncs.collect()
+    }
+
+    fn on_slow_disks(&self, slow: SlowDisks) {
+        let (me, mut next_probe) = (self.identity.node_id(), self.next_probe.lock());
+        if slow.directories.keys().any(|&(broker, _)| broker == me) && *next_probe <= Instant::now() {
+            *next_probe = Instant::now() + SLOW_DISK_PROBE_INTERVAL;
+            storage::probe_disks();
+        }
+        self.replicas.set_slow_disks(slow);
+    }
+
+    fn slow_disks(&self) -> Arc<SlowDisks> {
+        self.replicas.slow_disks()
+    }
+
+    fn plans_shutdown(&self) -> bool {
+        self.shutdown_requested.is_cancelled()
     }
 
     fn failed_replicas(&self) -> Vec<TopicPartition> {

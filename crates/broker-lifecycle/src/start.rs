@@ -57,6 +57,7 @@ use broker::monitoring::topic_traffic::TopicTraffic;
 use broker::partitions::append::ProduceAppender;
 use broker::partitions::fetch_session::FetchSessionCache;
 use broker::peers::PeerConnections;
+use broker::peers::confirmation::LeaderConfirmation;
 use broker::peers::shutdown::BrokerShutdownRequester;
 use broker::relay::write_markers;
 use broker::schema_cache::SchemaCache;
@@ -153,8 +154,8 @@ impl Broker {
         let (epoch, broker_epoch) = watch::channel(None);
         let base = CoreBrokerComponents::new(config, identity, (broker_epoch, &disks), clock, started);
         let replicas = ReplicationComponents::open(&base, &disks.logs).await?;
-        let session = base.join_cluster(&disks, &replicas, &ports, epoch);
         let shutdown_requested = CancellationToken::new();
+        let session = base.join_cluster(&disks, &replicas, &ports, epoch, &shutdown_requested);
         let context = base.coordinate(&disks, &replicas, &ports, &shutdown_requested);
 
         // The real servers take over the ports from here.
@@ -204,7 +205,7 @@ impl CoreBrokerComponents {
         let voters = Arc::clone(disks.memory.voters());
         let locator =
             ControllerLocator::with_voter_cache(Arc::clone(&identity), config.controllers.clone(), voters);
-        let images = MetadataImageStore::new();
+        let images = MetadataImageStore::new().with_access_grace(config.stale_metadata_grace);
         Self {
             controller: ControllerClient::new(locator.clone(), images.clone()),
             config,
@@ -226,8 +227,16 @@ impl CoreBrokerComponents {
         replicas: &ReplicationComponents,
         ports: &BoundPorts,
         epoch: watch::Sender<Option<BrokerEpoch>>,
+        shutdown_requested: &CancellationToken,
     ) -> SessionHandle {
+        let mut logins = self.config.listeners.iter().map(|listener| &listener.sasl);
+        let is_guarded = self.config.authorizer.is_some()
+            || logins.all(|sasl| matches!(sasl, Some(sasl) if sasl.uses_cluster_users()));
         let reconciler = ReplicaReconciler {
+            followers: self.followers(replicas),
+            guarded_by: is_guarded.then(|| self.images.clone()),
+            shutdown_requested: shutdown_requested.clone(),
+            next_probe: self.started.into(),
             identity: Arc::clone(&self.identity),
             logs: Arc::clone(&disks.logs),
             replicas: Arc::clone(&replicas.manager),
@@ -239,10 +248,7 @@ impl CoreBrokerComponents {
         let parts = SessionDependencies {
             identity: Arc::clone(&self.identity),
             registration_info: self.registration_info(disks, ports),
-            timings: SessionTimings {
-                heartbeat: self.config.heartbeat_interval,
-                timeout: self.config.session_timeout,
-            },
+            timings: reconciler.followers.timings,
             locator: self.locator.clone(),
             images: self.images.clone(),
             consumer: Arc::new(reconciler),
@@ -250,6 +256,17 @@ impl CoreBrokerComponents {
             store: Arc::clone(&self.metadata),
         };
         session::start(parts, self.stop.child_token())
+    }
+
+    fn followers(&self, replicas: &ReplicationComponents) -> LeaderConfirmation {
+        LeaderConfirmation {
+            peers: PeerConnections::new(Arc::clone(&self.identity), self.images.clone()),
+            replicas: Arc::clone(&replicas.manager),
+            timings: SessionTimings {
+                heartbeat: self.config.heartbeat_interval,
+                timeout: self.config.session_timeout,
+            },
+        }
     }
 
     /// The details that the broker sends when it registers.
@@ -290,6 +307,7 @@ impl CoreBrokerComponents {
             images: self.images.clone(),
             replicas: Arc::clone(&replicas.manager),
             controller: self.controller.clone(),
+            followers: self.followers(replicas),
             settings: self.config.groups.clone(),
             clock: self.clock.clone(),
             started: self.started,
@@ -300,6 +318,7 @@ impl CoreBrokerComponents {
             images: self.images.clone(),
             replicas: Arc::clone(&replicas.manager),
             controller: self.controller.clone(),
+            followers: groups.followers.clone(),
             settings: self.config.transactions.clone(),
             clock: self.clock.clone(),
             started: self.started,

@@ -164,7 +164,7 @@ pub fn describe() {
     );
     describe_gauge!(
         BROKER_READY,
-        "1 if this broker is registered, caught up and unfenced"
+        "1 if this broker serves clients: it is caught up and unfenced, or goes on without a controller"
     );
     describe_gauge!(
         METADATA_APPLIED_OFFSET,

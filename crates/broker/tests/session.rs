@@ -31,6 +31,7 @@ enum ListenerCall {
         epoch: BrokerEpoch,
     },
     Resign,
+    Suspend,
 }
 
 struct Recorder {
@@ -56,6 +57,18 @@ impl MetadataImageListener for Recorder {
 
     fn resign_all(&self) {
         let _ = self.calls.lock().send(ListenerCall::Resign);
+    }
+
+    fn lead_without_controller<'a>(
+        &'a self,
+        expiry: tokio::time::Instant,
+        on_expired: &'a (dyn Fn(bool) + Sync),
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            tokio::time::sleep_until(expiry).await;
+            on_expired(false);
+            let _ = self.calls.lock().send(ListenerCall::Suspend);
+        })
     }
 
     fn failed_replicas(&self) -> Vec<TopicPartition> {
@@ -308,7 +321,7 @@ async fn a_fenced_broker_resigns_and_registers_again() {
 }
 
 #[tokio::test]
-async fn a_broker_resigns_after_losing_contact_with_the_controller() {
+async fn a_broker_that_lost_contact_resigns_once_it_learns_that_it_was_fenced() {
     let mut controller = FakeController::start(101).await;
     controller.say_active(Some(controller.active_in(1)));
     // The timeout is long enough not to expire before the broker is up, even on a busy machine.
@@ -319,11 +332,16 @@ async fn a_broker_resigns_after_losing_contact_with_the_controller() {
     broker.next_call().await;
     controller.say_active(None);
     drop(session);
-    assert_eq!(broker.next_call().await, ListenerCall::Resign);
+    assert_eq!(broker.next_call().await, ListenerCall::Suspend);
     assert!(!broker.session.status().borrow().is_ready());
 
-    // A controller that never fenced the broker confirms its registration, and all partitions are evaluated again.
     controller.say_active(Some(controller.active_in(2)));
+    let fencing = controller.next_session().await;
+    fencing.send(2, registered(7, 1)).await;
+    fencing.send(2, state(true, false)).await;
+    assert_eq!(broker.next_call().await, ListenerCall::Resign);
+
+    // After the next registration, all partitions are evaluated again.
     let mut session = controller.next_session().await;
     session.send(2, registered(7, 0)).await;
     assert_eq!(

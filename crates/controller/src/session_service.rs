@@ -112,6 +112,10 @@ impl SessionService {
             ));
         };
         self.identity.check_other(register.hello.as_ref())?;
+        // The probe after a crash needs the address at once, and a restarted broker may have a new one.
+        self.identity
+            .dialer
+            .look_up_in_background(&register.internal_address);
         Ok(register)
     }
 
@@ -288,7 +292,8 @@ async fn listen(
             Ok(Some(BrokerMessage {
                 message: Some(FromBroker::Heartbeat(heartbeat)),
             })) => {
-                let event = ControllerEvent::Session(broker, session, SessionEvent::Heartbeat(heartbeat));
+                let event =
+                    ControllerEvent::Session(broker, session, SessionEvent::Heartbeat(Box::new(heartbeat)));
                 if events.send(event).await.is_err() {
                     return;
                 }

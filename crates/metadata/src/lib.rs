@@ -25,6 +25,7 @@ pub mod mirrors;
 pub mod records;
 mod recovered_image;
 mod replica_counts;
+mod slow_disks;
 mod snapshot;
 pub mod state_kinds;
 pub mod tiering;
@@ -44,6 +45,7 @@ pub use leader_counts::LeaderCounts;
 pub use records::METADATA_FORMAT_VERSION;
 pub use recovered_image::{QuorumRecoveryImageError, recovered_image, with_epochs_of};
 pub use replica_counts::ReplicaCounts;
+pub use slow_disks::SlowDisks;
 pub use snapshot::{
     SNAPSHOT_FORMAT_VERSION, SnapshotError, SnapshotReader, snapshot_chunks, snapshot_entries,
 };

@@ -53,9 +53,9 @@ pub use listeners::ListenerSubscription;
 pub use manager::{ReplicaManager, ReplicaManagerConfig};
 pub use partition::{
     Acks, ClientReadRequest, DiskFullError, EndTransaction, EpochEndOffset, FetchAttempt, FetchIsolation,
-    FetchedRecords, LeaderLogView, MirrorCommit, MirrorEpochs, MirrorPosition, Partition, PartitionOffsets,
-    PartitionStatus, PendingAppendHandle, ProduceAppendRequest, ReplicaRole, SavedRecords, StoredRecords,
-    TIERED_SEGMENT_BYTES, TieredOutcomes, TrafficCounters, TrafficCounts,
+    FetchedRecords, LeaderLogView, Leadership, MirrorCommit, MirrorEpochs, MirrorPosition, Partition,
+    PartitionOffsets, PartitionStatus, PendingAppendHandle, ProduceAppendRequest, ReplicaRole, SavedRecords,
+    StoredRecords, TIERED_SEGMENT_BYTES, TieredOutcomes, TrafficCounters, TrafficCounts,
 };
 pub use remote::{RemoteLogReader, RemoteReadFailed, TierPeers, TieredEnd};
 pub use repair::{RepairService, RepairState, ReplicaDamage, ReplicaIntegrity, SkipError};

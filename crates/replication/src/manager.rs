@@ -1,6 +1,7 @@
 //! The replica manager, which looks up this broker's replicas, reconciles them with the metadata and runs their
 //! periodic work.
 
+mod confirmation;
 mod directories;
 mod integrity;
 mod log_reports;
@@ -15,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use metadata::{ClusterImage, configs::NodeDefaults};
+use metadata::{ClusterImage, SlowDisks, configs::NodeDefaults};
 use parking_lot::{Mutex, RwLock};
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, TopicPartition};
 use storage::{LogManager, hints::PersistentHighWatermarkCache};
@@ -239,14 +240,24 @@ impl ReplicaManager {
         self.shared.lease()
     }
 
-    /// Resigns all leaderships immediately. This is called when the broker is fenced, or has had no controller session
-    /// for so long that it must assume so. The next metadata image assigns the roles again.
+    /// Resigns all leaderships immediately. This is called when the broker is fenced, or must assume so.
+    /// The next metadata image assigns the roles again.
     pub fn resign_all(&self) {
         // An image that is still being applied must not make this broker a leader again.
         self.shared.end_lease();
         for partition in self.partitions() {
             partition.resign();
         }
+    }
+
+    /// The slow disks of the cluster, as the controller last listed them.
+    pub fn slow_disks(&self) -> Arc<SlowDisks> {
+        self.shared.slow_disks.load_full()
+    }
+
+    /// Sets the disks whose replicas the leaders add to an ISR only if it needs them.
+    pub fn set_slow_disks(&self, slow: SlowDisks) {
+        self.shared.slow_disks.store(Arc::new(slow));
     }
 
     /// Stops all leaders and followers, finishes the queued disk work, and saves the high watermarks. The logs stay

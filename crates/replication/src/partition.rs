@@ -15,7 +15,9 @@
 //! the repair tracker have their own locks, which are not taken under the state lock.
 
 mod append;
+mod brokers;
 mod cleanup;
+mod confirmation;
 mod damage;
 mod delete;
 mod delivery_delay;
@@ -52,6 +54,7 @@ use storage::hints::SavedHighWatermark;
 use storage::{FlushFailed, FlushListener, Log, StorageError};
 
 pub use append::{Acks, PendingAppendHandle, ProduceAppendRequest};
+pub use confirmation::Leadership;
 pub use disk_space::DiskFullError;
 pub use mirror::{MirrorCommit, MirrorPosition, SavedRecords};
 pub use read::{ClientReadRequest, EpochEndOffset, FetchAttempt, FetchIsolation, FetchedRecords};
@@ -166,7 +169,10 @@ impl PartitionMutableState {
         after.high_watermark_moved |= self.offsets.note_start(log.start);
         let facts = PartitionEventInputs {
             log,
-            brokers: &**image,
+            brokers: &brokers::PartitionBrokers {
+                image: &image,
+                partition,
+            },
             now: partition.shared.now(),
         };
         let effects = event(&mut self.state, &facts);

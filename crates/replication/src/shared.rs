@@ -1,12 +1,12 @@
 //! State that all partitions of a broker share.
 
 use std::collections::HashSet;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
-use metadata::ClusterImage;
+use metadata::{ClusterImage, SlowDisks};
 use parking_lot::Mutex;
 use protocol::{BrokerEpoch, BrokerId, TopicPartition};
 use storage::LogManager;
@@ -55,6 +55,10 @@ pub(crate) struct SharedReplicaContext {
     pub(crate) scrub: ScrubControl,
     my_epoch: AtomicI64,
     leases_ended: AtomicU64,
+    /// Whether the broker has had no contact with a controller for the session timeout.
+    pub(crate) without_controller: AtomicBool,
+    /// The slow disks, as the controller last listed them.
+    pub(crate) slow_disks: ArcSwap<SlowDisks>,
     pub(crate) fetcher: OnceLock<Weak<dyn ReplicaFetcher>>,
     /// The channel for reporting log directories to the controller.
     pub(crate) directories: OnceLock<Arc<dyn LogDirAssignmentChannel>>,
@@ -98,6 +102,8 @@ impl SharedReplicaContext {
             scrub: ScrubControl::default(),
             my_epoch: AtomicI64::new(-1),
             leases_ended: AtomicU64::new(0),
+            without_controller: AtomicBool::new(false),
+            slow_disks: ArcSwap::default(),
             fetcher: OnceLock::new(),
             directories: OnceLock::new(),
             failures: watch::Sender::default(),
@@ -139,6 +145,10 @@ impl SharedReplicaContext {
     /// is resigned with the others.
     pub(crate) fn end_lease(&self) {
         self.leases_ended.fetch_add(1, Ordering::AcqRel);
+    }
+
+    pub(crate) fn lacks_controller(&self) -> bool {
+        self.without_controller.load(Ordering::Acquire)
     }
 
     pub(crate) fn followers(&self) -> Option<Arc<dyn ReplicaFetcher>> {

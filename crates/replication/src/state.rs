@@ -1,6 +1,7 @@
 //! The state machine of one replica. It is pure: it takes events and [`PartitionEventInputs`] and returns [`PartitionEffects`], and uses no
 //! clock, file, socket, task or randomness. Its shell is [`crate::Partition`].
 
+mod confirmation;
 mod facts;
 mod isr;
 mod leader;
@@ -94,9 +95,15 @@ pub struct FollowerState {
     partition_epoch: PartitionEpoch,
     in_sync: bool,
     leader_high_watermark: Offset,
+    has_caught_up: bool,
 }
 
 impl FollowerState {
+    /// Whether the log has reached a high watermark that the leader of this epoch sent.
+    pub fn has_caught_up(&self) -> bool {
+        self.has_caught_up
+    }
+
     /// Returns the leader, if the partition has one.
     pub fn leader(&self) -> Option<BrokerId> {
         self.leader
@@ -110,8 +117,8 @@ pub enum Role {
     Unassigned,
     /// The replica is the leader.
     Leader(LeaderState),
-    /// The replica was the leader until this broker resigned its leaderships. It leads again if the metadata still
-    /// names it when the broker is back.
+    /// The replica was the leader until this broker resigned or suspended the leadership. It leads again if the
+    /// metadata still names it when the broker is back.
     Resigned(LeaderState),
     /// The replica is a follower.
     Follower(FollowerState),
@@ -126,6 +133,8 @@ pub struct PartitionState {
     me: BrokerId,
     lag_max: Duration,
     role: Role,
+    /// Whether a [`Role::Resigned`] leader may resume without new metadata.
+    is_suspended: bool,
     high_watermark: Offset,
     compaction: CompactionProgress,
     removal: TombstoneRemovalBounds,
@@ -148,6 +157,7 @@ impl PartitionState {
             me,
             lag_max,
             role: Role::Unassigned,
+            is_suspended: false,
             high_watermark: remembered.unwrap_or(log.start).max(log.start).min(log.end),
             compaction: CompactionProgress::default(),
             removal: TombstoneRemovalBounds::default(),
@@ -238,6 +248,7 @@ impl PartitionState {
             partition_epoch: record.partition_epoch,
             in_sync,
             leader_high_watermark: self.high_watermark,
+            has_caught_up: false,
         });
         RoleTransition::BecameFollower {
             leader,
@@ -335,6 +346,7 @@ impl PartitionState {
     ) -> PartitionEffects {
         if let Role::Follower(follower) = &mut self.role {
             follower.leader_high_watermark = follower.leader_high_watermark.max(high_watermark);
+            follower.has_caught_up |= facts.log.end >= high_watermark;
         }
         self.on_log_progress(facts)
     }
@@ -369,6 +381,7 @@ impl PartitionState {
 
     /// Stops leading until the metadata confirms the leadership again, because this broker may have been fenced.
     pub fn resign(&mut self) -> bool {
+        self.is_suspended = false;
         match std::mem::replace(&mut self.role, Role::Unassigned) {
             Role::Leader(leader) => {
                 self.role = Role::Resigned(leader);

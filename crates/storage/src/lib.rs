@@ -34,7 +34,7 @@
 //! - A log directory may be an old copy. [`StartupReport::log_dir_epochs`] gives the broker epoch in which each
 //!   directory was last used, as recorded by [`LogManager::note_broker_epoch`].
 //! - A log may have lost records. It is reported as damaged until [`LogManager::losses_are_known`] is called.
-//! - Any batch or segment may be damaged or missing. The log then stays open, and lists the unreadable offsets in
+//! - Any batch or segment may be damaged, unreadable or missing. The log then stays open, and lists the unreadable offsets in
 //!   [`Log::damaged_ranges`] until [`Log::repair`] replaces them.
 //!
 //! A log that fails to open for lack of disk space or file descriptors is retried, and
@@ -84,6 +84,8 @@ pub use fs::durable_file::{
 };
 pub use fs::paced_file::IncrementallySyncedFile;
 pub use fs::pending_writes::longest_pending_write;
+pub use fs::read::{FileContents, read_verifiable};
+pub use fs::sync_times::SyncTotals;
 pub use journal::kept::{KeptJournalReplay, replay_kept_journals};
 pub use log::{
     AbortedTransaction, AppendError, AppendInfo, AppendMode, AppendOutcome, CompactError,

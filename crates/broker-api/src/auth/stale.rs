@@ -101,7 +101,7 @@ impl StaleMetadataGuard {
     }
 
     fn check_if(&self, needs_metadata: bool) -> Result<(), StaleMetadataError> {
-        if needs_metadata && self.images.is_stale() {
+        if needs_metadata && self.images.has_access_expired() {
             return Err(StaleMetadataError);
         }
         Ok(())
@@ -136,11 +136,11 @@ async fn guard(State(guard): State<StaleMetadataGuard>, request: Request, next: 
     if !guard.needs_current_metadata(&principal, request.uri().path()) {
         return next.run(request).await;
     }
-    if guard.images.is_stale() {
+    if guard.images.has_access_expired() {
         return interrupt::rejection(request.headers(), StaleMetadataError.into());
     }
     let stale = async move {
-        guard.images.until_stale().await;
+        guard.images.until_access_expires().await;
         StaleMetadataError.into()
     };
     interrupt::serve_until(request, next, stale).await
@@ -216,7 +216,7 @@ mod tests {
             tokio::time::advance(Duration::from_secs(2)).await;
             assert_eq!(guard.check(&app), Ok(()));
         }
-        guard.images.until_stale().await;
+        guard.images.until_access_expires().await;
         assert_eq!(guard.check_login(), Err(StaleMetadataError));
         confirm();
         assert_eq!(guard.check(&app), Ok(()));

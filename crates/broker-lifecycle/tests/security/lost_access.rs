@@ -174,6 +174,31 @@ async fn a_broker_without_controllers_serves_only_diagnostics_to_super_users() {
 }
 
 #[tokio::test]
+async fn the_last_known_users_apply_until_the_grace_period_ends() {
+    let (session_timeout, grace) = (Duration::from_secs(100), Duration::from_secs(300));
+    let cluster = Cluster::start_with(settings(), topic(), |config| {
+        (config.session_timeout, config.stale_metadata_grace) = (session_timeout, grace);
+    })
+    .await;
+    let pass = async |time| {
+        tokio::time::pause();
+        tokio::time::advance(time).await;
+        tokio::time::resume();
+    };
+    pass(session_timeout).await;
+    let stream = fetch(&cluster, "alice")
+        .await
+        .expect("the last known users apply");
+    let mut alice = cluster.client().await;
+    assert_eq!(alice.log_in("alice", "secret of alice").await, 0);
+    assert!(alice.is_served().await);
+
+    pass(grace).await;
+    assert_eq!(end_of(stream).await.code(), Code::Unavailable);
+    assert!(!alice.is_served().await);
+}
+
+#[tokio::test]
 async fn a_delayed_heartbeat_response_does_not_extend_access() {
     let session_timeout = Duration::from_secs(3000);
     let mut cluster = Cluster::start_with(settings(), topic(), |config| {

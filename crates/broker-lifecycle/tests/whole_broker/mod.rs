@@ -55,6 +55,7 @@ pub(crate) fn config(controller: &FakeController, dir: &Path) -> BrokerConfig {
         // The fake controller does not respond to heartbeats, so the session must not time out.
         session_timeout: Duration::from_secs(3600),
         controlled_shutdown_timeout: SOON,
+        stale_metadata_grace: Duration::ZERO,
         shutdown_min_isr_wait: Duration::ZERO,
         replica_lag_time_max: Duration::from_secs(30),
         socket_request_max_bytes: 1 << 20,

@@ -290,6 +290,8 @@ pub struct BrokerConfig {
     pub controlled_shutdown_timeout: Duration,
     /// How long a controlled shutdown is first delayed if it would leave a partition below `min.insync.replicas`.
     pub shutdown_min_isr_wait: Duration,
+    /// `ottla.stale.metadata.grace.ms`.
+    pub stale_metadata_grace: Duration,
     /// `replica.lag.time.max.ms`.
     pub replica_lag_time_max: Duration,
     /// `socket.request.max.bytes`: the largest Kafka frame.

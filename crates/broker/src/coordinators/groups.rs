@@ -22,6 +22,7 @@ use crate::config::GroupSettings;
 use crate::control_plane::clock::ClusterClock;
 use crate::control_plane::controller_client::ControllerClient;
 use crate::control_plane::session::MetadataImageStore;
+use crate::peers::confirmation::LeaderConfirmation;
 
 /// The dependencies of the group coordinator.
 #[derive(Debug)]
@@ -32,6 +33,8 @@ pub struct GroupCoordinatorDependencies {
     pub replicas: Arc<ReplicaManager>,
     /// The client for the active controller.
     pub controller: ControllerClient,
+    /// Confirms this broker's leadership while it has no controller.
+    pub followers: LeaderConfirmation,
     /// The group coordinator's configuration.
     pub settings: GroupSettings,
     /// The clock that determines when committed offsets expire.
@@ -68,6 +71,7 @@ impl GroupCoordinator {
             shards,
             parts.images,
             parts.controller,
+            Some(parts.followers),
             &parts.settings,
             parts.started,
         )
@@ -77,6 +81,7 @@ impl GroupCoordinator {
         shards: ShardRegistry<GroupShard>,
         images: MetadataImageStore,
         controller: ControllerClient,
+        followers: Option<LeaderConfirmation>,
         settings: &GroupSettings,
         started: Instant,
     ) -> Self {
@@ -84,6 +89,7 @@ impl GroupCoordinator {
             topic: CONSUMER_OFFSETS,
             images: images.clone(),
             controller: controller.clone(),
+            followers,
         };
         let topic = InternalTopic::new(images.clone(), controller, offsets_topic(settings), started);
         Self {

@@ -2,14 +2,16 @@
 //!
 //! A response that wrote nothing proves nothing about leadership, so it is checked before it leaves the broker. An error
 //! that clients do not retry is checked against the controller's committed metadata. Other responses are checked
-//! against the newest received image, and against the controller only if heartbeat responses are overdue.
+//! against the newest received image. If heartbeat responses are overdue, the in-sync replicas or the controller must
+//! confirm every response.
 
 use coordinator::runtime::placement;
 use metadata::ClusterImage;
-use protocol::{BrokerId, ErrorCode, LeaderEpoch};
+use protocol::{BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
 
 use crate::control_plane::controller_client::ControllerClient;
 use crate::control_plane::session::MetadataImageStore;
+use crate::peers::confirmation::LeaderConfirmation;
 
 /// The consequence for a client if a deposed coordinator sends it a stale response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +29,8 @@ pub(super) struct LeadershipCheck {
     pub(super) topic: &'static str,
     pub(super) images: MetadataImageStore,
     pub(super) controller: ControllerClient,
+    /// Without it, only the controller can confirm the leadership.
+    pub(super) followers: Option<LeaderConfirmation>,
 }
 
 impl LeadershipCheck {
@@ -38,8 +42,12 @@ impl LeadershipCheck {
         key: &str,
         response: StaleCoordinatorResponseSeverity,
     ) -> Result<(), ErrorCode> {
-        let newest = if response == StaleCoordinatorResponseSeverity::Ordinary && self.images.is_in_contact()
-        {
+        let is_confirmed = if self.images.is_in_contact() {
+            response == StaleCoordinatorResponseSeverity::Ordinary
+        } else {
+            Box::pin(self.ask_followers(image_at_request, key)).await == Some(true)
+        };
+        let newest = if is_confirmed {
             self.images.received()
         } else {
             let current = self.controller.current_received_image().await;
@@ -54,6 +62,13 @@ impl LeadershipCheck {
             (Some((then, _)), Some((now, _))) if then == now => Err(ErrorCode::CoordinatorLoadInProgress),
             _ => Err(ErrorCode::NotCoordinator),
         }
+    }
+
+    async fn ask_followers(&self, image: &ClusterImage, key: &str) -> Option<bool> {
+        let home = placement::partition_for_key(image, self.topic, key)?;
+        let tp = TopicPartition::new(image.topic(self.topic)?.id, home);
+        let epoch = image.partition(tp)?.leader_epoch;
+        Some(self.followers.as_ref()?.is_confirmed(tp, epoch).await)
     }
 
     fn leadership(&self, image: &ClusterImage, key: &str) -> Option<(BrokerId, LeaderEpoch)> {

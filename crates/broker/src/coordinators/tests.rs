@@ -81,6 +81,7 @@ pub(crate) fn without_controllers(leaders: &[BrokerId]) -> GroupCoordinator {
         ShardRegistry::none(ME),
         images,
         controller,
+        None,
         &settings,
         Instant::now(),
     )
@@ -167,6 +168,7 @@ async fn a_possibly_deposed_coordinator_returns_retriable_errors() {
     let me = NodeIdentity::new(ME, DirectoryId::random(), IncarnationId::random(), None);
     let check = LeadershipCheck {
         topic: CONSUMER_OFFSETS,
+        followers: None,
         controller: ControllerClient::new(ControllerLocator::new(Arc::new(me), Vec::new()), images.clone()),
         images: images.clone(),
     };

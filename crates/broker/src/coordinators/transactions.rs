@@ -25,6 +25,7 @@ use crate::config::TransactionSettings;
 use crate::control_plane::clock::ClusterClock;
 use crate::control_plane::controller_client::ControllerClient;
 use crate::control_plane::session::MetadataImageStore;
+use crate::peers::confirmation::LeaderConfirmation;
 
 /// The timeout for committing a transaction state change. The client then gets a retriable error.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,6 +39,8 @@ pub struct TransactionCoordinatorDependencies {
     pub replicas: Arc<ReplicaManager>,
     /// The client for the active controller.
     pub controller: ControllerClient,
+    /// Confirms this broker's leadership while it has no controller.
+    pub followers: LeaderConfirmation,
     /// The transaction coordinator's configuration.
     pub settings: TransactionSettings,
     /// The clock that determines when transactional ids expire.
@@ -85,6 +88,7 @@ impl TransactionCoordinator {
             topic: TRANSACTION_STATE,
             images: parts.images.clone(),
             controller: parts.controller.clone(),
+            followers: Some(parts.followers),
         };
         let topic = InternalTopic::new(parts.images.clone(), parts.controller, plan, parts.started);
         let coordinator = Self {

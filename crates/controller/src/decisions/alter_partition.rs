@@ -1,6 +1,6 @@
 //! ISR changes, which partition leaders request with compare-and-set semantics (KIP-497, KIP-841, KIP-903).
 
-use metadata::PartitionRegistration;
+use metadata::{PartitionRegistration, configs::min_insync_replicas};
 use protocol::{
     BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
     grpc::v1::{
@@ -97,6 +97,12 @@ fn alter(
         });
     }
     let isr = new_isr(view, old, sender, &requested_change.new_isr)?;
+    let min_isr = min_insync_replicas(view.image, change.topic(), old);
+    let mut joining = isr.iter().filter(|id| !old.isr.contains(id));
+    if let Some(&broker) = joining.find(|&&id| view.disks.speeds.slow().excludes(old, id, min_isr)) {
+        let why = "its disk is slow, and the ISR does not need it";
+        return Err(AlterPartitionError::Ineligible { broker, why });
+    }
     Ok(match change.with_isr(isr).decide(|id| view.is_eligible(id)) {
         Some((new, record)) => (new, Some(record)),
         None => (old.clone(), None),

@@ -4,17 +4,19 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::LazyLock;
 
-use metadata::{ClusterImage, PartitionRegistration};
-use protocol::grpc::v1::{Heartbeat, ReplicaBytes};
+use metadata::{ClusterImage, PartitionRegistration, SlowDisks};
+use protocol::grpc::v1::{Heartbeat, Register, ReplicaBytes};
 use protocol::{BrokerId, DirectoryId, PartitionIndex, TopicId, TopicPartition};
 
-use super::{FullLogDirs, MonotonicTime};
+use super::{DiskSpeeds, FullLogDirs, MonotonicTime};
 
 /// What the active controller knows about the brokers' disks.
 #[derive(Clone, Debug, Default)]
 pub struct DiskUsage {
     /// Log directories that reject produce requests for lack of space.
     pub full: FullLogDirs,
+    /// How long their syncs take.
+    pub speeds: DiskSpeeds,
     brokers: BTreeMap<BrokerId, BrokerDiskUsage>,
     /// The brokers whose first disk usage report is outstanding: they were alive when this controller became active and
     /// have not sent it a heartbeat yet.
@@ -61,6 +63,14 @@ impl DiskUsage {
         Self {
             awaited: image.live_brokers().map(|broker| broker.id).collect(),
             ..Self::default()
+        }
+    }
+
+    /// Learns the slow disks from a broker that comes from the previous controller.
+    pub fn on_register(&mut self, broker: BrokerId, register: &Register) {
+        if self.awaited.contains(&broker) {
+            self.speeds
+                .adopt(SlowDisks::from_wire(register.slow_log_dirs.as_ref()));
         }
     }
 

@@ -194,9 +194,11 @@ fn elect(
             if partition.leader.is_some() && partition.leader == partition.preferred_leader() {
                 return Err(ElectionError::NotNeeded);
             }
-            let available = partition
-                .preferred_leader()
-                .is_some_and(|id| partition.isr.contains(&id) && view.is_eligible(id));
+            let available = partition.preferred_leader().is_some_and(|id| {
+                partition.isr.contains(&id)
+                    && view.is_eligible(id)
+                    && !view.disks.speeds.slow().is_demoted(partition, id)
+            });
             if !available {
                 return Err(ElectionError::PreferredNotAvailable);
             }

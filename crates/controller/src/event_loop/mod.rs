@@ -77,10 +77,6 @@ const GAUGE_INTERVAL: Duration = Duration::from_secs(1);
 const BALANCER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An input to the event loop.
-#[allow(
-    clippy::large_enum_variant,
-    reason = "most events are heartbeats, which are the largest"
-)]
 pub(crate) enum ControllerEvent {
     /// A request that may change metadata, such as creating a topic.
     Operation(Box<dyn ControllerOperation>),

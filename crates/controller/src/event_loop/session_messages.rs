@@ -65,13 +65,9 @@ pub(crate) enum SessionEndReason {
 
 /// An event from a broker session's stream.
 #[derive(Debug)]
-#[allow(
-    clippy::large_enum_variant,
-    reason = "most events are heartbeats, which are the largest"
-)]
 pub(crate) enum SessionEvent {
     /// The broker sent a heartbeat.
-    Heartbeat(Heartbeat),
+    Heartbeat(Box<Heartbeat>),
     /// The stream ended.
     Disconnected,
 }

@@ -19,6 +19,7 @@ mod mirrors;
 mod placement;
 mod reassignments;
 mod recovered;
+mod slow_disks;
 mod tiering;
 mod topics;
 mod undelete;

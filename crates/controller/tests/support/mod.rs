@@ -49,8 +49,6 @@ pub(crate) fn cluster_id() -> ClusterId {
 pub(crate) fn raft_settings() -> RaftSettings {
     RaftSettings {
         heartbeat: Duration::from_millis(60),
-        election_min: Duration::from_millis(500),
-        election_max: Duration::from_secs(1),
         ..RaftSettings::default()
     }
 }
@@ -84,13 +82,23 @@ impl Quorum {
     }
 
     pub(crate) async fn start_with(count: usize, raft: RaftSettings, session_timeout: Duration) -> Self {
+        Self::start_behind(count, raft, session_timeout, async |address| address).await
+    }
+
+    /// Starts controllers that are reached at the addresses that `proxy` returns for their listeners.
+    pub(crate) async fn start_behind(
+        count: usize,
+        raft: RaftSettings,
+        session_timeout: Duration,
+        proxy: impl AsyncFn(SocketAddr) -> SocketAddr,
+    ) -> Self {
         let mut seats = Vec::new();
         for i in 0..count {
             let id = BrokerId(101 + i as i32);
             let dir = tempfile::tempdir().unwrap();
             meta_properties::format(dir.path(), Some(&cluster_id()), id, DirectoryId::random()).unwrap();
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let address = listener.local_addr().unwrap();
+            let address = proxy(listener.local_addr().unwrap()).await;
             seats.push(Seat {
                 id,
                 dir,
@@ -366,7 +374,7 @@ impl FakeBroker {
     pub(crate) fn state(&self) -> BrokerState {
         self.session
             .as_ref()
-            .map(|session| session.state)
+            .map(|session| session.state.clone())
             .unwrap_or_default()
     }
 
@@ -483,7 +491,7 @@ impl FakeBroker {
             ToBroker::Registered(registered) => {
                 session.broker_epoch = Some(BrokerEpoch(registered.broker_epoch));
             }
-            ToBroker::State(state) => session.state = *state,
+            ToBroker::State(state) => session.state = state.clone(),
             ToBroker::Entries(entries) => {
                 for entry in &entries.entries {
                     let expected = self.image.offset.map_or(0, |offset| offset.get() + 1);

@@ -300,7 +300,11 @@ fn controller(
         listen: listener.address.clone(),
         advertised: reachable(&advertised.unwrap_or_else(|| listener.address.clone())),
         log_dir,
-        raft: controller::RaftSettings::default(),
+        raft: controller::RaftSettings {
+            election_timeout: reader.millis(node_keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS)?,
+            fetch_timeout: reader.millis(node_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS)?,
+            ..controller::RaftSettings::default()
+        },
     })
 }
 
@@ -373,6 +377,7 @@ fn broker(
         heartbeat_interval: reader.millis(node_keys::BROKER_HEARTBEAT_INTERVAL_MS)?,
         session_timeout: reader.millis(node_keys::BROKER_SESSION_TIMEOUT_MS)?,
         controlled_shutdown_timeout: reader.millis(node_keys::OTTLA_CONTROLLED_SHUTDOWN_TIMEOUT_MS)?,
+        stale_metadata_grace: reader.millis(node_keys::OTTLA_STALE_METADATA_GRACE_MS)?,
         shutdown_min_isr_wait: reader.millis(node_keys::OTTLA_CONTROLLED_SHUTDOWN_MIN_ISR_WAIT_MS)?,
         replica_lag_time_max: reader.millis(node_keys::REPLICA_LAG_TIME_MAX_MS)?,
         socket_request_max_bytes: reader.number(node_keys::SOCKET_REQUEST_MAX_BYTES)?,

@@ -30,8 +30,9 @@ impl Partition {
                 high_watermark: core.state.high_watermark().max(view.start),
                 // A tiered log's start is advanced by `evict_below`, so that only uploaded records are deleted.
                 delete_below: match self.tier_pointer() {
-                    Some(_) => view.start,
-                    None => core.state.retention_limit(view),
+                    // Without a controller, the broker may have missed a longer retention.
+                    None if !self.shared.lacks_controller() => core.state.retention_limit(view),
+                    _ => view.start,
                 },
                 follower_lacks_room: core
                     .state
@@ -72,7 +73,7 @@ impl Partition {
     fn check_retention_now(&self, epoch: LeaderEpoch, offset: Offset) {
         let high_watermark = {
             let core = self.core.lock();
-            if core.state.check_append(Some(epoch)).is_err() {
+            if core.state.check_append(Some(epoch)).is_err() || self.shared.lacks_controller() {
                 return;
             }
             core.state.high_watermark()

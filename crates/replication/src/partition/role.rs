@@ -93,6 +93,10 @@ impl Partition {
                 transition = became;
                 effects
             });
+            if matches!(transition, RoleTransition::BecameLeader { .. }) && self.shared.lacks_controller() {
+                // The ISR has to confirm this leadership first.
+                core.state.suspend();
+            }
             if transition != RoleTransition::Stale {
                 core.state.set_write_access(role_assignment.access);
                 core.awaiting_tier = awaits_tier.then(|| Box::new(role_assignment.clone()));
@@ -186,6 +190,11 @@ impl Partition {
             core.durable_moved(&self.log.load(), after);
             core.event(self, after, PartitionState::on_log_progress);
         });
+    }
+
+    /// Whether the replica is a follower that has reached its leader's high watermark in this leader epoch.
+    pub fn has_caught_up(&self) -> bool {
+        matches!(self.core.lock().state.role(), Role::Follower(follower) if follower.has_caught_up())
     }
 
     /// Whether the replica has not been given a role yet.

@@ -305,8 +305,12 @@ impl Partition {
         restarted.await.map_err(|_| ReplicationError::Busy)?
     }
 
-    /// Returns the leader's log and offsets, or `None` if this replica does not lead.
+    /// Returns the leader's log and offsets, or `None` if this replica does not lead. It is also `None` without a
+    /// controller, which pauses uploads, evictions and backups.
     pub fn leader_log(&self) -> Option<LeaderLogView> {
+        if self.shared.lacks_controller() {
+            return None;
+        }
         let core = self.core.lock();
         let (leader, log) = (core.state.leader().ok()?, self.log());
         let view = core.offsets.view(&log);

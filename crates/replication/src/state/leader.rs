@@ -101,6 +101,25 @@ impl LeaderState {
         }
     }
 
+    /// Restarts the members' lag timers, because they could not fetch from a suspended leader.
+    pub(super) fn on_resumed(&mut self, now: MonotonicTime) {
+        for (id, progress) in &mut self.followers {
+            if self.isr.committed().contains(id) {
+                progress.reset_lag(now);
+            }
+        }
+    }
+
+    /// Returns the other replicas that a controller could elect without this leader's knowledge. Returns `None` if the
+    /// ISR is too small to go on without a controller. Otherwise the ELR is empty, and only this leader can add a member.
+    pub fn successors(&self, allows_unclean_election: bool) -> Option<Vec<BrokerId>> {
+        let needed = self.effective_min_isr().max(2).min(self.replicas.len());
+        let is_electable =
+            |id: &BrokerId| allows_unclean_election || self.isr.maximal().any(|member| member == *id);
+        (self.isr.committed().len() >= needed)
+            .then(|| self.followers.keys().copied().filter(is_electable).collect())
+    }
+
     /// Returns the highest offset that is durable on every member of the maximal ISR. Returns `None` if the high
     /// watermark must not advance: the ISR is below `min.insync.replicas` (KIP-966), or a member has not yet
     /// acknowledged in this leader epoch under its current broker epoch (KIP-320).
@@ -115,6 +134,12 @@ impl LeaderState {
                 return None;
             }
             committable = committable.min(progress.durable()?);
+        }
+        // Under constant load, a follower with slower syncs than the members' would never reach the high watermark.
+        for (&id, progress) in &self.followers {
+            if progress.is_about_to_join(facts.now, self.lag_max) && self.may_join(id, progress, facts) {
+                committable = committable.min(progress.durable()?);
+            }
         }
         Some(committable)
     }
@@ -207,18 +232,12 @@ impl LeaderState {
         high_watermark: Offset,
         facts: &PartitionEventInputs<'_>,
     ) -> Option<AlterIsr> {
-        if self.isr.is_pending() || self.isr.committed().contains(&from) {
-            return None;
-        }
+        let may_join = self.may_join(from, self.followers.get(&from)?, facts);
         let progress = self.followers.get_mut(&from)?;
         let durable = progress.durable()?;
-        // A member of the ELR is electable already. Its log starts later only if an earlier leader deleted the records.
-        let joins = durable >= high_watermark
-            && durable >= self.start
-            && (progress.holds(facts.log.start) || self.elr.contains(&from))
-            && !progress.lacks_room()
-            && facts.brokers.is_eligible(from)
-            && progress.broker_epoch() == facts.brokers.epoch(from);
+        let joins = may_join && durable >= high_watermark && durable >= self.start;
+        let has_records = progress.log_end() >= Some(high_watermark.max(self.start));
+        progress.set_about_to_join(may_join && has_records && !joins, facts.now);
         if !joins {
             return None;
         }
@@ -227,6 +246,18 @@ impl LeaderState {
         let change = self.change(wanted, facts);
         self.isr.propose(change.clone(), Some(from), facts.now);
         Some(change)
+    }
+
+    /// Whether a follower could be proposed for the ISR if it had caught up.
+    fn may_join(&self, id: BrokerId, progress: &FollowerProgress, facts: &PartitionEventInputs<'_>) -> bool {
+        // A member of the ELR is electable already. Its log starts later only if an earlier leader deleted the records.
+        !self.isr.committed().contains(&id)
+            && !self.isr.is_pending()
+            && (progress.holds(facts.log.start) || self.elr.contains(&id))
+            && !progress.lacks_room()
+            && facts.brokers.is_eligible(id)
+            && progress.broker_epoch() == facts.brokers.epoch(id)
+            && !facts.brokers.is_too_slow(id, self.effective_min_isr())
     }
 
     /// Retries a pending proposal, or proposes to remove lagging followers from the ISR.

@@ -31,6 +31,8 @@ pub struct FollowerProgress {
     compaction: CompactionProgress,
     mark: LeaderEndOffsetAtTime,
     caught_up_at: Option<MonotonicTime>,
+    /// Since when a follower outside the ISR has had all committed records, and has only had to sync them.
+    about_to_join_since: Option<MonotonicTime>,
 }
 
 impl FollowerProgress {
@@ -46,6 +48,7 @@ impl FollowerProgress {
             compaction: CompactionProgress::default(),
             mark: LeaderEndOffsetAtTime { at: now, end },
             caught_up_at: in_sync.then_some(now),
+            about_to_join_since: None,
         }
     }
 
@@ -122,6 +125,16 @@ impl FollowerProgress {
     /// Whether the follower was caught up within the last `lag_max`.
     pub(super) fn keeps_up(&self, now: MonotonicTime, lag_max: Duration) -> bool {
         self.caught_up_at.is_some_and(|at| now.since(at) <= lag_max)
+    }
+
+    pub(super) fn set_about_to_join(&mut self, is_about_to_join: bool, now: MonotonicTime) {
+        self.about_to_join_since = is_about_to_join.then(|| self.about_to_join_since.unwrap_or(now));
+    }
+
+    /// Whether the high watermark waits for this follower's sync. It waits no longer than it would for a member.
+    pub(super) fn is_about_to_join(&self, now: MonotonicTime, lag_max: Duration) -> bool {
+        self.about_to_join_since
+            .is_some_and(|since| now.since(since) <= lag_max)
     }
 
     /// Returns the broker epoch of the follower's fetches.

@@ -1,6 +1,7 @@
 //! Tests of the replica state machine, with one test per rule, grouped by subject. This file holds their fixture.
 
 mod commitment;
+mod confirmation;
 mod deletion;
 mod fetching;
 mod log_start;
@@ -38,6 +39,7 @@ const RESET: FollowerFetchDecision = FollowerFetchDecision::Diverged {
 #[derive(Default)]
 struct Cluster {
     fenced: Vec<BrokerId>,
+    slow: Vec<BrokerId>,
     epochs: BTreeMap<BrokerId, BrokerEpoch>,
 }
 
@@ -57,6 +59,10 @@ impl BrokerLookup for Cluster {
 
     fn is_eligible(&self, broker: BrokerId) -> bool {
         !self.fenced.contains(&broker)
+    }
+
+    fn is_too_slow(&self, broker: BrokerId, _: usize) -> bool {
+        self.slow.contains(&broker)
     }
 
     fn is_live(&self, broker: BrokerId) -> bool {

@@ -84,7 +84,7 @@ impl ProbedDirectory {
                 return Err(io::Error::other(format!("its file {name} was removed")));
             }
         }
-        touch(&self.path)
+        super::sync_times::measure(&self.path, || touch(&self.path))
     }
 }
 
@@ -107,7 +107,7 @@ fn touch(directory: &Path) -> io::Result<()> {
 }
 
 /// Starts a small write to every registered directory, whose outcome a later call sees. Returns the rest of a sentence about
-/// this node if such a write has failed, or if any write has stalled. Not blocking.
+/// this node if such a write has failed, or if any read or write has stalled. Not blocking.
 pub fn probe_disks() -> Option<String> {
     let (mut longest, mut failure) = (pending_writes::longest_pending_write(), None);
     let directories: Vec<_> = process_state::current()
@@ -124,8 +124,7 @@ pub fn probe_disks() -> Option<String> {
         directory.start(ProbedDirectory::check);
     }
     failure.or_else(|| {
-        (longest >= DISK_STALL_TIME)
-            .then(|| format!("has waited {} s for a write to its disk", longest.as_secs()))
+        (longest >= DISK_STALL_TIME).then(|| format!("has waited {} s for its disk", longest.as_secs()))
     })
 }
 

@@ -1,5 +1,7 @@
-//! File system operations: durable writes, syncs and the file descriptor budget.
+//! File system operations: reads, durable writes, syncs and the file descriptor budget.
 
+#[cfg(test)]
+pub(crate) mod bad_sector;
 pub mod descriptors;
 pub(crate) mod direct;
 pub(crate) mod disk;
@@ -9,4 +11,6 @@ pub(crate) mod file_cache;
 pub(crate) mod paced_file;
 pub(crate) mod pending_writes;
 mod process_state;
+pub(crate) mod read;
+pub(crate) mod sync_times;
 pub(crate) mod syncfs;

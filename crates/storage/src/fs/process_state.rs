@@ -5,12 +5,14 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
+use super::sync_times::SyncTimes;
 use super::{descriptors, disk_probe::ProbedDirectory, file_cache::FileCache, pending_writes::PendingWrites};
 
 pub(super) struct ProcessState {
     process_id: u32,
     pub(super) pending_writes: PendingWrites,
     pub(super) probes: Mutex<Vec<Weak<ProbedDirectory>>>,
+    pub(super) sync_times: SyncTimes,
     pub(super) file_cache: Arc<FileCache>,
 }
 
@@ -34,6 +36,7 @@ fn find_or_create() -> &'static ProcessState {
         process_id,
         pending_writes: PendingWrites::new(),
         probes: Mutex::default(),
+        sync_times: SyncTimes::default(),
         file_cache: FileCache::new(descriptors::raise_limit()),
     }));
     all.push(state);

@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::{self, IoSlice, Read},
+    io::{self, IoSlice},
     path::{Path, PathBuf},
 };
 
@@ -12,7 +12,10 @@ use super::format::{BLOCK, GroupBuffer, GroupHeader, JournalFileId, JournalId};
 use super::space::{JournalFileWithSize, MAX_FILE_BYTES};
 use crate::error::StorageError;
 use crate::format::TEMP_SUFFIX;
-use crate::fs::{disk, durable_file::read_if_present};
+use crate::fs::{
+    disk,
+    read::{FileContents, read_verifiable},
+};
 
 /// The size of the writes that fill a new file. A group commit may have to wait for one of them.
 const FILL_STEP: usize = 128 << 10;
@@ -90,8 +93,11 @@ impl JournalFile {
         position: u64,
     ) -> Result<u64, StorageError> {
         let blocks = group.finish(self.id, header);
-        self.write(blocks, position)?;
-        disk::sync_data(&self.file, &self.path)?;
+        // A direct write waits for the device, so it is part of the sync's time.
+        crate::fs::sync_times::measure(&self.path, || {
+            self.write(blocks, position)?;
+            disk::sync_data(&self.file, &self.path)
+        })?;
         Ok(blocks.len() as u64)
     }
 
@@ -108,14 +114,8 @@ impl JournalFile {
 }
 
 /// Reads a journal file. Bytes beyond the largest size that a journal file can have are ignored.
-pub(crate) fn read(path: &Path) -> Result<Vec<u8>, StorageError> {
-    let file = disk::open(path)?;
-    let len = file.metadata().map_err(StorageError::io("stat", path))?.len();
-    let mut bytes = Vec::with_capacity(len.min(MAX_FILE_BYTES) as usize);
-    file.take(MAX_FILE_BYTES)
-        .read_to_end(&mut bytes)
-        .map_err(StorageError::io("read", path))?;
-    Ok(bytes)
+pub(crate) fn read(path: &Path) -> Result<FileContents, StorageError> {
+    FileContents::read(&disk::open(path)?, path, MAX_FILE_BYTES).map_err(StorageError::io("read", path))
 }
 
 /// Durably records which files a journal has, so that recovery notices if one is missing.
@@ -134,7 +134,7 @@ pub(super) fn write_list(
 /// Whether the journal's list names a file that is missing or has another size. Without a list, nothing is known.
 pub(super) fn lacks_listed_file(dir: &Path, journal: JournalId) -> Result<bool, StorageError> {
     let path = dir.join(journal.list_file_name());
-    let list = read_if_present(&path).map_err(StorageError::io("read", &path))?;
+    let list = read_verifiable(&path).map_err(StorageError::io("read", &path))?;
     let exists = |line: &str| {
         let (name, size) = line.split_once(' ')?;
         let found = dir

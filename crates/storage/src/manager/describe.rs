@@ -10,6 +10,8 @@ use crate::{error::StorageError, metric_names, space::FullDisk};
 /// One configured log directory.
 #[derive(Debug)]
 pub struct LogDirectory {
+    /// The directory id, unless it could not be opened.
+    pub id: Option<protocol::DirectoryId>,
     /// The absolute path.
     pub path: PathBuf,
     /// The directory's file system space, or the reason why it is offline.
@@ -64,6 +66,7 @@ impl LogManager {
                 _ => Vec::new(),
             };
             LogDirectory {
+                id: opened.map(|directory| self.directories[directory].id()),
                 path: absolute(path),
                 space,
                 full: opened.and_then(|directory| self.directories[directory].health().full()),

@@ -1,4 +1,4 @@
-//! Free-space checks for the log directories.
+//! The free space and the speed of the log directories.
 
 use protocol::{DirectoryId, TopicPartition};
 
@@ -45,6 +45,14 @@ impl LogManager {
             Some((home.id(), space))
         });
         space.collect()
+    }
+
+    /// The syncs of each online log directory. Not blocking.
+    pub fn sync_totals(&self) -> Vec<(DirectoryId, crate::SyncTotals)> {
+        let online = self.directories.iter().filter(|home| !home.is_offline());
+        online
+            .map(|home| (home.id(), crate::fs::sync_times::totals(home.path())))
+            .collect()
     }
 
     /// The online directory with the lowest id, and its path. Not blocking.

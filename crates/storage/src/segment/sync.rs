@@ -82,7 +82,8 @@ impl Segment {
             (*progress, self.size())
         };
         self.write_buffered()?;
-        disk::sync_data(&file, &self.path(FileKind::Log))?;
+        let path = self.path(FileKind::Log);
+        crate::fs::sync_times::measure(&path, || disk::sync_data(&file, &path))?;
         let checked = if closes == before.closes {
             Ok(())
         } else {

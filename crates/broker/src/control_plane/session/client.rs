@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use metadata::SlowDisks;
 use protocol::grpc::v1::broker_message::Message as FromBroker;
 use protocol::grpc::v1::broker_session_client::BrokerSessionClient;
 use protocol::grpc::v1::controller_message::Message as FromController;
@@ -26,8 +27,8 @@ use super::state_machine::{
     ControllerSessionStateMachine, LocalMetadataState, RegistrationRejected, SessionAction, SessionEndReason,
 };
 use super::{
-    BrokerRegistrationInfo, MetadataImageListener, MetadataImageStore, MetadataStore, SessionStatus,
-    SessionTimings,
+    BrokerRegistrationInfo, LeaseState, MetadataImageListener, MetadataImageStore, MetadataStore,
+    SessionStatus, SessionTimings,
 };
 use crate::control_plane::controller_client::{ActiveController, ControllerLocator, LocateControllerError};
 use crate::control_plane::identity::NodeIdentity;
@@ -156,7 +157,7 @@ pub fn start(parts: SessionDependencies, stop: CancellationToken) -> SessionHand
     let want_shutdown = watch::Sender::new(false);
     let status = shared.status.subscribe();
     tokio::spawn(apply_images(Arc::clone(&shared), images.clone(), stop.clone()));
-    tokio::spawn(watch_lease(Arc::clone(&shared), timings.timeout, stop.clone()));
+    tokio::spawn(watch_lease(Arc::clone(&shared), timings, stop.clone()));
     locator.announce(&registration_info.internal_address);
     let client = ControllerSessionClient {
         memory: LocalMetadataState::new(identity.node_id(), store),
@@ -449,6 +450,7 @@ impl ControllerSessionClient {
                 .collect(),
             log_dir_runs: registration_info.log_dir_runs.clone(),
             may_not_record_epoch: registration_info.may_not_record_epoch,
+            slow_log_dirs: self.shared.consumer.slow_disks().to_wire(),
             // Zero means no limit, so a broker without capacity reports one.
             max_replicas: registration_info.max_replicas.map_or(0, |limit| limit.max(1)),
         }
@@ -483,7 +485,7 @@ impl ControllerSessionClient {
             }
             let heartbeat_due = tokio::select! {
                 _ = resignations.changed() => {
-                    let end = SessionEndReason::Broken(String::from("the controller session has timed out"));
+                    let end = SessionEndReason::Broken(String::from("this broker has resigned its leaderships"));
                     return (end, session_protocol.epoch().is_some());
                 }
                 () = sleep_until(received + silence) => {
@@ -544,6 +546,8 @@ impl ControllerSessionClient {
                         Ok(SessionAction::State(state)) => {
                             if !state.fenced {
                                 self.images.record_contact(self.timings);
+                            } else if self.shared.status.borrow().lease != LeaseState::NotExpired {
+                                return (SessionEndReason::Fenced, true);
                             }
                             // A controller that may have been deposed sends only states that say "fenced".
                             if session_protocol.is_trusted() && (state.caught_up || !state.fenced) {
@@ -602,6 +606,8 @@ impl ControllerSessionClient {
                             .map(|dir| dir.to_vec().into())
                             .collect(),
                         replica_bytes,
+                        log_dir_syncs: self.shared.consumer.directory_syncs(),
+                        plans_shutdown: self.shared.consumer.plans_shutdown(),
                         logs: self.shared.consumer.log_reports(),
                         log_dir_space: self.shared.consumer.directory_space(),
                         failed: self
@@ -656,9 +662,15 @@ fn heartbeat_sent(state: &BrokerState, opened: Instant, arrived: Instant) -> Ins
 
 fn record_broker_state(shared: &SessionState, state: &BrokerState, is_stale: bool) {
     shared.consumer.on_cluster_clock(state.cluster_clock_ms);
+    shared
+        .consumer
+        .on_slow_disks(SlowDisks::from_wire(state.slow_log_dirs.as_ref()));
     shared.status.send_modify(|status| {
+        // The first state of a session precedes its first heartbeat, so a broker that is serving stays caught up.
+        let keeps_serving = status.is_ready() && !state.fenced;
         // A state can overtake the entries that it counts. The broker must not become ready while it would reject clients.
-        status.caught_up = state.caught_up && (status.caught_up || !is_stale);
+        status.caught_up = keeps_serving || (state.caught_up && (status.caught_up || !is_stale));
+        status.lease = LeaseState::NotExpired;
         status.unfenced = !state.fenced;
         status.may_shut_down = state.may_shut_down;
     });

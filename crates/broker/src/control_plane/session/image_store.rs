@@ -4,6 +4,7 @@ mod contact;
 mod freshness;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use metadata::ClusterImage;
@@ -30,6 +31,8 @@ pub struct MetadataImageStore {
     /// When the metadata image becomes stale. This is a copy of the deadline in `freshness`, so that requests can read
     /// it without a lock.
     stale_at: Arc<ArcSwapOption<Instant>>,
+    /// `ottla.stale.metadata.grace.ms`.
+    access_grace: Duration,
 }
 
 /// The broker's metadata image did not reach the awaited offset in time.
@@ -65,7 +68,14 @@ impl MetadataImageStore {
             contact: Arc::default(),
             freshness: Arc::default(),
             stale_at: Arc::default(),
+            access_grace: Duration::ZERO,
         }
+    }
+
+    /// Lets clients be served on the last known ACLs and users for this long after the metadata has become stale.
+    #[must_use]
+    pub fn with_access_grace(self, access_grace: Duration) -> Self {
+        Self { access_grace, ..self }
     }
 
     /// Returns the current metadata image without locking.
@@ -125,6 +135,14 @@ impl MetadataImageStore {
             .is_some_and(|contact| contact.covers(Instant::now()))
     }
 
+    /// Whether a controller has responded to one of the last two heartbeats, and has not fenced this broker.
+    pub fn has_controller(&self) -> bool {
+        let contact = self.contact.load();
+        contact
+            .as_ref()
+            .is_some_and(|contact| Instant::now() < contact.overdue_at)
+    }
+
     /// Records a heartbeat response which says that this broker is not fenced.
     pub fn record_contact(&self, timings: SessionTimings) {
         let last = self.contact.load().as_deref().copied();
@@ -151,11 +169,29 @@ impl MetadataImageStore {
         self.fresh_until().is_none()
     }
 
-    /// Waits until the metadata image [is stale](Self::is_stale).
-    pub async fn until_stale(&self) {
-        while let Some(deadline) = self.fresh_until() {
-            tokio::time::sleep_until(deadline).await;
+    /// Whether the ACLs and users are too old to serve clients: the metadata is stale, and the grace period is over.
+    pub fn has_access_expired(&self) -> bool {
+        self.access_until().is_none()
+    }
+
+    /// Waits until [`Self::has_access_expired`].
+    pub async fn until_access_expires(&self) {
+        let mut received = self.received.subscribe();
+        while let Some(deadline) = self.access_until() {
+            tokio::select! {
+                () = tokio::time::sleep_until(deadline) => {}
+                _ = received.changed(), if self.is_stale() => {}
+            }
         }
+    }
+
+    fn access_until(&self) -> Option<Instant> {
+        self.fresh_until().or_else(|| {
+            let freshness = self.freshness.lock();
+            let until = freshness.until()? + self.access_grace;
+            // The grace period does not cover a revocation that the broker knows of.
+            (Instant::now() < until && freshness.has_applied_revocations()).then_some(until)
+        })
     }
 
     fn fresh_until(&self) -> Option<Instant> {
@@ -195,14 +231,42 @@ impl MetadataImageStore {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn image_at(offset: i64) -> Arc<ClusterImage> {
         let mut image = ClusterImage::default();
         image.offset = Some(Offset(offset));
         Arc::new(image)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_grace_period_does_not_cover_a_received_revocation() {
+        use security::acl::{AclBinding, Operation, PatternType, Permission, ResourceType};
+
+        let store = MetadataImageStore::new().with_access_grace(Duration::from_secs(60));
+        assert!(store.has_access_expired(), "no ACL is known yet");
+        let mut granted = image_at(1);
+        Arc::make_mut(&mut granted).acls.insert(&AclBinding {
+            resource_type: ResourceType::Topic,
+            pattern_type: PatternType::Literal,
+            resource_name: "orders".to_owned(),
+            principal: security::Principal::user("alice"),
+            host: "*".to_owned(),
+            operation: Operation::Read,
+            permission: Permission::Allow,
+        });
+        store.publish(granted);
+        store.confirm(Offset(1), Instant::now() + Duration::from_secs(3));
+        tokio::time::advance(Duration::from_secs(10)).await;
+        assert!(store.is_stale() && !store.has_access_expired());
+
+        let revoked_at = Instant::now();
+        tokio::join!(store.until_access_expires(), async {
+            store.receive(&image_at(2))
+        });
+        assert_eq!(Instant::now(), revoked_at);
+        store.publish(image_at(2));
+        assert!(!store.has_access_expired());
     }
 
     #[tokio::test(start_paused = true)]

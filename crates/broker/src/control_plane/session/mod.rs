@@ -2,8 +2,8 @@
 //!
 //! There are three tasks. The *client* holds the stream, applies committed entries to an image, sends heartbeats, and
 //! locates the active controller again when the stream ends. The *applier* applies the newest image to the replicas and
-//! then publishes it; heartbeats continue however long that takes. The *lease* resigns leaderships after the session
-//! timeout passes without contact with a controller.
+//! then publishes it; heartbeats continue however long that takes. The *lease* makes leaderships depend on their
+//! in-sync replicas after the session timeout passes without contact with a controller.
 //!
 //! No image is published or applied until it contains the broker's own registration. Earlier entries describe a
 //! previous process, whose epochs this one must not resume.
@@ -32,10 +32,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use metadata::ClusterImage;
-use protocol::grpc::v1::{DirectoryRuns, DirectorySpace, Listener};
+use metadata::{ClusterImage, SlowDisks};
+use protocol::grpc::v1::{DirectoryRuns, DirectorySpace, DirectorySyncs, Listener};
 use protocol::{BrokerEpoch, DirectoryId, TopicPartition};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 pub use client::{SessionDependencies, SessionHandle, start};
 pub use foreign_metadata::{MetadataLogMismatchError, QuorumSupersededByRecoveryError};
@@ -60,6 +61,35 @@ pub trait MetadataImageListener: Send + Sync + 'static {
 
     /// Resigns all leaderships, because the controller has fenced this broker or must be assumed to have.
     fn resign_all(&self);
+
+    /// From `expiry` on, leads only the partitions that other brokers confirm, and tells `on_expired` whether the broker
+    /// serves clients. The future is dropped at the next contact with a controller.
+    fn lead_without_controller<'a>(
+        &'a self,
+        expiry: Instant,
+        on_expired: &'a (dyn Fn(bool) + Sync),
+    ) -> BoxFuture<'a, ()>;
+
+    /// Resumes the suspended leaderships, because a controller has confirmed that the broker is not fenced.
+    fn on_controller_contact(&self) {}
+
+    /// The number and the time of the syncs in each online log directory.
+    fn directory_syncs(&self) -> Vec<DirectorySyncs> {
+        Vec::new()
+    }
+
+    /// Receives the cluster's slow disks from the controller.
+    fn on_slow_disks(&self, _slow: SlowDisks) {}
+
+    /// The last list that [`MetadataImageListener::on_slow_disks`] received.
+    fn slow_disks(&self) -> Arc<SlowDisks> {
+        Arc::default()
+    }
+
+    /// Whether the broker was asked to stop.
+    fn plans_shutdown(&self) -> bool {
+        false
+    }
 
     /// Replicas that failed on this broker's disks and must leave ISR and leadership.
     fn failed_replicas(&self) -> Vec<TopicPartition>;
@@ -116,8 +146,28 @@ pub trait MetadataImageListener: Send + Sync + 'static {
 pub struct SessionTimings {
     /// The heartbeat interval.
     pub heartbeat: Duration,
-    /// The session timeout: after this long without contact with the controller, the broker considers itself fenced.
+    /// The session timeout: after this long without contact with the controller, the broker may have been fenced.
     pub timeout: Duration,
+}
+
+impl SessionTimings {
+    /// How long after the last contact with a controller the next one is overdue.
+    fn overdue(self) -> Duration {
+        (self.heartbeat * 2).min(self.timeout / 2)
+    }
+}
+
+/// Whether a broker that was unfenced has had no contact with a controller for the session timeout.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LeaseState {
+    /// The controller's last word on the broker applies.
+    #[default]
+    NotExpired,
+    /// The broker leads only the partitions that their in-sync replicas confirm.
+    Expired {
+        /// Whether other brokers lack a controller too, and this one accepts clients.
+        is_serving: bool,
+    },
 }
 
 /// The information with which a broker registers.
@@ -172,11 +222,13 @@ pub struct SessionStatus {
     /// Whether this broker rejects the controller quorum that it last reached, because that quorum lacks the metadata
     /// that the broker has applied.
     pub rejects_quorum: bool,
+    /// Whether the broker goes on without a controller.
+    pub lease: LeaseState,
 }
 
 impl SessionStatus {
     /// Whether the broker serves clients.
     pub fn is_ready(self) -> bool {
-        self.registered && self.caught_up && self.unfenced
+        (self.caught_up && self.unfenced) || self.lease == LeaseState::Expired { is_serving: true }
     }
 }

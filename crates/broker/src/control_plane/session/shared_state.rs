@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::applier::MetadataImageWithBrokerEpoch;
-use super::{MetadataImageListener, SessionStatus};
+use super::{LeaseState, MetadataImageListener, SessionStatus};
 
 /// The session state that is shared by the controller client, the task that applies metadata images and the task that
 /// watches the session timeout.
@@ -52,12 +52,27 @@ impl SessionState {
             status.registered = false;
             status.unfenced = false;
             status.caught_up = false;
+            status.lease = LeaseState::NotExpired;
         });
         self.contact.send_replace(None);
         self.ready.send_replace(None);
         self.consumer.resign_all();
         drop(resigned);
         self.resignations.send_modify(|count| *count += 1);
+    }
+
+    /// Records that no controller has confirmed the broker for the session timeout. A broker that was last told that it is
+    /// fenced resigns instead.
+    pub(super) fn on_lease_expired(&self, is_serving: bool) {
+        let before = *self.status.borrow();
+        if before.lease == LeaseState::NotExpired && !before.unfenced {
+            return self.resign();
+        }
+        let lease = LeaseState::Expired { is_serving };
+        self.status.send_if_modified(|status| {
+            (status.unfenced, status.caught_up) = (false, false);
+            std::mem::replace(&mut status.lease, lease) != lease
+        });
     }
 
     /// Returns the next metadata image to apply to the replicas, unless the broker has resigned its leaderships since
@@ -138,6 +153,14 @@ mod tests {
 
         fn resign_all(&self) {
             *self.0.lock() += 1;
+        }
+
+        fn lead_without_controller<'a>(
+            &'a self,
+            _: Instant,
+            _: &'a (dyn Fn(bool) + Sync),
+        ) -> BoxFuture<'a, ()> {
+            Box::pin(std::future::pending())
         }
 
         fn failed_replicas(&self) -> Vec<TopicPartition> {

@@ -90,7 +90,10 @@ impl BrokerDiagnostics {
         let largest = topics
             .into_iter()
             .max_by_key(|&(topic, bytes)| (is_user_topic(topic), bytes));
+        let slow = self.replicas.slow_disks();
+        let slow_sync = slow.directories.get(&(self.config.node_id, directory.id?));
         Some(DiskDiagnosis {
+            slow_sync_ms: slow_sync.map(|time| time.as_millis() as u64),
             path: directory.path.display().to_string(),
             usable_bytes: directory.space.as_ref().ok()?.usable_bytes,
             growth_bytes_per_second: self

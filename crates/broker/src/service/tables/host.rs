@@ -254,6 +254,10 @@ impl TableHost for BrokerTableHost {
     }
 
     fn write_file<'a>(&'a self, key: &'a str, bytes: Bytes) -> HostFuture<'a, ()> {
+        if self.broker.replicas.lacks_controller() {
+            // The file could not be committed, and every retry would leave another one behind.
+            return Box::pin(async { Err("this broker has no contact with a controller".to_owned()) });
+        }
         Box::pin(self.broker.tiering.table_files().write(key, bytes))
     }
 

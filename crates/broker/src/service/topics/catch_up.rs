@@ -82,7 +82,7 @@ impl From<MetadataReadBarrierTimeout> for KafkaError {
 
 impl CallerScopedBrokerService {
     /// Brings this broker's metadata up to date before committed offsets of `partitions` are changed. The controller is
-    /// contacted only if one of them is unknown or about to change, or if heartbeat responses are overdue.
+    /// contacted only if one of them is unknown or about to change.
     pub(in crate::service) async fn catch_up_with(
         &self,
         allowed: Result<AuthorizationGrant, ErrorCode>,
@@ -92,9 +92,7 @@ impl CallerScopedBrokerService {
             return PartitionsMissingFromStaleMetadata::default();
         };
         let (broker, view) = (self.broker(grant), self.view());
-        if broker.images.is_in_contact() {
-            retain_unconfirmed(&broker.images, &mut partitions);
-        }
+        retain_unconfirmed(&broker.images, &mut partitions);
         partitions.retain(|(topic, _)| view.may_with_topic(topic, Operation::Read));
         PartitionsMissingFromStaleMetadata::after_catching_up(&broker.controller, partitions).await
     }

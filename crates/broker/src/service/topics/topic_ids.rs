@@ -27,11 +27,7 @@ impl CallerScopedBrokerService {
         if let Some(id) = transactional_id {
             self.authorize_transactional_id(Operation::Write, id)?;
         }
-        let grant = self.authorize_group(Operation::Read, group)?;
-        // An isolated broker may not even have received a deletion.
-        if !self.broker(grant).images.is_in_contact() {
-            return Ok(names_in(&*self.caught_up_image().await?, ids));
-        }
+        self.authorize_group(Operation::Read, group)?;
         self.topic_names(ids).await
     }
 

@@ -2,6 +2,7 @@
 //! heartbeats. It ends when its stream closes, the broker is fenced, or another session replaces it.
 
 use metadata::ClusterImage;
+use metadata::configs::{node_keys, node_setting};
 use protocol::grpc::v1::{BrokerState, DamagedPartition, Heartbeat, KafkaError};
 use protocol::{
     BrokerEpoch, BrokerId, DirectoryId, ErrorCode, IncarnationId, Offset, PartitionIndex, TopicId,
@@ -74,6 +75,7 @@ impl ActiveControllerState {
             }
             Ok(ControllerResult { records, reply }) => {
                 self.replica_limits.note(broker, register.max_replicas);
+                self.disks.on_register(broker, register);
                 let pending = PendingSession {
                     registered: reply,
                     incarnation,
@@ -188,6 +190,14 @@ impl ActiveControllerState {
         let compared = decisions::compare_logs(self.view(), &self.reported_logs, &reported, now);
         self.take(compared.records, CommitWaiter::Nobody);
         self.disks.on_heartbeat(broker, heartbeat, now);
+        let demotes = node_setting(
+            &self.speculative,
+            &self.defaults,
+            node_keys::OTTLA_SLOW_DISK_DEMOTION_ENABLE,
+        );
+        if self.disks.speeds.on_heartbeat(broker, heartbeat, demotes, now) {
+            self.decide(|view| Ok(decisions::demote_replicas_on_slow_disks(view, broker)));
+        }
         self.clocks.record_clock(broker, heartbeat.wall_clock_ms, now);
         let cluster_clock = self.clocks.agreed_ms(&self.speculative, wall_ms, now);
         if let Some(link) = self.links.get(&broker) {
@@ -308,6 +318,7 @@ impl ActiveControllerState {
                 && decisions::may_shut_down(committed, broker),
             committed_offset: committed.offset.map_or(-1, Offset::get),
             cluster_clock_ms: 0,
+            slow_log_dirs: self.disks.speeds.slow().to_wire(),
             // Kept, because this state may replace a heartbeat response that has not been sent yet.
             heartbeat_sent_after_ms: link.signal.borrow().state.heartbeat_sent_after_ms.or(Some(0)),
         }

@@ -49,6 +49,10 @@ config_keys! {
     /// option `-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls`.
     OTTLA_SASL_OAUTHBEARER_ALLOWED_URLS: NoDefault = list("ottla.sasl.oauthbearer.allowed.urls");
 
+    /// How long a broker keeps serving clients on its last known ACLs and users, after it has had no contact with a
+    /// controller for `broker.session.timeout.ms`. A revocation can take that much longer to reach such a broker.
+    OTTLA_STALE_METADATA_GRACE_MS: u64 = int("ottla.stale.metadata.grace.ms").default("0").valid(AtLeast(0));
+
     /// The mechanisms that a SASL listener offers: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI
     /// (Kerberos).
     SASL_ENABLED_MECHANISMS: String = list("sasl.enabled.mechanisms").default("GSSAPI");

@@ -50,6 +50,11 @@ config_keys! {
         .valid(AtLeast(0))
         .update(PerBroker);
 
+    /// Whether replicas give up their leaderships and leave the ISR while their disk's syncs lastingly take over 500 ms,
+    /// and four times as long as those of the other brokers. Read by the active controller.
+    OTTLA_SLOW_DISK_DEMOTION_ENABLE: bool =
+        boolean("ottla.slow.disk.demotion.enable").default("true").update(ClusterWide);
+
     /// How long a follower may lag before it is removed from the ISR.
     REPLICA_LAG_TIME_MAX_MS: u64 = long("replica.lag.time.max.ms").default("30000").valid(AtLeast(1));
 

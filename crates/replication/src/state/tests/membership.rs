@@ -233,3 +233,40 @@ fn a_stale_compare_and_set_waits_for_the_metadata() {
         [ME, TWO, THREE]
     );
 }
+
+/// A leader with 30 records and the high watermark 20. Broker 3 is outside the ISR, and has synced 10 of its 20 records.
+fn with_trailing_follower() -> Replica {
+    let mut replica = Replica::leading(10, &[1, 2]);
+    replica.appended(30, 30);
+    replica.ack(TWO, 20);
+    replica
+        .fetch_in(THREE, epoch_of(THREE), 5, Some(5), 20, 10)
+        .unwrap();
+    replica
+}
+
+#[test]
+fn a_follower_with_slower_syncs_joins_under_constant_load() {
+    let mut replica = with_trailing_follower();
+    assert_eq!(replica.ack(TWO, 30).high_watermark, None);
+    assert!(replica.ack(THREE, 20).propose_isr.is_some());
+}
+
+#[test]
+fn the_high_watermark_waits_for_a_joining_follower_no_longer_than_for_a_member() {
+    let mut replica = with_trailing_follower();
+    replica.pass(Duration::from_secs(31), &[TWO]);
+    assert_eq!(replica.state.high_watermark(), Offset(30));
+
+    let mut replica = with_trailing_follower();
+    replica.cluster.fenced.push(THREE);
+    assert_eq!(replica.ack(TWO, 30).high_watermark, Some(Offset(30)));
+}
+
+#[test]
+fn a_follower_on_a_slow_disk_neither_joins_nor_delays_commits() {
+    let mut replica = with_trailing_follower();
+    replica.cluster.slow.push(THREE);
+    assert_eq!(replica.ack(TWO, 30).high_watermark, Some(Offset(30)));
+    assert_eq!(replica.ack(THREE, 30).propose_isr, None);
+}

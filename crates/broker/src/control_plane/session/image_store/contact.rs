@@ -10,6 +10,8 @@ use crate::control_plane::session::SessionTimings;
 pub(super) struct ControllerLease {
     from: Instant,
     until: Instant,
+    /// When the next response is overdue.
+    pub(super) overdue_at: Instant,
 }
 
 impl ControllerLease {
@@ -27,6 +29,7 @@ impl ControllerLease {
         };
         Self {
             from,
+            overdue_at: now + timings.overdue(),
             until: now + timings.timeout.saturating_sub(margin),
         }
     }

@@ -83,8 +83,13 @@ impl MetadataFreshness {
         self.advance();
     }
 
+    /// Whether every revocation that the broker has received is in effect.
+    pub(super) fn has_applied_revocations(&self) -> bool {
+        self.applied >= self.access_changed
+    }
+
     fn advance(&mut self) {
-        let in_effect = if self.applied >= self.access_changed {
+        let in_effect = if self.has_applied_revocations() {
             self.received
         } else {
             self.applied

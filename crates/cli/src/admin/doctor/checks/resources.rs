@@ -1,4 +1,4 @@
-//! Checks disk space, stalled disks, open files and certificate expiry.
+//! Checks disk space, slow and stalled disks, open files and certificate expiry.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,8 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
             diagnosis
                 .disks
                 .iter()
-                .filter_map(|disk| disk_filling_finding(node, disk)),
+                .flat_map(|disk| [slow_disk_finding(node, disk), disk_filling_finding(node, disk)])
+                .flatten(),
         );
         report
             .findings
@@ -110,6 +111,19 @@ fn open_files(node: NodeRole, process: Option<&NodeProcess>, report: &mut Doctor
 pub(super) fn shrinkable_topic(disk: &DiskDiagnosis) -> Option<&str> {
     let largest = disk.largest_topic.as_deref();
     largest.filter(|&topic| !matches!(topic, CONSUMER_OFFSETS | TRANSACTION_STATE))
+}
+
+fn slow_disk_finding(node: NodeRole, disk: &DiskDiagnosis) -> Option<Finding> {
+    let (path, sync_ms) = (&disk.path, units::count(disk.slow_sync_ms?));
+    Some(Finding {
+        level: FindingSeverity::Warning,
+        check: CheckKind::Disk,
+        subject: format!("the speed of {path} of {node}"),
+        problem: format!("The disk under {path} of {node} takes {sync_ms} ms for a sync, many times longer than the other brokers' disks."),
+        next_step: "Check the kernel log, the disk's load and the volume's limits. Replicas that have left the ISR for this \
+                    reason rejoin when the disk is fast again."
+            .to_owned(),
+    })
 }
 
 fn disk_filling_finding(node: NodeRole, disk: &DiskDiagnosis) -> Option<Finding> {

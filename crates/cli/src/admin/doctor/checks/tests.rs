@@ -585,6 +585,7 @@ fn low_resources_are_reported_at_their_thresholds() {
         path: "/data".to_owned(),
         usable_bytes: hours * 3600,
         growth_bytes_per_second: Some(1.0),
+        slow_sync_ms: None,
         largest_topic: Some("logs".to_owned()),
     };
     let found = problems(|cluster| {
@@ -614,10 +615,28 @@ fn an_internal_topic_is_not_offered_for_shrinking() {
             path: "/data".to_owned(),
             usable_bytes: 5 * 3600,
             growth_bytes_per_second: Some(1.0),
+            slow_sync_ms: None,
             largest_topic: Some(protocol::CONSUMER_OFFSETS.to_owned()),
         }];
     });
     assert_eq!(found, ["The disk under /data of broker 1 is full in 5 h."]);
+}
+
+#[test]
+fn a_slow_disk_is_named() {
+    let found = problems(|cluster| {
+        diagnosis(cluster, 3).disks = vec![DiskDiagnosis {
+            path: "/data".to_owned(),
+            slow_sync_ms: Some(2000),
+            ..DiskDiagnosis::default()
+        }];
+    });
+    assert_eq!(
+        found,
+        [
+            "The disk under /data of broker 3 takes 2,000 ms for a sync, many times longer than the other brokers' disks."
+        ]
+    );
 }
 
 #[test]
