@@ -186,7 +186,7 @@ impl Controller {
             defaults: config.defaults,
             session_timeout: config.session_timeout,
             rebalance_interval: config.rebalance_interval,
-            quorum_timeout: config.raft.election_max * 2,
+            quorum_timeout: config.raft.fetch_timeout * 2,
             first_credentials,
             imported,
         };

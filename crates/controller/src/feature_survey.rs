@@ -44,8 +44,7 @@ async fn query_node(
     node: BrokerId,
     address: &str,
 ) -> Option<SupportedFeatureLevels> {
-    let endpoint = Dialer::endpoint(address).ok()?;
-    let channel = dialer.connect(&endpoint).await.ok()?;
+    let channel = crate::prober::connect(dialer, address).await.ok()?;
     let request = ProbeRequest {
         hello: Some(identity.hello(Some(node))),
     };

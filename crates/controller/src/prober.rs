@@ -1,7 +1,6 @@
 //! Connects to another node and asks for its identity (a probe). Probes distinguish a crashed process from an
 //! unresponsive one, and let the voters find each other.
 
-use std::error::Error;
 use std::io;
 use std::time::Duration;
 
@@ -10,12 +9,12 @@ use protocol::grpc::v1::{InternalHello, ProbeReply, ProbeRequest};
 use protocol::{BrokerId, IncarnationId};
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
-use transport::Dialer;
+use transport::{Dialer, PeerChannel, ROUND_TRIP_TIMEOUT, Traffic};
 
 use crate::decisions::ProbeResult;
 use crate::identity::NodeIdentity;
 
-/// How long a probe may take before the node counts as unresponsive.
+/// How long a liveness probe may take. Without a result, the session timeout decides whether the broker is fenced.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The delay before a probe retries after an inconclusive result, such as a connection reset. A dying process loses its
 /// session a moment before its port starts to refuse connections.
@@ -48,15 +47,14 @@ async fn send_probe(
     address: &str,
     incarnation: IncarnationId,
 ) -> ProbeResult {
-    let Ok(endpoint) = Dialer::endpoint(address) else {
+    let Ok(channel) = identity.dialer.to_brokers().channel(address, Traffic::Control) else {
         return ProbeResult::TimedOut;
     };
-    let endpoint = endpoint.connect_timeout(PROBE_TIMEOUT);
-    let channel = match identity.dialer.to_brokers().connect(&endpoint).await {
-        Ok(channel) => channel,
-        Err(error) if was_rejected(&error) => return ProbeResult::Refused,
+    match channel.connect().await {
+        Ok(_) => {}
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return ProbeResult::Refused,
         Err(_) => return ProbeResult::TimedOut,
-    };
+    }
     let request = ProbeRequest {
         hello: Some(identity.hello(Some(broker))),
     };
@@ -83,27 +81,27 @@ pub(crate) async fn identify_node(
     hello: InternalHello,
 ) -> Result<ProbeReply, Status> {
     let probe_call = async {
-        let endpoint = Dialer::endpoint(address)
-            .map_err(|error| Status::invalid_argument(format!("{address}: {error}")))?;
-        let connecting = dialer.connect(&endpoint.connect_timeout(PROBE_TIMEOUT)).await;
-        let channel = connecting.map_err(|error| Status::unavailable(error.to_string()))?;
+        let channel = connect(dialer, address).await?;
         let request = ProbeRequest { hello: Some(hello) };
         Ok(NodeClient::new(channel).probe(request).await?.into_inner())
     };
-    timeout(PROBE_TIMEOUT, probe_call)
+    timeout(ROUND_TRIP_TIMEOUT, probe_call)
         .await
         .unwrap_or_else(|_| Err(Status::deadline_exceeded("the broker liveness probe timed out")))
 }
 
-fn was_rejected(error: &(dyn Error + 'static)) -> bool {
-    let mut cause = Some(error);
-    while let Some(error) = cause {
-        if let Some(io) = error.downcast_ref::<io::Error>() {
-            return io.kind() == io::ErrorKind::ConnectionRefused;
+/// Waits until the channel for probes of `address` is connected.
+pub(crate) async fn connect(dialer: &Dialer, address: &str) -> Result<PeerChannel, Status> {
+    let channel = dialer
+        .channel(address, Traffic::Control)
+        .map_err(|error| Status::invalid_argument(error.to_string()))?;
+    match channel.connect().await {
+        Ok(_) => Ok(channel),
+        Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+            Err(Status::deadline_exceeded(error.to_string()))
         }
-        cause = error.source();
+        Err(error) => Err(Status::unavailable(error.to_string())),
     }
-    false
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ mod decisions;
 mod failover;
 mod requests;
 mod silent_quorum;
+mod slow_links;
 mod sole_voter;
 mod support;
 mod three_voters;

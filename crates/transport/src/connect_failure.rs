@@ -7,9 +7,12 @@ use rustls::{AlertDescription, CertificateError};
 /// Why a connection to an address failed. It is displayed as a clause that follows the address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectFailure {
-    /// The host name does not resolve, or the resolver does not respond.
+    /// The host name does not resolve.
     #[error("the name does not resolve")]
     Unresolved,
+    /// The first lookup of the host name has not finished.
+    #[error("the name server is slow or does not respond")]
+    SlowLookup,
     /// The host is reachable, but the port is closed.
     #[error("the connection is refused")]
     Refused,

@@ -7,7 +7,7 @@ use futures::future::select_ok;
 use rustls::{ClientConfig, RootCertStore};
 use security::tls::TlsVersion;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsConnector;
 
@@ -30,19 +30,25 @@ impl Dialer {
         address: &str,
         deadline: Instant,
     ) -> Result<Option<Certificate>, ConnectFailure> {
-        let resolved = timeout_at(deadline, lookup_host(address)).await;
-        let resolved: Vec<SocketAddr> = resolved.into_iter().flatten().flatten().collect();
-        if resolved.is_empty() {
-            return Err(ConnectFailure::Unresolved);
-        }
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        let destination = self
+            .destination(address)
+            .map_err(|_| ConnectFailure::Unresolved)?;
+        // A slow name server is no fault while the name's addresses are known. A deleted name is one.
+        let grace = deadline.saturating_duration_since(Instant::now()) / 4;
+        let resolved = timeout_at(deadline, destination.host.look_up(grace)).await;
+        let resolved = resolved.map_err(|_| ConnectFailure::SlowLookup)?.ok();
+        let resolved = resolved
+            .filter(|_| !destination.host.last_lookup_failed())
+            .ok_or(ConnectFailure::Unresolved)?;
         let steps = async {
             // Try all addresses concurrently, so that one that drops packets does not use up the timeout.
-            let attempts = resolved.into_iter().map(|to| Box::pin(TcpStream::connect(to)));
+            let attempts = resolved
+                .into_iter()
+                .map(|to| Box::pin(TcpStream::connect(destination.with_port(to))));
             let (stream, _) = select_ok(attempts).await?;
             let login = self.route.login.as_deref();
             match &self.route.tls {
-                Some(tls) => with_tls(tls, login, host.trim_matches(['[', ']']), stream).await,
+                Some(tls) => with_tls(tls, login, &destination.address.host, stream).await,
                 None => without_tls(login, stream).await.map(|()| None),
             }
         };

@@ -1,6 +1,7 @@
 //! Connections to other nodes, with the TLS and the SASL login that their listener requires.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,21 +11,20 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use security::node::InterNodeSaslCredentials;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint, Error};
 use tower::service_fn;
 
-use crate::last_read::{LastReadTime, ReadTrackingStream};
-use crate::{ClientTls, ProcessSecret, node_login};
+use crate::host_addresses::LOOKUP_GRACE;
+use crate::pool::ConnectionPool;
+use crate::setup::{Destination, STEP_TIMEOUT, Stream};
+use crate::{ClientTls, HostPort, PeerChannel, ProcessSecret, Traffic, node_login};
 
-/// How long a login may take, including the delay after a failure.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The minimum interval between warnings about failed logins.
 const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Opens gRPC connections to other nodes, with any TLS and SASL login that they require. Clones share the same
-/// certificates.
+/// certificates, lasting connections and known addresses.
 ///
 /// The inter-broker and controller listeners may have different protocols. A node's dialer therefore selects one with
 /// [`Dialer::to_brokers`] or [`Dialer::to_controllers`].
@@ -33,6 +33,7 @@ pub struct Dialer {
     pub(crate) route: OutgoingConnectionSecurity,
     /// The TLS and login settings for connections to brokers and to controllers.
     by_role: Option<Arc<(OutgoingConnectionSecurity, OutgoingConnectionSecurity)>>,
+    pool: Arc<ConnectionPool>,
 }
 
 /// How connections to one kind of listener are secured.
@@ -52,22 +53,20 @@ pub(crate) struct OutgoingSaslLogin {
     last_warning: Mutex<Option<Instant>>,
 }
 
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+pub(crate) type OpeningStream = BoxFuture<'static, io::Result<TokioIo<Box<dyn Stream>>>>;
 
 impl Dialer {
     /// Connects without TLS.
-    pub const fn plain() -> Self {
+    pub fn plain() -> Self {
         Self::with_tls(None)
     }
 
     /// Connects with TLS.
-    pub const fn tls(tls: Arc<ClientTls>) -> Self {
+    pub fn tls(tls: Arc<ClientTls>) -> Self {
         Self::with_tls(Some(tls))
     }
 
-    const fn with_tls(tls: Option<Arc<ClientTls>>) -> Self {
+    fn with_tls(tls: Option<Arc<ClientTls>>) -> Self {
         Self {
             route: OutgoingConnectionSecurity {
                 tls,
@@ -75,6 +74,7 @@ impl Dialer {
                 secret: None,
             },
             by_role: None,
+            pool: Arc::default(),
         }
     }
 
@@ -107,6 +107,7 @@ impl Dialer {
         Self {
             route: brokers.clone(),
             by_role: Some(Arc::new((brokers, controllers))),
+            pool: Arc::default(),
         }
     }
 
@@ -129,6 +130,7 @@ impl Dialer {
         Self {
             route: self.by_role.as_deref().map_or(&self.route, role).clone(),
             by_role: self.by_role.clone(),
+            pool: Arc::clone(&self.pool),
         }
     }
 
@@ -138,21 +140,36 @@ impl Dialer {
         Ok(Endpoint::from_shared(format!("http://{address}"))?.tcp_nodelay(true))
     }
 
-    /// Connects on the first call, and reconnects after a connection breaks.
-    pub fn connect_lazy(&self, endpoint: &Endpoint) -> Channel {
-        let endpoint = self.route.identified(endpoint);
-        if self.route.is_plain() {
-            return endpoint.connect_lazy();
-        }
-        let route = self.route.clone();
-        endpoint.connect_with_connector_lazy(service_fn(move |to| route.open(to, None)))
+    /// The node's lasting channel to `address` (`host:port`) for one kind of traffic. Fails if the address is invalid.
+    pub fn channel(&self, address: &str, traffic: Traffic) -> io::Result<PeerChannel> {
+        self.pool.channel(address, &self.route, traffic)
     }
 
-    /// As [`Dialer::connect_lazy`], and records in `last_read` when bytes arrive.
-    pub fn connect_lazy_monitored(&self, endpoint: &Endpoint, last_read: LastReadTime) -> Channel {
-        let endpoint = self.route.identified(endpoint);
-        let route = self.route.clone();
-        endpoint.connect_with_connector_lazy(service_fn(move |to| route.open(to, Some(last_read.clone()))))
+    /// Resolves `address` (`host:port`), and remembers the result for later connections. Only the first lookup of a
+    /// name takes as long as the name server does.
+    pub async fn look_up(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
+        let destination = self.destination(address)?;
+        let found = destination.host.look_up(LOOKUP_GRACE).await?;
+        Ok(found.into_iter().map(|to| destination.with_port(to)).collect())
+    }
+
+    /// Starts a lookup of `address`, so that a later connection need not wait for the name server.
+    pub fn look_up_in_background(&self, address: &str) {
+        if let Ok(destination) = self.destination(address) {
+            destination.host.refresh(Duration::ZERO);
+        }
+    }
+
+    pub(crate) fn destination(&self, address: &str) -> io::Result<Destination> {
+        self.pool.destination(address, &self.route)
+    }
+
+    /// Opens a separate channel on the first call, for a command or a check. Nodes use [`Dialer::channel`].
+    pub fn connect_lazy(&self, endpoint: &Endpoint) -> Channel {
+        let dialer = self.clone();
+        self.route
+            .identified(endpoint)
+            .connect_with_connector_lazy(service_fn(move |to| dialer.open(&to)))
     }
 
     /// Opens a byte stream to `address` (`host:port`), for requests in the Kafka protocol.
@@ -161,26 +178,28 @@ impl Dialer {
         address: &str,
     ) -> io::Result<impl AsyncRead + AsyncWrite + Unpin + use<>> {
         let to = format!("http://{address}").parse().map_err(io::Error::other)?;
-        Ok(self.route.open(to, None).await?.into_inner())
+        Ok(self.open(&to).await?.into_inner())
     }
 
-    /// Opens a gRPC channel and waits until it is connected.
+    /// Like [`Dialer::connect_lazy`], but waits until the channel is connected.
     pub fn connect(&self, endpoint: &Endpoint) -> BoxFuture<'static, Result<Channel, Error>> {
-        let endpoint = self.route.identified(endpoint);
-        let route = self.route.clone();
+        let (dialer, endpoint) = (self.clone(), self.route.identified(endpoint));
         // Without the box, each calling crate would compile the HTTP/2 client again.
         Box::pin(async move {
-            if route.is_plain() {
-                return endpoint.connect().await;
-            }
-            let connector = service_fn(move |to| route.open(to, None));
-            endpoint.connect_with_connector(connector).await
+            endpoint
+                .connect_with_connector(service_fn(move |to| dialer.open(&to)))
+                .await
         })
+    }
+
+    fn open(&self, to: &Uri) -> OpeningStream {
+        let destination = self.destination(to.authority().map_or("", http::uri::Authority::as_str));
+        Box::pin(async move { Ok(TokioIo::new(destination?.open(|| ()).await?.1)) })
     }
 }
 
 impl OutgoingConnectionSecurity {
-    fn identified(&self, endpoint: &Endpoint) -> Endpoint {
+    pub(crate) fn identified(&self, endpoint: &Endpoint) -> Endpoint {
         let endpoint = endpoint.clone();
         match &self.secret {
             Some(secret) => endpoint
@@ -190,35 +209,16 @@ impl OutgoingConnectionSecurity {
         }
     }
 
-    fn is_plain(&self) -> bool {
-        self.tls.is_none() && self.login.is_none()
-    }
-
-    fn open(
-        &self,
-        to: Uri,
-        last_read: Option<LastReadTime>,
-    ) -> BoxFuture<'static, io::Result<TokioIo<Box<dyn Stream>>>> {
-        let route = self.clone();
-        Box::pin(async move {
-            let (host, stream) = connect_tcp(&to).await?;
-            let mut stream = match &route.tls {
-                Some(tls) => boxed(tls.connect(host, stream).await?, last_read),
-                None => boxed(stream, last_read),
-            };
-            if let Some(login) = &route.login {
-                let result = login.run(&mut stream).await;
-                result.inspect_err(|error| login.warn(&to, error))?;
-            }
-            Ok(TokioIo::new(stream))
-        })
-    }
-}
-
-fn boxed(stream: impl Stream + 'static, last_read: Option<LastReadTime>) -> Box<dyn Stream> {
-    match last_read {
-        Some(last_read) => Box::new(ReadTrackingStream { stream, last_read }),
-        None => Box::new(stream),
+    /// Whether connections of both would have the same identity.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        let identity = |route: &Self| {
+            (
+                route.tls.as_ref().map(Arc::as_ptr),
+                route.login.as_ref().map(Arc::as_ptr),
+                route.secret.as_ref().map(Arc::as_ptr),
+            )
+        };
+        identity(self) == identity(other)
     }
 }
 
@@ -233,35 +233,19 @@ impl OutgoingSaslLogin {
 
     pub(crate) async fn run(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
         let login = node_login::log_in(stream, &self.credentials, self.is_optional);
-        timeout(LOGIN_TIMEOUT, login).await?
+        timeout(STEP_TIMEOUT, login).await?
     }
 
     /// Logs a failed login. Callers see only tonic's generic "transport error" and retry, so the reason would otherwise
     /// be lost.
-    fn warn(&self, to: &Uri, error: &io::Error) {
+    pub(crate) fn warn(&self, to: &HostPort, error: &io::Error) {
         let mut last = self.last_warning.lock();
         if error.kind() == io::ErrorKind::PermissionDenied
             && last.is_none_or(|at| at.elapsed() >= WARN_INTERVAL)
         {
             *last = Some(Instant::now());
-            let address = to.authority().map(http::uri::Authority::as_str);
+            let address = to.to_string();
             tracing::warn!(address, user = self.credentials.user, %error, "cannot log in to another node with SASL");
         }
     }
-}
-
-/// Opens a TCP connection to the URI's address. Also returns the host name, which the TLS handshake needs.
-async fn connect_tcp(to: &Uri) -> io::Result<(&str, TcpStream)> {
-    let no_address = || {
-        io::Error::new(
-            io::ErrorKind::InvalidInput,
-            format!("{to} is not a valid address"),
-        )
-    };
-    let host = to.host().ok_or_else(no_address)?;
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    let port = to.port_u16().ok_or_else(no_address)?;
-    let stream = TcpStream::connect((host, port)).await?;
-    stream.set_nodelay(true)?;
-    Ok((host, stream))
 }

@@ -4,6 +4,7 @@
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use parking_lot::Mutex;
@@ -21,10 +22,17 @@ impl LastReadTime {
     }
 }
 
-/// A connection that updates a [`LastReadTime`].
+/// A connection that updates a [`LastReadTime`], and records when it is closed.
 pub(crate) struct ReadTrackingStream<S> {
     pub(crate) stream: S,
     pub(crate) last_read: LastReadTime,
+    pub(crate) is_closed: Arc<AtomicBool>,
+}
+
+impl<S> Drop for ReadTrackingStream<S> {
+    fn drop(&mut self) {
+        self.is_closed.store(true, Ordering::Relaxed);
+    }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for ReadTrackingStream<S> {

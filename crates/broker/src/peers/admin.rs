@@ -17,9 +17,8 @@ use server::listener::HELLO_HEADER;
 use tonic::metadata::{BinaryMetadataValue, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Channel;
 use tonic::{Request, Status};
-use transport::Dialer;
+use transport::{Dialer, PeerChannel, Traffic};
 
 use super::PeerConnections;
 use crate::control_plane::identity::NodeIdentity;
@@ -29,18 +28,11 @@ use crate::control_plane::identity::NodeIdentity;
 /// excludes that release.
 const FORWARDED_HEADER: &str = "ottla-passed-on";
 
-/// The timeout for connecting to another broker.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The keepalive interval of admin connections to other brokers. It detects a hung broker long before the request
-/// timeout, and lets a slow one finish.
-const PEER_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
-/// The timeout for a keepalive response.
-const PEER_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum response size, sized for a broker with many groups.
 const LARGEST_RESPONSE: usize = 64 << 20;
 
 /// An admin client for another broker.
-pub(crate) type PeerAdminClient = AdminClient<InterceptedService<Channel, BrokerIdentityInterceptor>>;
+pub(crate) type PeerAdminClient = AdminClient<InterceptedService<PeerChannel, BrokerIdentityInterceptor>>;
 
 /// An interceptor that identifies this broker in each call.
 #[derive(Clone, Debug)]
@@ -133,21 +125,21 @@ impl PeerConnections {
                 BrokerIdentityInterceptor::Hello(hello),
             )
         };
-        let unreachable = |error: tonic::transport::Error| {
-            Status::unavailable(format!("broker {id} does not respond: {error}"))
-        };
-        let endpoint = Dialer::endpoint(&address)
-            .map_err(unreachable)?
-            .connect_timeout(CONNECT_TIMEOUT)
-            .timeout(timeout)
-            .http2_keep_alive_interval(PEER_KEEPALIVE_INTERVAL)
-            .keep_alive_timeout(PEER_KEEPALIVE_TIMEOUT);
+        let unreachable =
+            |error: std::io::Error| Status::unavailable(format!("broker {id} does not respond: {error}"));
         let dialer = if of_first_release {
             &plain
         } else {
             self.identity.dialer()
         };
-        let channel = dialer.connect(&endpoint).await.map_err(unreachable)?;
+        let channel = dialer
+            .channel(&address, Traffic::Admin)
+            .map_err(unreachable)?
+            .with_timeout(timeout);
+        let connected = tokio::time::timeout(timeout, channel.connect()).await;
+        connected
+            .unwrap_or_else(|elapsed| Err(elapsed.into()))
+            .map_err(unreachable)?;
         Ok(AdminClient::with_interceptor(channel, introduction).max_decoding_message_size(LARGEST_RESPONSE))
     }
 }

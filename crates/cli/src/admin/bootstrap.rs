@@ -15,7 +15,7 @@ use transport::{ConnectFailure, Dialer};
 use super::login::{AuthenticatedChannel, is_unsupported};
 use super::{AuthenticatedAdminClient, ClientConfig};
 
-/// The timeout for DNS resolution, the TCP connection and the TLS handshake together.
+/// The timeout for the TCP connection and the TLS handshake together. The resolver limits the lookup.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 /// The timeout for a gRPC call to a broker. It is longer than the broker's own timeout for the requests that it sends
 /// to other nodes.
@@ -73,6 +73,11 @@ pub(super) async fn connect(
     config: &ClientConfig,
     address: &str,
 ) -> Result<AuthenticatedAdminClient, ConnectFailure> {
+    config
+        .dialer
+        .look_up(address)
+        .await
+        .map_err(|_| ConnectFailure::Unresolved)?;
     config
         .dialer
         .check(address, tokio::time::Instant::now() + CONNECT_TIMEOUT)

@@ -57,6 +57,7 @@ pub(crate) async fn diagnose(config: Option<&ClientConfig>, address: &str) -> Op
         },
         Err(failure) => match failure {
             ConnectFailure::Unresolved
+            | ConnectFailure::SlowLookup
             | ConnectFailure::Refused
             | ConnectFailure::TimedOut
             | ConnectFailure::Other(_) => {

@@ -150,6 +150,8 @@ impl ConnectionArgs {
         }
         let (mut last, mut fallback) = (None, None);
         for (index, &address) in addresses.iter().enumerate() {
+            // A slow lookup must not use up the timeout. If it fails, connecting reports why.
+            let _ = dialer.look_up(address).await;
             let started = Instant::now();
             let endpoint = Dialer::endpoint(address)
                 .with_context(|| format!("{address:?} is not host:port"))?

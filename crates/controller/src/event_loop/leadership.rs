@@ -2,7 +2,7 @@
 //!
 //! # While the quorum is unresponsive
 //!
-//! Followers vote for no other candidate during the Raft lease, which ends 500 ms after a majority last heard from the
+//! Followers vote for no other candidate during the Raft lease, which ends 750 ms after a majority last heard from the
 //! leader. Until then ([`RaftRole::lease_until`]), no other controller can be active. After the lease expires:
 //!
 //! - *Nothing is proposed.* Raft would reject the proposal, which would invalidate later decisions based on it.

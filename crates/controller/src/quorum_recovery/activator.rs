@@ -18,7 +18,7 @@ use crate::identity::NodeIdentity;
 
 const FILE_NAME: &str = "pending-recovery";
 const FORMAT_VERSION: u32 = 1;
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = transport::ROUND_TRIP_TIMEOUT;
 
 #[derive(Serialize, Deserialize)]
 struct PendingQuorumRecoveryFile {
@@ -63,7 +63,7 @@ impl QuorumRecoveryActivator {
                 file.display()
             ))),
         };
-        let pending = storage::read_if_present(&file)?
+        let pending = storage::read_verifiable(&file)?
             .filter(|_| is_unused)
             .map(parse)
             .transpose()?;
@@ -159,10 +159,7 @@ impl QuorumRecoveryActivator {
     async fn probe(peers: &RecoveryPeerClient, node: BrokerId, address: &str) -> ProbedNodeState {
         let reply = match peers.probe(Some(node), address, PROBE_TIMEOUT).await {
             Ok(reply) => reply,
-            Err(status)
-                if status.code() != Code::FailedPrecondition
-                    && RecoveryPeerClient::is_listening(address).await =>
-            {
+            Err(status) if status.code() != Code::FailedPrecondition && peers.is_listening(address).await => {
                 return ProbedNodeState::Unresponsive;
             }
             Err(_) => return ProbedNodeState::Down,

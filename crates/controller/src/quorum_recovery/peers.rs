@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::select_ok;
 use metadata::{ClusterImage, SnapshotReader};
 use protocol::grpc::v1::applied_metadata_client::AppliedMetadataClient;
 use protocol::grpc::v1::node_client::NodeClient;
@@ -13,10 +14,10 @@ use protocol::{BrokerId, Offset};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::Status;
-use tonic::transport::Channel;
-use transport::Dialer;
+use transport::{Dialer, ROUND_TRIP_TIMEOUT};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+use crate::prober::connect;
+
 /// The timeout of a call that transfers a whole image, or waits for a disk.
 const SLOW_CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum size of a message that carries a chunk of a metadata snapshot, in bytes.
@@ -49,22 +50,21 @@ impl RecoveryPeerClient {
         }
     }
 
-    async fn connect(&self, address: &str) -> Result<Channel, Status> {
-        let endpoint = Dialer::endpoint(address)
-            .map_err(|error| Status::invalid_argument(format!("{address:?} is not host:port: {error}")))?;
-        let connected = self
-            .dialer
-            .connect(&endpoint.connect_timeout(CONNECT_TIMEOUT))
-            .await;
-        connected.map_err(|error| {
-            let causes =
-                std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
-            Status::unavailable(causes.last().map(ToString::to_string).unwrap_or_default())
-        })
+    /// Probes the node at `address`. The limit excludes the lookup, so that a slow name server cannot make a running
+    /// node count as lost.
+    pub(super) async fn probe(
+        &self,
+        expected: Option<BrokerId>,
+        address: &str,
+        limit: Duration,
+    ) -> Result<ProbeReply, Status> {
+        // If the lookup fails, the probe reports why.
+        let _ = self.dialer.look_up(address).await;
+        self.probe_within(expected, address, limit).await
     }
 
-    /// Probes the node at `address`.
-    pub(super) async fn probe(
+    /// Like [`Self::probe`], but the limit includes the lookup.
+    pub(super) async fn probe_within(
         &self,
         expected: Option<BrokerId>,
         address: &str,
@@ -74,18 +74,19 @@ impl RecoveryPeerClient {
             let request = ProbeRequest {
                 hello: Some(self.hello(expected)),
             };
-            let mut client = NodeClient::new(self.connect(address).await?);
+            let mut client = NodeClient::new(connect(&self.dialer, address).await?);
             Ok(client.probe(request).await?.into_inner())
         })
         .await
     }
 
     /// Whether the port accepts connections. If it does and a probe times out, the process is paused or overloaded.
-    pub(super) async fn is_listening(address: &str) -> bool {
-        matches!(
-            timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await,
-            Ok(Ok(_))
-        )
+    pub(super) async fn is_listening(&self, address: &str) -> bool {
+        let Ok(addresses) = self.dialer.look_up(address).await else {
+            return false;
+        };
+        let attempts = select_ok(addresses.into_iter().map(|to| Box::pin(TcpStream::connect(to))));
+        matches!(timeout(ROUND_TRIP_TIMEOUT, attempts).await, Ok(Ok(_)))
     }
 
     /// Reads the metadata that a node has applied.
@@ -98,7 +99,7 @@ impl RecoveryPeerClient {
             let request = AppliedMetadataRequest {
                 hello: Some(self.hello(Some(node))),
             };
-            let client = AppliedMetadataClient::new(self.connect(address).await?);
+            let client = AppliedMetadataClient::new(connect(&self.dialer, address).await?);
             let mut chunks = client
                 .max_decoding_message_size(MAX_MESSAGE)
                 .read(request)
@@ -137,7 +138,7 @@ impl RecoveryPeerClient {
             replaces: replaces.collect(),
         };
         bounded(SLOW_CALL_TIMEOUT, async {
-            let mut client = AppliedMetadataClient::new(self.connect(address).await?);
+            let mut client = AppliedMetadataClient::new(connect(&self.dialer, address).await?);
             Ok(client.accept_recovery(request).await?.into_inner().accepted)
         })
         .await

@@ -23,7 +23,7 @@ use crate::identity::NodeIdentity;
 const FILE_NAME: &str = "superseded-by";
 /// How many brokers are probed at a time to detect whether a quorum recovery has replaced this quorum.
 const BROKERS_PER_ROUND: usize = 16;
-const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = transport::ROUND_TRIP_TIMEOUT;
 
 /// Whether a node that reports `status` follows a newer quorum, created by `ottla quorum recover`, that replaces the
 /// quorum which wrote `image`.
@@ -59,7 +59,7 @@ impl QuorumReplacementWatcher {
     pub(crate) fn load(directory: &Path, identity: &NodeIdentity) -> io::Result<Self> {
         let file = directory.join(FILE_NAME);
         let evidence =
-            storage::read_if_present(&file)?.and_then(|bytes| MetadataStatus::decode(&bytes[..]).ok());
+            storage::read_verifiable(&file)?.and_then(|bytes| MetadataStatus::decode(&bytes[..]).ok());
         Ok(Self {
             file,
             peers: RecoveryPeerClient::new(identity.dialer.clone(), identity.hello(None)),
@@ -94,10 +94,10 @@ impl QuorumReplacementWatcher {
         let to_brokers = self.peers.brokers();
         let mut probes = Vec::new();
         for (id, address) in &controllers {
-            probes.push(self.peers.probe(Some(*id), address, PROBE_TIMEOUT));
+            probes.push(self.peers.probe_within(Some(*id), address, PROBE_TIMEOUT));
         }
         for (id, address) in brokers {
-            probes.push(to_brokers.probe(Some(*id), address, PROBE_TIMEOUT));
+            probes.push(to_brokers.probe_within(Some(*id), address, PROBE_TIMEOUT));
         }
         for reply in join_all(probes).await.into_iter().flatten() {
             self.on_status(image, reply.metadata).await;

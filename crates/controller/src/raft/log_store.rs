@@ -18,16 +18,21 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::{LogState, OptionalSend};
 use parking_lot::Mutex;
+use prost::Message;
 use protocol::Offset;
+use protocol::grpc::v1::MetadataEntry;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use storage::{Log, LogConfig, OpenOptions, ReadRequest, StorageError};
+use tokio::sync::{oneshot, watch};
 
 use super::codec;
-use super::exhaustion::is_exhaustion;
+use super::election_timer::VoteWrite;
+use super::exhaustion::{ExhaustionRetry, is_exhaustion};
 use super::log_writer::{LogWriter, LogWriterJob, offset_after, purge_log};
-use super::quorum_state::{QuorumState, QuorumStateError, StoredVoterDirectoryId};
+use super::quorum_state::{ALWAYS_BACKED_UP, QuorumState, QuorumStateError, StoredVoterDirectoryId};
 use super::start_error::DAMAGE_ADVICE;
+use super::startup_users::finalized_level;
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
 
 /// The lock file that prevents a second process from opening the log.
@@ -86,6 +91,7 @@ pub(crate) struct LogStore {
 struct LogStoreInner {
     log: Arc<Log>,
     view: Mutex<LogStoreState>,
+    vote_writes: watch::Sender<VoteWrite>,
 }
 
 /// The log's in-memory state. It includes queued writes that are not on disk yet.
@@ -183,9 +189,28 @@ fn weight(entry: &Entry) -> usize {
         }
 }
 
+/// What a start knows from the newest intact snapshot.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct SnapshotSummary {
+    pub(super) last: Option<LogId>,
+    pub(super) metadata_version: i16,
+}
+
 impl LogStore {
-    /// Opens the log in `directory`, which is created if it is absent. Blocking.
+    /// Opens a log without a snapshot in `directory`, which is created if it is absent. Blocking.
     pub(crate) fn open(directory: &Path, now_ms: i64) -> Result<Self, LogStoreError> {
+        let (snapshot, retry) = Default::default();
+        Self::open_locked(directory, lock(directory)?, snapshot, retry, now_ms)
+    }
+
+    /// Opens the log whose [`lock`] is held. Damaged entries that the snapshot contains are purged. Blocking.
+    pub(super) fn open_locked(
+        directory: &Path,
+        lock: File,
+        snapshot: SnapshotSummary,
+        retry: ExhaustionRetry,
+        now_ms: i64,
+    ) -> Result<Self, LogStoreError> {
         let lost = |what: String| LogStoreError::Lost {
             directory: directory.to_owned(),
             what,
@@ -197,15 +222,17 @@ impl LogStore {
                 source,
             },
         };
-        storage::create_dir_durably(directory).map_err(failed)?;
-        let lock = lock(directory)?;
-        let state = QuorumState::load(directory)?;
+        let (mut state, vote_damage) = QuorumState::load_or_backup(directory)?;
+        // The hint is written after its entry was synced, unless a received snapshot has brought that entry.
+        let synced = state
+            .committed
+            .filter(|_| state.committed > snapshot.last.max(state.purged));
         let log_start = match state.purged {
             Some(purged) => offset_after(purged).map_err(failed)?,
             None => Offset::ZERO,
         };
         let options = OpenOptions {
-            recovery_point: None,
+            recovery_point: synced.map(offset_after).transpose().map_err(failed)?,
             log_start_offset: log_start,
             is_alone: true,
             has_page_cache: false,
@@ -222,10 +249,11 @@ impl LogStore {
         {
             purge_log(&log, purged).map_err(failed)?;
         }
+        let mut from = purge_damage(&log, &mut state, snapshot.last).map_err(failed)?;
+        let mut level = snapshot.metadata_version;
         let mut tail = RecentEntryCache::default();
         let mut last = state.purged;
         let mut first = None;
-        let mut from = log.log_start_offset();
         // Read the whole log once. The part after the last snapshot is bounded, and it is better to find an unreadable
         // entry now than during an election.
         while from < log.log_end_offset() {
@@ -233,14 +261,24 @@ impl LogStore {
             for entry in entries {
                 first = first.or_else(|| Some(entry.index()));
                 last = Some(entry.log_id());
+                if vote_damage.is_some() {
+                    level = level.max(level_in(&entry).unwrap_or(0));
+                }
                 tail.push(entry);
             }
             tail.durable = last.map(|id| id.index);
             tail.shrink();
             from = next;
         }
+        if let Some(damage) = vote_damage {
+            if level < ALWAYS_BACKED_UP {
+                return Err(damage.into());
+            }
+            tracing::warn!(directory = %directory.display(), "quorum-state is damaged; restoring it from its backup");
+        }
         let shared = Arc::new(LogStoreInner {
             log: Arc::new(log),
+            vote_writes: watch::Sender::default(),
             view: Mutex::new(LogStoreState {
                 vote: state.vote,
                 committed: state.committed,
@@ -266,6 +304,7 @@ impl LogStore {
             directory.to_owned(),
             lock,
             state,
+            retry,
             on_durable,
         )
         .map_err(failed)?;
@@ -281,6 +320,11 @@ impl LogStore {
     /// down. See [`LogWriter::end_timeout`].
     pub(crate) fn end_timeout(&self) {
         self.writer.end_timeout();
+    }
+
+    /// Watches the writes of this controller's vote.
+    pub(super) fn vote_writes(&self) -> watch::Receiver<VoteWrite> {
+        self.shared.vote_writes.subscribe()
     }
 
     /// Whether this controller has never voted and has never had an entry in its Raft log.
@@ -381,9 +425,36 @@ impl LogStore {
     }
 }
 
-/// Locks the log against other processes until the returned file is closed.
-fn lock(directory: &Path) -> Result<File, LogStoreError> {
-    let file = File::create(directory.join(LOCK_FILE)).map_err(|source| LogStoreError::Log {
+/// Purges the entries up to `snapshot` if all damage is among them, and returns the offset of the first remaining entry. The
+/// writer stores `state` when it starts, and the next purge removes the files.
+fn purge_damage(log: &Log, state: &mut QuorumState, snapshot: Option<LogId>) -> io::Result<Offset> {
+    if let Some(last) = snapshot
+        && let Some(damage) = log.damaged_ranges().pop()
+        && let start = offset_after(last)?
+        && damage.end <= start
+    {
+        if log.log_end_offset() < start {
+            purge_log(log, last)?;
+        }
+        state.purged = Some(last);
+        tracing::warn!(start = %damage.start, end = %damage.end, "the metadata snapshot replaces damaged entries of the log");
+        return Ok(start);
+    }
+    Ok(log.log_start_offset())
+}
+
+/// The `metadata.version` that an entry finalizes.
+fn level_in(entry: &Entry) -> Option<i16> {
+    let Payload::Normal(command) = &entry.payload else {
+        return None;
+    };
+    finalized_level(&MetadataEntry::decode(command.entry.clone()).ok()?.records)
+}
+
+/// Creates the log's directory if it is absent, and locks it against other processes until the returned file is closed.
+pub(super) fn lock(directory: &Path) -> Result<File, LogStoreError> {
+    let file = storage::create_dir_durably(directory).and_then(|()| File::create(directory.join(LOCK_FILE)));
+    let file = file.map_err(|source| LogStoreError::Log {
         directory: directory.to_owned(),
         source,
     })?;
@@ -502,7 +573,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if i32::try_from(vote.leader_id.term).is_err() {
             return Err(codec::CodecError::Term(vote.leader_id.term).into());
         }
+        let started = tokio::time::Instant::now();
+        self.shared.vote_writes.send_replace(VoteWrite::Running);
         self.writer.run(|done| LogWriterJob::Vote(vote, done)).await?;
+        self.shared
+            .vote_writes
+            .send_replace(VoteWrite::Done(vote, started.elapsed()));
         self.shared.view.lock().vote = Some(vote);
         Ok(())
     }
@@ -571,6 +647,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             view.first = view.first.max(log_id.index + 1);
             view.last = view.last.max(Some(log_id));
         }
-        self.writer.run(|done| LogWriterJob::Purge(log_id, done)).await
+        // Raft sends no heartbeat during this call, so it does not wait for the disk. The writer keeps the order, and
+        // fails every later job if this one fails.
+        self.writer
+            .send(LogWriterJob::Purge(log_id, oneshot::channel().0))
     }
 }

@@ -4,6 +4,7 @@
 //! - [`log_store`], [`log_writer`], [`quorum_state`]: the durable state, and the single thread that writes it.
 //! - [`state_machine`], [`snapshot`]: the cluster image and its snapshot files.
 //! - [`network`], [`service`], [`wire`]: the RPCs between controllers.
+//! - [`election_timeout`], [`election_timer`]: when an election starts.
 //! - [`voters`], [`bootstrap`], [`voter_discovery`]: the voter set, and how a new quorum is bootstrapped.
 //! - [`voter_change`], [`joining`]: adding and removing controllers while the quorum runs.
 //! - [`recovery`]: continuing with one controller after a majority is permanently lost.
@@ -13,6 +14,8 @@ mod bootstrap;
 mod bootstrap_servers;
 mod codec;
 mod committed_log;
+mod election_timeout;
+mod election_timer;
 mod exhaustion;
 mod joining;
 mod log_store;
@@ -35,6 +38,7 @@ mod storage_suite;
 mod types;
 pub mod voter_change;
 mod voter_discovery;
+mod voter_leases;
 mod voters;
 mod wire;
 

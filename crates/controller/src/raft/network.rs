@@ -1,7 +1,8 @@
 //! Raft's calls to other controllers, over gRPC.
 //!
-//! Every call carries a handshake message and uses the timeout that the library gives it. Heartbeats and snapshots use
-//! separate connections, so that a large transfer never delays a heartbeat.
+//! Every call carries a handshake message. The library's timeouts are not applied: they are shorter than a slow disk or
+//! link needs, and it counts late responses. A call fails when its connection does. Entries and snapshots have their
+//! own connection, so that they never delay a vote or a heartbeat.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -9,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use openraft::OptionalSend;
-use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
-use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
@@ -21,27 +22,23 @@ use protocol::grpc::v1::{
     InternalHello, RaftAppendRequest, RaftReply, RaftSnapshotChunk, RaftTransferRequest, RaftVoteRequest,
 };
 use serde::de::DeserializeOwned;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Channel;
 use tonic::{Code, Status};
-use transport::Dialer;
+use transport::{PeerChannel, Traffic};
 
 use super::snapshot::SnapshotFile;
 use super::types::{Snapshot, TypeConfig, Vote, Voter};
+use super::voter_leases::VoterLeases;
 use super::voters::VoterRegistry;
 use super::wire;
 use crate::identity::NodeIdentity;
 
 /// Bytes of a snapshot that travel in one message.
 const SNAPSHOT_CHUNK: usize = 512 << 10;
-/// The number of snapshot chunks that are read from disk ahead of being sent.
-const SNAPSHOT_AHEAD: usize = 4;
 /// The maximum size of a message between controllers, in bytes. It must hold the log entries of one replication
 /// request.
 pub(crate) const MAX_MESSAGE: usize = 64 << 20;
-/// The connect timeout. The calls have their own, shorter timeouts.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Limits the requests that pile up at a voter whose disk hangs. Every other call waits for its predecessor.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The minimum interval between warnings that another controller rejects this one's Raft requests.
 const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -52,12 +49,21 @@ type RpcError = RPCError<TypeConfig>;
 pub(crate) struct RaftClientFactory {
     identity: Arc<NodeIdentity>,
     voters: Arc<VoterRegistry>,
+    leases: Arc<VoterLeases>,
 }
 
 impl RaftClientFactory {
     /// Creates a factory whose clients identify themselves as `identity` and connect to the addresses in `voters`.
-    pub(crate) fn new(identity: Arc<NodeIdentity>, voters: Arc<VoterRegistry>) -> Self {
-        Self { identity, voters }
+    pub(crate) fn new(
+        identity: Arc<NodeIdentity>,
+        voters: Arc<VoterRegistry>,
+        leases: Arc<VoterLeases>,
+    ) -> Self {
+        Self {
+            identity,
+            voters,
+            leases,
+        }
     }
 }
 
@@ -72,28 +78,11 @@ impl RaftNetworkFactory<TypeConfig> for RaftClientFactory {
             voters: Arc::clone(&self.voters),
             target: id,
             raft_id: target,
-            channel: connect(&self.identity.dialer, &address),
+            leases: Arc::clone(&self.leases),
             address,
             next_log_at: Instant::now(),
         }
     }
-}
-
-/// Creates a channel that connects lazily and reconnects after a failure. For an invalid address it returns the message
-/// with which every call fails.
-fn connect(dialer: &Dialer, address: &str) -> Result<Channel, String> {
-    Dialer::endpoint(address)
-        .map(|endpoint| {
-            let endpoint = endpoint
-                .connect_timeout(CONNECT_TIMEOUT)
-                .initial_stream_window_size(8 << 20)
-                .initial_connection_window_size(16 << 20)
-                .http2_keep_alive_interval(Duration::from_secs(2))
-                .keep_alive_timeout(Duration::from_secs(2))
-                .keep_alive_while_idle(true);
-            dialer.connect_lazy(&endpoint)
-        })
-        .map_err(|error| format!("controller address {address}: {error}"))
 }
 
 /// The client for one other controller.
@@ -101,18 +90,18 @@ fn connect(dialer: &Dialer, address: &str) -> Result<Channel, String> {
 pub(crate) struct RaftPeerClient {
     identity: Arc<NodeIdentity>,
     voters: Arc<VoterRegistry>,
+    leases: Arc<VoterLeases>,
     target: BrokerId,
     /// The target's Raft id.
     raft_id: u64,
-    /// The peer address that `channel` is connected to.
+    /// The address of the latest call.
     address: String,
-    channel: Result<Channel, String>,
     next_log_at: Instant,
 }
 
 impl RaftPeerClient {
     /// A client for the controller's current address.
-    fn client(&mut self) -> Result<RaftClient<Channel>, RpcError> {
+    fn client(&mut self, traffic: Traffic) -> Result<RaftClient<PeerChannel>, RpcError> {
         if let Some(found) = self.voters.mismatched_directory(self.target) {
             let text = format!(
                 "controller {} responded with the unexpected directory id {found}",
@@ -120,17 +109,15 @@ impl RaftPeerClient {
             );
             return Err(Unreachable::from_string(text).into());
         }
-        let address = self.voters.address(self.target);
-        if address != self.address {
-            self.channel = connect(&self.identity.dialer, &address);
-            self.address = address;
-        }
-        match &self.channel {
-            Ok(channel) => Ok(RaftClient::new(channel.clone())
-                .max_decoding_message_size(MAX_MESSAGE)
-                .max_encoding_message_size(MAX_MESSAGE)),
-            Err(text) => Err(Unreachable::from_string(text).into()),
-        }
+        self.address = self.voters.address(self.target);
+        Ok(RaftClient::new(self.channel(traffic)?)
+            .max_decoding_message_size(MAX_MESSAGE)
+            .max_encoding_message_size(MAX_MESSAGE))
+    }
+
+    fn channel(&self, traffic: Traffic) -> Result<PeerChannel, RpcError> {
+        let channel = self.identity.dialer.channel(&self.address, traffic);
+        channel.map_err(|error| Unreachable::new(&error).into())
     }
 
     /// The handshake message (hello) that each call carries.
@@ -138,33 +125,34 @@ impl RaftPeerClient {
         self.voters.hello(&self.identity, self.target, Some(self.raft_id))
     }
 
-    /// Waits for a response until the call's timeout.
-    async fn bounded<T: DeserializeOwned>(
+    /// Waits for the response to a call. A transfer may take any time, but ends when the heartbeats beside it fail.
+    async fn response<T: DeserializeOwned>(
         &mut self,
-        action: RPCTypes,
-        option: &RPCOption,
+        traffic: Traffic,
         call: impl Future<Output = Result<tonic::Response<RaftReply>, Status>>,
     ) -> Result<T, RpcError> {
-        // Raft never cancels a call, and sends the next heartbeat only when the previous one has ended.
-        let limit = option.hard_ttl();
-        match tokio::time::timeout(limit, call).await {
-            Err(_) => {
-                self.voters.missed(self.target, &self.address, true);
-                Err(Timeout {
-                    action,
-                    id: self.voters.own_raft_id(),
-                    target: self.raft_id,
-                    timeout: limit,
-                }
-                .into())
+        let heartbeats = self.channel(Traffic::Control)?;
+        let reply = tokio::select! {
+            biased;
+            reply = call => reply.map_err(|status| self.failure(&status))?.into_inner(),
+            () = heartbeats.next_failure(), if traffic != Traffic::Control => {
+                self.channel(traffic)?.disconnect();
+                return Err(Unreachable::from_string("the controller does not respond to heartbeats").into());
             }
-            Ok(Err(status)) => Err(self.failure(&status)),
-            Ok(Ok(reply)) => {
-                self.voters.reached(self.target, &self.address);
-                wire::from_payload(&reply.into_inner().payload)
-                    .map_err(|error| NetworkError::new(&error).into())
-            }
-        }
+        };
+        self.voters.reached(self.target, &self.address);
+        self.leases.record(self.raft_id, reply.lease_ms);
+        wire::from_payload(&reply.payload).map_err(|error| NetworkError::new(&error).into())
+    }
+
+    async fn vote_response(
+        &mut self,
+        call: impl Future<Output = Result<tonic::Response<RaftReply>, Status>>,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        // The winner needs this connection for its first entry.
+        self.channel(Traffic::MetadataLog)?.connect_in_background();
+        let response = tokio::time::timeout(VOTE_TIMEOUT, self.response(Traffic::Control, call)).await;
+        response.map_err(|elapsed| NetworkError::new(&elapsed))?
     }
 
     fn failure(&mut self, status: &Status) -> RpcError {
@@ -195,20 +183,21 @@ impl RaftPeerClient {
         &mut self,
         vote: Vote,
         snapshot: Snapshot,
-        option: &RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, RpcError> {
-        let mut client = self.client()?;
+        let mut client = self.client(Traffic::MetadataLog)?;
         let meta = wire::to_payload(&(vote, &snapshot.meta)).map_err(|error| NetworkError::new(&error))?;
-        let (chunks, stream) = mpsc::channel(SNAPSHOT_AHEAD);
         let first = RaftSnapshotChunk {
             hello: Some(self.hello()),
             meta,
             data: Bytes::new(),
         };
-        // The task ends when the call finishes and drops the receiver.
-        tokio::spawn(read_chunks(snapshot.snapshot, first, chunks));
-        let call = client.install_snapshot(ReceiverStream::new(stream));
-        self.bounded(RPCTypes::InstallSnapshot, option, call).await
+        // Raft keeps retrying while the controller is down, and a snapshot may be large.
+        let channel = self.channel(Traffic::MetadataLog)?;
+        let connected = channel.connect().await;
+        connected.map_err(|error| Unreachable::new(&error))?;
+        let chunks = std::iter::once(first).chain(read_chunks(snapshot.snapshot).await?);
+        let call = client.install_snapshot(tokio_stream::iter(chunks));
+        self.response(Traffic::MetadataLog, call).await
     }
 
     /// Builds the request for a vote or a pre-vote.
@@ -220,36 +209,17 @@ impl RaftPeerClient {
     }
 }
 
-/// Sends a snapshot file into a channel in chunks.
-async fn read_chunks(file: SnapshotFile, first: RaftSnapshotChunk, chunks: mpsc::Sender<RaftSnapshotChunk>) {
-    if chunks.send(first).await.is_err() {
-        return;
-    }
-    let mut at = 0;
-    while at < file.length() {
-        let piece = {
-            let file = file.clone();
-            tokio::task::spawn_blocking(move || file.read_at(at, SNAPSHOT_CHUNK)).await
-        };
-        let Ok(Ok(data)) = piece else {
-            // The receiver rejects the truncated snapshot.
-            tracing::error!(
-                ?file,
-                at,
-                "cannot read the metadata snapshot that is being sent to another \
-             controller"
-            );
-            return;
-        };
-        at += data.len() as u64;
-        let chunk = RaftSnapshotChunk {
-            data: data.into(),
-            ..RaftSnapshotChunk::default()
-        };
-        if chunks.send(chunk).await.is_err() {
-            return;
-        }
-    }
+/// Reads and verifies a whole snapshot before any of it is sent, because a damaged or incomplete one stops a receiver of 0.4.0.
+/// After an error, Raft backs off and the state machine replaces the file.
+async fn read_chunks(file: SnapshotFile) -> Result<Vec<RaftSnapshotChunk>, RpcError> {
+    let read = tokio::task::spawn_blocking(move || file.read_verified()).await;
+    let read = read.map_err(|error| Unreachable::new(&error))?;
+    let bytes = Bytes::from(read.map_err(|error| Unreachable::new(&error))?);
+    let chunks = bytes.chunks(SNAPSHOT_CHUNK).map(|data| RaftSnapshotChunk {
+        data: bytes.slice_ref(data),
+        ..RaftSnapshotChunk::default()
+    });
+    Ok(chunks.collect())
 }
 
 impl RaftNetworkV2<TypeConfig> for RaftPeerClient {
@@ -258,15 +228,20 @@ impl RaftNetworkV2<TypeConfig> for RaftPeerClient {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RpcError> {
-        let mut client = self.client()?;
+        let traffic = if rpc.entries.is_empty() {
+            Traffic::Control
+        } else {
+            Traffic::MetadataLog
+        };
+        let mut client = self.client(traffic)?;
         let request = RaftAppendRequest {
             hello: Some(self.hello()),
             payload: wire::append_to_payload(&rpc).map_err(|error| NetworkError::new(&error))?,
         };
         let call = client.append_entries(request);
-        let reply: wire::AppendReply = self.bounded(RPCTypes::AppendEntries, &option, call).await?;
+        let reply: wire::AppendReply = self.response(traffic, call).await?;
         reply
             .into_result(&rpc)
             .map_err(|error| NetworkError::new(&error).into())
@@ -275,21 +250,21 @@ impl RaftNetworkV2<TypeConfig> for RaftPeerClient {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let mut client = self.client()?;
+        let mut client = self.client(Traffic::Control)?;
         let call = client.vote(self.vote_request(&rpc)?);
-        self.bounded(RPCTypes::Vote, &option, call).await
+        self.vote_response(call).await
     }
 
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let mut client = self.client()?;
+        let mut client = self.client(Traffic::Control)?;
         let call = client.pre_vote(self.vote_request(&rpc)?);
-        self.bounded(RPCTypes::PreVote, &option, call).await
+        self.vote_response(call).await
     }
 
     async fn full_snapshot(
@@ -297,25 +272,25 @@ impl RaftNetworkV2<TypeConfig> for RaftPeerClient {
         vote: Vote,
         snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         tokio::select! {
             closed = cancel => Err(closed.into()),
-            sent = self.send_snapshot(vote, snapshot, &option) => Ok(sent?),
+            sent = self.send_snapshot(vote, snapshot) => Ok(sent?),
         }
     }
 
     async fn transfer_leader(
         &mut self,
         rpc: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
-        let mut client = self.client()?;
+        let mut client = self.client(Traffic::Control)?;
         let request = RaftTransferRequest {
             hello: Some(self.hello()),
             payload: wire::to_payload(&rpc).map_err(|error| NetworkError::new(&error))?,
         };
         let call = client.transfer_leader(request);
-        self.bounded(RPCTypes::TransferLeader, &option, call).await
+        self.response(Traffic::Control, call).await
     }
 }

@@ -1,7 +1,6 @@
 //! One controller's Raft node. It starts Raft on the log directory, reports the leader, and exposes the committed
 //! state.
 
-use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,6 +14,7 @@ use protocol::{BrokerId, LeaderEpoch, Offset};
 use tokio::sync::watch;
 
 use super::committed_log::CommittedLog;
+use super::election_timer;
 use super::log_store::LogStore;
 use super::network::{MAX_MESSAGE, RaftClientFactory};
 use super::opening::{self, OpenedRaftStorage};
@@ -24,6 +24,7 @@ use super::start_error::RaftStartError;
 use super::startup_users::StartupScramCredentials;
 use super::types::{Raft, TypeConfig};
 use super::voter_discovery::VoterDiscovery;
+use super::voter_leases::VoterLeases;
 use super::voters::VoterRegistry;
 use crate::identity::NodeIdentity;
 use crate::joins_quorum::BootstrapChecks;
@@ -38,25 +39,32 @@ pub(super) const LOG_NAME: &str = "__cluster_metadata-0";
 pub struct RaftSettings {
     /// The leader's heartbeat interval. Default 150 ms.
     pub heartbeat: Duration,
-    /// The minimum time without a heartbeat before a follower starts an election. Default 500 ms.
-    pub election_min: Duration,
+    /// The maximum time until an election is repeated, before that time grows. Default 500 ms.
+    pub election_timeout: Duration,
     /// The maximum time without a heartbeat before a follower starts an election. Default 1000 ms.
-    pub election_max: Duration,
+    pub fetch_timeout: Duration,
     /// The number of entries between snapshots. Default 5000.
     pub snapshot_every: u64,
     /// Entries that stay in the log although a snapshot contains them, for followers and brokers that
-    /// lag a little. Default 1000.
+    /// lag a little. With more than `snapshot_every`, the previous snapshot can stand in for a damaged one. Default 6000.
     pub keep_entries: u64,
+}
+
+impl RaftSettings {
+    /// How long after a heartbeat a follower neither grants a vote nor starts an election.
+    pub(super) fn lease(&self) -> Duration {
+        self.fetch_timeout * 3 / 4
+    }
 }
 
 impl Default for RaftSettings {
     fn default() -> Self {
         Self {
             heartbeat: Duration::from_millis(150),
-            election_min: Duration::from_millis(500),
-            election_max: Duration::from_secs(1),
+            election_timeout: Duration::from_millis(500),
+            fetch_timeout: Duration::from_secs(1),
             snapshot_every: 5000,
-            keep_entries: 1000,
+            keep_entries: 6000,
         }
     }
 }
@@ -93,6 +101,7 @@ pub(crate) struct RaftNode {
     images: watch::Receiver<Arc<ClusterImage>>,
     service: RaftService,
     quorum_timeout: Duration,
+    leases: Arc<VoterLeases>,
     pub(super) voters: Arc<VoterRegistry>,
     voter_discovery: VoterDiscovery,
 }
@@ -108,7 +117,7 @@ impl RaftNode {
         checks: BootstrapChecks,
         settings: &RaftSettings,
     ) -> Result<Self, RaftStartError> {
-        let mut config = config(settings)?;
+        let config = config(settings)?;
         let directory = log_dir.join(LOG_NAME);
         let OpenedRaftStorage {
             store,
@@ -118,12 +127,11 @@ impl RaftNode {
             activator,
             supersession,
         } = opening::open(&identity, &directory, (voters, address)).await?;
-        // A member may have been removed while it was down, so `VoterDiscovery` enables elections after it has probed the
-        // others. Disabling them once Raft runs would be too late, because a sole voter campaigns immediately.
-        config.enable_elect = store.is_blank() && machine.last_applied().is_none();
+        let is_blank = store.is_blank() && machine.last_applied().is_none();
         let known = Arc::new(voters);
         let images = machine.watch();
-        let network = RaftClientFactory::new(Arc::clone(&identity), Arc::clone(&known));
+        let leases = Arc::new(VoterLeases::new(settings.lease()));
+        let network = RaftClientFactory::new(Arc::clone(&identity), Arc::clone(&known), Arc::clone(&leases));
         let own = known.own_raft_id();
         let raft = Raft::new(own, Arc::new(config), network, store.clone(), machine)
             .await
@@ -146,12 +154,20 @@ impl RaftNode {
             (activator, supersession),
         );
         voter_discovery.start_if_sole_voter().await?;
+        voter_discovery.may_campaign.send_replace(is_blank);
+        tokio::spawn(election_timer::run(
+            raft.clone(),
+            settings.clone(),
+            store.vote_writes(),
+            voter_discovery.may_campaign.subscribe(),
+        ));
         Ok(Self {
             raft,
             store,
             images,
             service,
-            quorum_timeout: settings.election_max * 2,
+            quorum_timeout: settings.fetch_timeout * 2,
+            leases,
             voters: known,
             voter_discovery,
         })
@@ -188,8 +204,9 @@ impl RaftNode {
         let own = self.voters.own_raft_id();
         let mut voters = metrics.membership_config.membership().voter_ids();
         let is_sole_voter = voters.all(|voter| voter == own);
-        // openraft's lease is its upper election timeout: see `openraft_election`.
-        let lease = self.quorum_timeout / 4;
+        let lease = self
+            .leases
+            .shortest(metrics.membership_config.membership().voter_ids());
         let acked = metrics.last_quorum_acked.as_ref();
         let lease_until = if !leading {
             None
@@ -216,7 +233,7 @@ impl RaftNode {
             .or_else(|| self.voters.name(raft_id))
     }
 
-    /// How long a voter may go without responding before it counts as down: twice the maximum election timeout.
+    /// How long a voter may go without responding before it counts as down: twice the fetch timeout.
     pub(super) fn quorum_timeout(&self) -> Duration {
         self.quorum_timeout
     }
@@ -264,27 +281,16 @@ impl RaftRoleWatcher {
     }
 }
 
-/// The election timeout range, in milliseconds, that makes an openraft follower start an election between
-/// `election_min` and `election_max` after the last heartbeat. openraft first waits for a lease as long as its upper
-/// bound, and *then* for a time sampled from the range. Halving both bounds puts the sum between their mean and
-/// `election_max`.
-///
-/// Safety does not depend on the election timeouts: Raft's votes determine the leader, and the leader becomes the
-/// active controller only by committing a log entry (its leadership claim).
-fn openraft_election(settings: &RaftSettings) -> Range<u64> {
-    let half = |time: Duration| time.as_millis() as u64 / 2;
-    half(settings.election_min)..half(settings.election_max)
-}
-
 fn config(settings: &RaftSettings) -> Result<Config, RaftStartError> {
-    let election = openraft_election(settings);
+    let lease = settings.lease().as_millis() as u64;
     let config = Config {
         cluster_name: "__cluster_metadata".to_owned(),
         heartbeat_interval: settings.heartbeat.as_millis() as u64,
-        election_timeout_min: election.start,
-        election_timeout_max: election.end,
-        // The timeout of a whole snapshot transfer.
-        install_snapshot_timeout: 60_000,
+        // `election_timer` starts the elections. openraft uses this range for leadership transfers, and its upper
+        // bound as the lease.
+        enable_elect: false,
+        election_timeout_min: lease / 2,
+        election_timeout_max: lease,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(settings.snapshot_every),
         max_in_snapshot_log_to_keep: settings.keep_entries,
         enable_pre_vote: Some(true),
@@ -298,22 +304,4 @@ fn config(settings: &RaftSettings) -> Result<Config, RaftStartError> {
         ..Config::default()
     };
     Ok(config.validate()?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lease_plus_election_timeout_stays_within_the_settings() {
-        let settings = RaftSettings::default();
-        let config = config(&settings).expect("openraft takes them");
-        let lease = config.election_timeout_max;
-        let (min, max) = (
-            settings.election_min.as_millis(),
-            settings.election_max.as_millis(),
-        );
-        assert!(u128::from(lease + config.election_timeout_min) >= min);
-        assert!(u128::from(lease + config.election_timeout_max) <= max);
-    }
 }

@@ -55,6 +55,13 @@ impl RaftService {
         }
     }
 
+    fn reply(&self, message: &impl Serialize) -> Result<Response<RaftReply>, Status> {
+        let payload = wire::to_payload(message).map_err(|error| Status::internal(error.to_string()))?;
+        // openraft's lease is its upper election timeout.
+        let lease_ms = Some(self.raft.config().election_timeout_max);
+        Ok(Response::new(RaftReply { payload, lease_ms }))
+    }
+
     fn check(&self, hello: Option<&InternalHello>) -> Result<(), Status> {
         let caller = self.identity.check_other(hello).inspect_err(|error| {
             if let (
@@ -88,11 +95,6 @@ impl RaftService {
     }
 }
 
-fn reply(message: &impl Serialize) -> Result<Response<RaftReply>, Status> {
-    let payload = wire::to_payload(message).map_err(|error| Status::internal(error.to_string()))?;
-    Ok(Response::new(RaftReply { payload }))
-}
-
 fn unavailable(error: &impl std::fmt::Display) -> Status {
     Status::unavailable(error.to_string())
 }
@@ -112,19 +114,19 @@ impl raft_server::Raft for RaftService {
         let request = wire::append_from_payload(&request.payload)?;
         let response = self.raft.append_entries(request).await;
         let result = response.map_err(|error| unavailable(&error))?;
-        reply(&wire::AppendReply::from(result))
+        self.reply(&wire::AppendReply::from(result))
     }
 
     async fn vote(&self, request: Request<RaftVoteRequest>) -> Result<Response<RaftReply>, Status> {
         let request = self.vote_request(request.into_inner())?;
         let response = self.raft.vote(request).await;
-        reply(&response.map_err(|error| unavailable(&error))?)
+        self.reply(&response.map_err(|error| unavailable(&error))?)
     }
 
     async fn pre_vote(&self, request: Request<RaftVoteRequest>) -> Result<Response<RaftReply>, Status> {
         let request = self.vote_request(request.into_inner())?;
         let response = self.raft.pre_vote(request).await;
-        reply(&response.map_err(|error| unavailable(&error))?)
+        self.reply(&response.map_err(|error| unavailable(&error))?)
     }
 
     async fn transfer_leader(
@@ -136,7 +138,7 @@ impl raft_server::Raft for RaftService {
         let request: TransferLeaderRequest<TypeConfig> = wire::from_payload(&request.payload)?;
         wire::check_term(request.from_leader())?;
         let response = self.raft.handle_transfer_leader(request).await;
-        reply(&response.map_err(|error| stopped(&error))?)
+        self.reply(&response.map_err(|error| stopped(&error))?)
     }
 
     async fn install_snapshot(
@@ -163,11 +165,19 @@ impl raft_server::Raft for RaftService {
                 None => break,
             }
         }
-        let file = blocking(move || incoming.finish()).await?;
+        let expected = meta.clone();
+        let file = blocking(move || incoming.finish(&expected))
+            .await
+            .inspect_err(|status| {
+                tracing::warn!(
+                    reason = status.message(),
+                    "rejected a metadata snapshot; the active controller will send it again"
+                );
+            })?;
         tracing::info!(last_log_id = ?meta.last_log_id, bytes = file.length(), "a snapshot arrived");
         let snapshot = Snapshot { meta, snapshot: file };
         let response = self.raft.install_full_snapshot(vote, snapshot).await;
-        reply(&response.map_err(|error| stopped(&error))?)
+        self.reply(&response.map_err(|error| stopped(&error))?)
     }
 }
 

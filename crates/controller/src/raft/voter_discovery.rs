@@ -71,6 +71,9 @@ pub(crate) struct VoterDiscovery {
     supersession: Arc<QuorumReplacementWatcher>,
     /// Whether a pending quorum recovery is blocked only by brokers that have not responded yet.
     awaits_brokers: watch::Sender<bool>,
+    /// Whether the election timer may start elections. A member may have been removed while it was down, so it probes
+    /// the others first.
+    pub(super) may_campaign: watch::Sender<bool>,
 }
 
 impl VoterDiscovery {
@@ -87,6 +90,7 @@ impl VoterDiscovery {
             activator: Arc::new(activator),
             supersession: Arc::new(supersession),
             awaits_brokers: watch::Sender::new(false),
+            may_campaign: watch::Sender::new(false),
             identity,
             bootstrap_mode,
             checks: Arc::new(checks),
@@ -474,7 +478,7 @@ impl VoterDiscovery {
             return false;
         };
         let reason = BootstrapWaitReason::SecondQuorum(caller).to_string();
-        self.raft.runtime_config().elect(false);
+        self.may_campaign.send_replace(false);
         self.voters.set_removed(Some(reason.clone()));
         if self.waits.borrow().as_ref() != Some(&reason) {
             tracing::error!("{reason}");
@@ -619,7 +623,7 @@ impl VoterDiscovery {
             self.remember_removal(removed.clone()).await;
             self.voters.set_removed(removed.clone());
         }
-        self.raft.runtime_config().elect(removed.is_none());
+        self.may_campaign.send_replace(removed.is_none());
         self.waits.send_if_modified(|waits| {
             let changed = *waits != removed;
             *waits = removed;

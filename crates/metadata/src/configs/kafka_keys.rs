@@ -6,10 +6,12 @@ use super::{
 
 /// The Kafka keys whose default differs in Ottla. `docs/coming-from-kafka.md` and the key descriptions give the
 /// reasons.
-const OUR_DEFAULTS: [&str; 13] = [
+const OUR_DEFAULTS: [&str; 15] = [
     "broker.heartbeat.interval.ms",
     "broker.session.timeout.ms",
     "controller.listener.names",
+    "controller.quorum.election.timeout.ms",
+    "controller.quorum.fetch.timeout.ms",
     "controller.quorum.voters",
     "flush.messages",
     "follower.fetch.last.tiered.offset.enable",

@@ -1,16 +1,18 @@
 //! Adapts values that Kafka accepts, and that Ottla's bounds or changed defaults would not.
 
-use metadata::configs::{NODE_CONFIGS, ValidValues, node_keys};
+use metadata::configs::{NODE_CONFIGS, ValidValues, node_default, node_keys};
 use security::jaas::system_properties;
 
 use super::{draft::UnvalidatedNodeConfig, sasl::ALLOWED_URLS_KEY};
 
 /// Keys with a minimum that Kafka does not have. The minimum has the same meaning as a smaller value, or is as safe.
-const RAISED_TO_MINIMUM: [&str; 19] = [
+const RAISED_TO_MINIMUM: [&str; 21] = [
     node_keys::BROKER_HEARTBEAT_INTERVAL_MS.name,
     node_keys::BROKER_SESSION_TIMEOUT_MS.name,
     node_keys::CONNECTIONS_MAX_IDLE_MS.name,
     node_keys::CONNECTIONS_MAX_REAUTH_MS.name,
+    node_keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS.name,
+    node_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS.name,
     node_keys::GROUP_INITIAL_REBALANCE_DELAY_MS.name,
     node_keys::GROUP_MAX_SESSION_TIMEOUT_MS.name,
     node_keys::GROUP_MIN_SESSION_TIMEOUT_MS.name,
@@ -32,6 +34,20 @@ const RAISED_TO_MINIMUM: [&str; 19] = [
 const MAX_HEARTBEAT_MS: i64 = 1000;
 
 pub(super) fn adapt(draft: &mut UnvalidatedNodeConfig, jvm_options: &str) {
+    // Releases up to 0.4.0 ignored these keys, whatever their values.
+    for key in [
+        node_keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS.name,
+        node_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS.name,
+    ] {
+        if draft
+            .values
+            .get(key)
+            .is_some_and(|value| value.parse::<i32>().is_err())
+            && let Some(default) = node_default(key).and_then(|default| default.parse::<i64>().ok())
+        {
+            replace(draft, key, default, "the value is not a 32-bit integer");
+        }
+    }
     for def in NODE_CONFIGS
         .iter()
         .filter(|def| RAISED_TO_MINIMUM.contains(&def.name))
@@ -97,6 +113,9 @@ mod tests {
         for (key, value, applied) in [
             ("group.min.session.timeout.ms", "0", "0"),
             ("log.retention.hours", "-2", "-1"),
+            ("controller.quorum.fetch.timeout.ms", "0", "700"),
+            ("controller.quorum.fetch.timeout.ms", "2000", "2000"),
+            ("controller.quorum.election.timeout.ms", "5s", "500"),
             ("offsets.topic.segment.bytes", "100", "1048576"),
             ("broker.heartbeat.interval.ms", "4000", "1000"),
             (

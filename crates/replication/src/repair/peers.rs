@@ -1,26 +1,20 @@
 //! The client side of the `Repair` service.
 
-use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::ClusterImage;
-use parking_lot::Mutex;
 use protocol::grpc::v1::repair_client::RepairClient;
 use protocol::grpc::v1::{
     RepairCopy, RepairGapReply, RepairGapRequest, RepairReadRequest, RepairScrubReply, RepairScrubRequest,
 };
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
-use transport::Dialer;
+use transport::{PeerChannel, Traffic};
 
 use crate::streams::{LocalBroker, wire::partition_to_wire};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The interval and the timeout of the pings that detect an unresponsive broker during a call.
-const KEEP_ALIVE: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why a call to another broker failed. The text follows "broker N".
@@ -37,15 +31,11 @@ pub(crate) enum PeerError {
 /// The connections to other brokers. They are separate from the replication streams, which a repair must not delay.
 pub(crate) struct RepairPeers {
     local: Arc<dyn LocalBroker>,
-    channels: Mutex<HashMap<BrokerId, (String, Channel)>>,
 }
 
 impl RepairPeers {
     pub(crate) fn new(local: Arc<dyn LocalBroker>) -> Self {
-        Self {
-            local,
-            channels: Mutex::default(),
-        }
+        Self { local }
     }
 
     pub(crate) async fn read_range(
@@ -99,23 +89,11 @@ impl RepairPeers {
         response(self.client(image, broker)?.scrub(request)).await
     }
 
-    fn client(&self, image: &ClusterImage, broker: BrokerId) -> Result<RepairClient<Channel>, PeerError> {
+    fn client(&self, image: &ClusterImage, broker: BrokerId) -> Result<RepairClient<PeerChannel>, PeerError> {
         let registration = image.brokers.get(&broker).filter(|known| !known.fenced);
         let address = &registration.ok_or(PeerError::NotRunning)?.internal_address;
-        let mut channels = self.channels.lock();
-        let channel = match channels.get(&broker) {
-            Some((known, channel)) if known == address => channel.clone(),
-            _ => {
-                let endpoint = Dialer::endpoint(address)
-                    .map_err(|error| PeerError::Failed(format!("invalid address {address:?}: {error}")))?
-                    .connect_timeout(CONNECT_TIMEOUT)
-                    .http2_keep_alive_interval(KEEP_ALIVE)
-                    .keep_alive_timeout(KEEP_ALIVE);
-                let channel = self.local.dialer().connect_lazy(&endpoint);
-                channels.insert(broker, (address.clone(), channel.clone()));
-                channel
-            }
-        };
+        let channel = self.local.dialer().channel(address, Traffic::Repair);
+        let channel = channel.map_err(|error| PeerError::Failed(error.to_string()))?;
         // One batch may be as large as `max.message.bytes` ever was.
         Ok(RepairClient::new(channel).max_decoding_message_size(i32::MAX as usize))
     }

@@ -18,7 +18,7 @@ use super::changed_partitions::ChangedPartitions;
 use super::completed_appends::{CompletedAppend, CompletedAppends};
 use super::grpc::{self, LeaderMessages};
 use super::in_flight::InFlightFutures;
-use super::link::{GrpcChannelToLeader, LeaderConnector};
+use super::link::LeaderConnector;
 use super::ports::{FollowerPartitions, LocalBroker, SubscriptionGuard};
 use super::stream_state::{FollowerStream, LogOperation, ReplicationStreamKind, StreamMessage};
 use super::timer::DeadlineTimer;
@@ -84,7 +84,7 @@ struct CompletedLogTruncation {
 }
 
 struct LeaderConnection {
-    channel: Arc<GrpcChannelToLeader>,
+    channel: transport::PeerConnection,
     inbound: LeaderMessages,
     outbound: mpsc::Sender<FollowerMessage>,
     /// This broker's epoch when the stream was opened.
@@ -306,7 +306,7 @@ impl FollowerStreamTask {
                         .on_leader_activity(MonotonicTime(at.duration_since(self.began).as_millis() as u64));
                 }
                 if self.state.is_silent(now) {
-                    self.context.link.discard(&connection.channel);
+                    connection.channel.discard();
                     self.down(&Status::deadline_exceeded(
                         "timed out waiting for data from the leader",
                     ));
@@ -374,12 +374,14 @@ impl FollowerStreamTask {
 
     fn open(&self) -> BoxFuture<'static, Result<Box<LeaderConnection>, Status>> {
         let channel = self.context.link.channel(&self.context.partitions.image());
-        let link = Arc::clone(&self.context.link);
         let epoch = self.context.local.epoch();
         let hello = self.context.local.hello(self.context.link.leader());
         let catching_up = self.context.lane == ReplicationStreamKind::CatchingUp;
         Box::pin(async move {
-            let channel = channel?;
+            let channel = timeout(IDLE_TIMEOUT, channel?.connect())
+                .await
+                .map_err(|_| Status::unavailable("the connection to the leader is still being set up"))?
+                .map_err(|error| Status::unavailable(error.to_string()))?;
             let epoch = epoch.ok_or_else(|| Status::unavailable("this broker is not registered yet"))?;
             let (outbound, messages) = mpsc::channel(CHANNEL_MESSAGES);
             let first = FollowerMessage {
@@ -414,7 +416,7 @@ impl FollowerStreamTask {
                     .elapsed()
                     >= IDLE_TIMEOUT
                 {
-                    link.discard(&channel);
+                    channel.discard();
                     return Err(Status::deadline_exceeded(
                         "timed out waiting for the leader's response to the handshake (hello)",
                     ));

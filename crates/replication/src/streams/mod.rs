@@ -38,11 +38,3 @@ pub use ports::{FollowerPartitions, LeaderPartitions, LocalBroker, SubscriptionG
 pub const HEARTBEAT: Duration = crate::sweep::TICK;
 /// The time without a byte from the leader after which a follower closes the stream.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The HTTP/2 flow-control window of one replication stream, in bytes, for both ends. The follower already limits how
-/// many bytes the leader may send (its credit), so the window must not be the tighter limit.
-pub const STREAM_WINDOW_BYTES: u32 = 8 << 20;
-/// The HTTP/2 flow-control window of one connection, in bytes, for both ends. The windows of the in-sync and the
-/// catch-up stream both fit in it.
-pub const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
-/// The largest HTTP/2 frame that a follower accepts, in bytes. A batch of the default `max.message.bytes` fits in one.
-pub const FRAME_BYTES: u32 = 2 << 20;

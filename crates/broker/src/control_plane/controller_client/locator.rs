@@ -17,20 +17,17 @@ use protocol::grpc::v1::{ControllerAddress, ProbeReply, ProbeRequest, QuorumVote
 use protocol::{BrokerId, LeaderEpoch};
 use tokio::time::{Instant, timeout_at};
 use tonic::Code;
-use tonic::transport::Channel;
 use tracing::{debug, warn};
-use transport::Dialer;
+use transport::{PeerChannel, ROUND_TRIP_TIMEOUT, Traffic};
 
 use super::voter_cache::{VoterAddress, VoterCache};
 use crate::config::ControllerVoter;
 use crate::control_plane::identity::NodeIdentity;
 
-/// The timeout for probing one voter.
+/// How long a round of probes waits for the remaining voters, if a majority has responded and knows no leader.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 /// After one voter names an active controller, how long to wait for others to report a later epoch.
 const PROBE_GRACE_PERIOD: Duration = Duration::from_millis(50);
-/// The timeout for connecting to a controller.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The minimum interval between warnings that a controller rejects this node.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -91,7 +88,7 @@ pub struct RejectionByController {
     pub reason: String,
 }
 
-/// Tracks the voters, the connections to them and the last known active controller. Clones share the state.
+/// Tracks the voters and the last known active controller. Clones share the state.
 #[derive(Clone, Debug)]
 pub struct ControllerLocator {
     inner: Arc<LocatorInner>,
@@ -108,7 +105,6 @@ struct LocatorInner {
 
 #[derive(Debug, Default)]
 struct LocatorState {
-    channels: HashMap<String, Channel>,
     active: Option<ActiveController>,
     highest_epoch: LeaderEpoch,
     /// The address at which each voter has responded to this broker, as opposed to an address that other nodes report
@@ -250,31 +246,19 @@ impl ControllerLocator {
     }
 
     /// The channel to a controller. It connects on first use and reconnects after a failure.
-    pub fn channel(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
-        let mut known = self.inner.known.lock();
-        if let Some(channel) = known.channels.get(address) {
-            return Ok(channel.clone());
-        }
-        let endpoint = Dialer::endpoint(address)?
-            .connect_timeout(CONNECT_TIMEOUT)
-            // Keepalives detect a dead machine, which never closes its connection.
-            .http2_keep_alive_interval(Duration::from_secs(2))
-            .keep_alive_timeout(Duration::from_secs(2))
-            .keep_alive_while_idle(true);
-        let channel = self
-            .inner
+    pub fn channel(&self, address: &str) -> std::io::Result<PeerChannel> {
+        self.inner
             .identity
             .dialer()
             .to_controllers()
-            .connect_lazy(&endpoint);
-        known.channels.insert(address.to_owned(), channel.clone());
-        Ok(channel)
+            .channel(address, Traffic::Session)
     }
 
     async fn probe_voters(&self) -> Result<ActiveController, LocateControllerError> {
         let voters = self.voters();
         let mut probes: FuturesUnordered<_> = voters.iter().map(|voter| self.probe(voter)).collect();
-        let mut until = Instant::now() + PROBE_TIMEOUT;
+        let started = Instant::now();
+        let mut until = started + ROUND_TRIP_TIMEOUT;
         let mut responded = 0;
         let mut rejections = Vec::new();
         let mut found = false;
@@ -309,6 +293,9 @@ impl ControllerLocator {
                     });
                 }
                 Err(status) => debug!(voter = %voter.id, %status, "controller probe failed"),
+            }
+            if responded > voters.len() / 2 {
+                until = until.min(started + PROBE_TIMEOUT);
             }
         }
         if let Some(rejection) = rejections.first() {

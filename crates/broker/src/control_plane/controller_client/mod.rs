@@ -32,8 +32,8 @@ use protocol::grpc::v1::{
 };
 use protocol::{Backoff, ErrorCode, Offset};
 use tokio::time::{Instant, timeout_at};
-use tonic::transport::Channel;
 use tracing::debug;
+use transport::PeerChannel;
 
 pub(crate) use barrier::MetadataReadBarrierTimeout;
 pub use error::ControllerError;
@@ -226,7 +226,7 @@ impl ControllerClient {
         deadline: Instant,
         repeat: RetrySafety,
         visibility: WaitForLocalMetadataPolicy,
-        send: impl AsyncFn(ControllerRpc<Channel>, Q) -> Result<R, tonic::Status>,
+        send: impl AsyncFn(ControllerRpc<PeerChannel>, Q) -> Result<R, tonic::Status>,
     ) -> Result<R, ControllerError> {
         let mut backoff = RETRY_BACKOFF;
         let mut why = String::from("the deadline expired before the controller lookup began");

@@ -47,11 +47,6 @@ async fn probe_peer(
     address: &str,
 ) -> Result<PeerDiagnosis, ConnectFailure> {
     let deadline = Instant::now() + TIMEOUT;
-    let certificate = dialer.check(address, deadline).await?;
-    let reached = PeerDiagnosis {
-        certificate_seconds_left: certificate.as_ref().map(seconds_left),
-        ..PeerDiagnosis::default()
-    };
     let endpoint = Dialer::endpoint(address).map_err(|error| ConnectFailure::Other(error.to_string()))?;
     let mut node = NodeClient::new(dialer.connect_lazy(&endpoint));
     let request = || ProbeRequest {
@@ -62,7 +57,7 @@ async fn probe_peer(
         node.probe(request()).await?;
         let (sent_ms, sent) = (wall_ms(), Instant::now());
         let process = match node.describe_process(request()).await {
-            Err(status) if status.code() == Code::Unimplemented => return Ok(reached),
+            Err(status) if status.code() == Code::Unimplemented => return Ok(PeerDiagnosis::default()),
             response => response?.into_inner(),
         };
         let half_trip_ms = sent.elapsed().as_millis() as i64 / 2;
@@ -70,12 +65,19 @@ async fn probe_peer(
             clock_ahead_ms: process.clock_ms.saturating_sub(sent_ms + half_trip_ms),
             clock_error_ms: half_trip_ms,
             process: Some(process),
-            ..reached
+            ..PeerDiagnosis::default()
         })
     };
-    let response = timeout_at(deadline, calls)
-        .await
-        .map_err(|_| ConnectFailure::TimedOut)?;
+    // Each sets up a connection, which takes several round trips. The check has the better description of a failure.
+    let (certificate, response) = tokio::try_join!(dialer.check(address, deadline), async {
+        Ok(timeout_at(deadline, calls).await)
+    })?;
+    let response = response
+        .map_err(|_| ConnectFailure::TimedOut)?
+        .map(|found| PeerDiagnosis {
+            certificate_seconds_left: certificate.as_ref().map(seconds_left),
+            ..found
+        });
     response.map_err(|status: tonic::Status| match status.code() {
         Code::Unimplemented => ConnectFailure::Other(
             "the address is not a node's internal port (an inter-broker or controller listener)".to_owned(),
@@ -86,7 +88,7 @@ async fn probe_peer(
 
 fn step_of(failure: &ConnectFailure) -> PeerStep {
     match failure {
-        ConnectFailure::Unresolved => PeerStep::Dns,
+        ConnectFailure::Unresolved | ConnectFailure::SlowLookup => PeerStep::Dns,
         ConnectFailure::Tls(_) | ConnectFailure::RequiresTls | ConnectFailure::LacksTls => PeerStep::Tls,
         _ => PeerStep::Connect,
     }

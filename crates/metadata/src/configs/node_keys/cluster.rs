@@ -25,6 +25,16 @@ config_keys! {
     /// Without `controller.quorum.voters`, blank controllers that all list each other here found a quorum.
     CONTROLLER_QUORUM_BOOTSTRAP_SERVERS: String = list("controller.quorum.bootstrap.servers").default("");
 
+    /// The longest time that a controller waits for an election to succeed before it starts another (Kafka's default:
+    /// 1000). It doubles after each failed election, and returns to this value once a leader has lasted.
+    CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS: u64 =
+        int("controller.quorum.election.timeout.ms").default("500").valid(AtLeast(100));
+
+    /// The longest time that a controller goes without hearing from the quorum's leader before it starts an election
+    /// (Kafka's default: 2000). Keep it above three round trips between the controllers.
+    CONTROLLER_QUORUM_FETCH_TIMEOUT_MS: u64 =
+        int("controller.quorum.fetch.timeout.ms").default("1000").valid(AtLeast(700));
+
     /// The internal ports of all controllers, as `id@host:port`. Required, unless `controller.quorum.bootstrap.servers`
     /// is set.
     CONTROLLER_QUORUM_VOTERS: NoDefault = list("controller.quorum.voters").valid(NonEmpty);

@@ -145,6 +145,11 @@ fn unreachable(
             format!("{} does not resolve here", host(address)),
             format!("Correct {setting}, or add the name to the DNS that clients use."),
         ),
+        ConnectFailure::SlowLookup => fault(
+            CheckKind::Dns,
+            failure,
+            "Check the name servers in /etc/resolv.conf.",
+        ),
         ConnectFailure::LacksTls => fault(
             CheckKind::Protocol,
             format!("the port speaks plaintext; you asked for {requested}"),

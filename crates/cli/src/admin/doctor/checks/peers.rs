@@ -83,7 +83,7 @@ fn advice_for(step: PeerStep, to: NodeRole) -> (CheckKind, String) {
         ),
         PeerStep::Dns => (
             CheckKind::Dns,
-            format!("Add the name to the DNS that the nodes use, or correct {setting}."),
+            format!("Check that the nodes' name servers respond and know the name, or correct {setting}."),
         ),
         PeerStep::Tls => (
             CheckKind::Tls,
