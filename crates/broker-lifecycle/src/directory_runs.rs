@@ -57,7 +57,7 @@ pub(super) fn settle(directories: &[PathBuf], epoch: BrokerEpoch) {
 
 /// Reads the incarnation ids stored in a log directory. Torn lines are skipped, because their process never registered.
 fn read(directory: &Path) -> io::Result<Vec<IncarnationId>> {
-    let bytes = storage::read_if_present(&directory.join(FILE))?.unwrap_or_default();
+    let bytes = storage::read_verifiable(&directory.join(FILE))?.unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     Ok(text.lines().filter_map(|line| line.parse().ok()).collect())
 }

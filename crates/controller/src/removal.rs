@@ -10,7 +10,7 @@ const FILE_NAME: &str = "removed-from-quorum";
 
 /// Loads the stored reason why this controller was removed from the quorum; `None` if it was not. Blocking.
 pub(crate) fn load(dir: &Path) -> io::Result<Option<String>> {
-    let text = storage::read_if_present(&dir.join(FILE_NAME))?;
+    let text = storage::read_verifiable(&dir.join(FILE_NAME))?;
     Ok(text.map(|text| String::from_utf8_lossy(&text).trim_end().to_owned()))
 }
 

@@ -19,7 +19,7 @@ use protocol::Offset;
 
 use crate::error::StorageError;
 use crate::format::{DAMAGED_RANGES_FILE, framing::Framing};
-use crate::fs::{disk, durable_file::read_if_present};
+use crate::fs::{disk, read::read_verifiable};
 use crate::verify::{SegmentDamage, overlap};
 
 /// Offsets of a log that cannot be read.
@@ -122,7 +122,7 @@ impl DamageRegistry {
     /// Reads the file in `dir`. Returns `false` if it is damaged, so that any segment may have a damaged range.
     pub(crate) fn load(&self, dir: &Path) -> Result<bool, StorageError> {
         let path = dir.join(DAMAGED_RANGES_FILE);
-        let bytes = read_if_present(&path).map_err(StorageError::io("read", &path))?;
+        let bytes = read_verifiable(&path).map_err(StorageError::io("read", &path))?;
         let entries = bytes.map_or(Some(Vec::new()), |bytes| decode(&bytes));
         let is_intact = entries.is_some();
         *self.is_unstored.lock() = !is_intact;
@@ -215,7 +215,7 @@ impl DamageRegistry {
     /// Writes the file again if it differs from the ranges in memory.
     pub(crate) fn restore_file(&self, dir: &Path) -> Result<(), StorageError> {
         let path = dir.join(DAMAGED_RANGES_FILE);
-        let stored = read_if_present(&path).map_err(StorageError::io("read", &path))?;
+        let stored = read_verifiable(&path).map_err(StorageError::io("read", &path))?;
         *self.is_unstored.lock() |= stored != encode(&self.entries());
         self.update(dir, |_| {})
     }

@@ -13,6 +13,9 @@ pub enum CorruptionKind {
     /// The bytes are not a complete, valid batch.
     #[error(transparent)]
     Batch(#[from] BatchError),
+    /// The disk fails every read of these bytes, but not of others.
+    #[error("the disk cannot read these bytes (I/O error)")]
+    Unreadable,
     /// A batch does not come after the one before it.
     #[error("batch begins at offset {found}, which is below the expected offset {expected}")]
     OffsetWentBack {
@@ -139,7 +142,7 @@ pub enum StorageError {
         reason: String,
     },
     /// Data that was completely written is now corrupt, and has not become a damaged range. A standalone log, such as the
-    /// metadata log, has no such ranges.
+    /// metadata log, gets such ranges only when it is opened.
     #[error("{} is damaged at byte {position}: {damage}", path.display())]
     Corrupt {
         /// The segment file.
@@ -221,6 +224,11 @@ impl StorageError {
                 | io::ErrorKind::Interrupted
                 | io::ErrorKind::UnexpectedEof
         )
+    }
+
+    /// Whether this is the error of an unreadable block. A write gets it too if it covers only a part of that block.
+    pub(crate) fn is_unreadable(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if crate::fs::read::is_unreadable(source))
     }
 
     /// Whether a file was not there.

@@ -11,7 +11,7 @@ use protocol::{Offset, batch::BatchHeader};
 use crate::error::StorageError;
 use crate::format::{MAX_RELATIVE, OffsetIndexEntry, TimeIndexEntry};
 use crate::fs::disk;
-use crate::fs::durable_file::read_if_present;
+use crate::fs::read::read_verifiable;
 
 /// The indexes of one segment, in memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl SegmentIndexes {
         offset_index: &Path,
         time_index: &Path,
     ) -> io::Result<Option<Self>> {
-        let (Some(offsets), Some(times)) = (read_if_present(offset_index)?, read_if_present(time_index)?)
+        let (Some(offsets), Some(times)) = (read_verifiable(offset_index)?, read_verifiable(time_index)?)
         else {
             return Ok(None);
         };

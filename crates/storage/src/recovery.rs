@@ -1,9 +1,10 @@
 //! Log recovery: decides which batches survive a crash and which bytes are truncated.
 //!
 //! Recovery keeps every batch that passes a [verified scan](crate::verify), and builds state from no other. Everything
-//! below the recovery point was synced, so damage there becomes a damaged range, or an error in a standalone log. Above
+//! below the recovery point was synced, so damage there becomes a damaged range. Above
 //! it, a torn tail is truncated. So is everything after a gap, because a power loss may lose the end of one segment and
 //! keep the next. Damage whose extent is unknown, because no batch follows it, is truncated and reported as a loss.
+//! Bytes that the disk cannot read are never truncated: they become a damaged range, or the log does not open.
 //!
 //! Readable bytes may not be on disk. After a failed fsync, Linux still serves them from the page cache, and the next
 //! process's fsync has nothing to write. So everything above the recovery point is rewritten before it counts as

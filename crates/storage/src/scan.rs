@@ -5,7 +5,8 @@ use std::{fs::File, io};
 use protocol::batch::{BatchError, BatchHeader, HEADER_LEN, verify_crc};
 use protocol::checksum::crc32c_append;
 
-use crate::fs::direct::read_exact_at;
+use crate::error::CorruptionKind;
+use crate::fs::read;
 
 /// The read size: large enough for efficient disk I/O, and small enough that recovering a thousand logs uses little
 /// memory.
@@ -21,10 +22,16 @@ const CRC_FROM: usize = 21;
 /// Why a scan stopped before the end of the file.
 #[derive(Debug)]
 pub(crate) enum ScanError {
-    /// The file could not be read.
+    /// The file could not be read, for another reason than an unreadable block.
     Io(io::Error),
     /// The bytes at [`BatchScanner::position`] are not a valid batch.
-    Damage(BatchError),
+    Damage(CorruptionKind),
+}
+
+impl From<BatchError> for ScanError {
+    fn from(error: BatchError) -> Self {
+        Self::Damage(error.into())
+    }
 }
 
 /// A cursor over the batches in a byte range of a segment file.
@@ -98,7 +105,7 @@ impl<'a> BatchScanner<'a> {
         self.is_skipping = is_unwanted && header.size >= WORTH_SKIPPING;
         if !is_unwanted {
             self.verify_if_huge(&header)?;
-            verify_crc(self.bytes(header.size)?).map_err(ScanError::Damage)?;
+            verify_crc(self.bytes(header.size)?)?;
         }
         let position = self.position;
         let from = (position - self.buffer_at) as usize;
@@ -115,13 +122,17 @@ impl<'a> BatchScanner<'a> {
         let (mut chunk, mut actual) = (vec![0; CHUNK as usize], 0);
         for at in (CRC_FROM..header.size).step_by(chunk.len()) {
             chunk.truncate(header.size - at);
-            read_exact_at(self.file, &mut chunk, self.position + at as u64).map_err(ScanError::Io)?;
+            if read::prefix(self.file, &mut chunk, self.position + at as u64).map_err(ScanError::Io)?
+                < chunk.len()
+            {
+                return Err(ScanError::Damage(CorruptionKind::Unreadable));
+            }
             actual = crc32c_append(actual, &chunk);
         }
         let stored = header.crc;
         (actual == stored)
             .then_some(())
-            .ok_or(ScanError::Damage(BatchError::Crc { stored, actual }))
+            .ok_or_else(|| BatchError::Crc { stored, actual }.into())
     }
 
     /// The bytes that [`Self::next_verified_unless`] has just read.
@@ -146,8 +157,8 @@ impl<'a> BatchScanner<'a> {
             .checked_sub(self.buffer_at)
             .and_then(|from| self.buffer[..self.filled].get(from as usize..)?.first_chunk());
         let mut header = buffered.copied().unwrap_or([0; HEADER_LEN]);
-        if buffered.is_none() {
-            read_exact_at(self.file, &mut header, position)?;
+        if buffered.is_none() && read::prefix(self.file, &mut header, position)? < HEADER_LEN {
+            return Ok(None);
         }
         Ok(BatchHeader::parse_header(&header).ok())
     }
@@ -158,9 +169,9 @@ impl<'a> BatchScanner<'a> {
             return Ok(None);
         }
         let bytes = self.bytes(left.min(HEADER_LEN as u64) as usize)?;
-        let header = BatchHeader::parse_header(bytes).map_err(ScanError::Damage)?;
+        let header = BatchHeader::parse_header(bytes)?;
         if header.size as u64 > left {
-            return Err(ScanError::Damage(BatchError::Truncated {
+            return Err(ScanError::from(BatchError::Truncated {
                 needed: header.size,
                 available: left as usize,
             }));
@@ -177,8 +188,11 @@ impl<'a> BatchScanner<'a> {
             let wanted = ahead.max((len + HEADER_LEN) as u64).min(self.end - self.position) as usize;
             self.buffer.resize(wanted.max(self.buffer.len()), 0);
             (self.buffer_at, self.filled) = (self.position, 0);
-            read_exact_at(self.file, &mut self.buffer[..wanted], self.position).map_err(ScanError::Io)?;
-            self.filled = wanted;
+            self.filled =
+                read::prefix(self.file, &mut self.buffer[..wanted], self.position).map_err(ScanError::Io)?;
+            if self.filled < len {
+                return Err(ScanError::Damage(CorruptionKind::Unreadable));
+            }
         }
         let from = (self.position - self.buffer_at) as usize;
         Ok(&self.buffer[from..from + len])

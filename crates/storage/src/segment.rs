@@ -14,6 +14,7 @@ mod stored_end;
 mod summary;
 mod sync;
 mod truncation;
+mod unreadable;
 mod write_buffer;
 
 use std::{

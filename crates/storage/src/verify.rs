@@ -13,7 +13,7 @@ pub(crate) mod offline;
 mod record_hashes;
 mod search;
 
-use std::{fs::File, io, ops::Range};
+use std::{fs::File, io, ops::Range, path::PathBuf, sync::Arc};
 
 use protocol::{
     LeaderEpoch, Offset,
@@ -23,6 +23,7 @@ use protocol::{
 pub(crate) use self::search::{is_one_batch, read_span};
 use crate::error::CorruptionKind;
 use crate::format::{MAX_RELATIVE, epochs::EpochCache};
+use crate::fs::read;
 use crate::scan::{BatchScanner, ScanError};
 
 /// The number of ranges in a segment from which further damage extends the last one.
@@ -44,6 +45,8 @@ pub(crate) struct SegmentExpectations {
     pub(crate) epochs: EpochCache,
     /// The recovery point during a recovery. A batch ends there, and `epochs` may be incomplete above it.
     pub(crate) synced_below: Offset,
+    /// The log's directory, if a failed disk must end the scan.
+    pub(crate) dir: Option<Arc<PathBuf>>,
 }
 
 impl SegmentExpectations {
@@ -56,6 +59,7 @@ impl SegmentExpectations {
             damaged: Vec::new(),
             epochs: EpochCache::default(),
             synced_below: UNBOUNDED,
+            dir: None,
         }
     }
 
@@ -187,7 +191,7 @@ impl<'a> VerifyingScanner<'a> {
         let header = match self.scanner.next_verified_unless(is_unwanted) {
             Ok(Some((header, _))) => header,
             Ok(None) => return Ok(self.expected.end.map(|end| self.missing(end, position))),
-            Err(ScanError::Damage(error)) => return self.invalid(position, position + 1, error.into()),
+            Err(ScanError::Damage(error)) => return self.invalid(position, position + 1, error),
             Err(ScanError::Io(error)) => return Err(error),
         };
         let after = self.position();
@@ -328,6 +332,9 @@ impl<'a> VerifyingScanner<'a> {
         search_from: u64,
         cause: CorruptionKind,
     ) -> io::Result<Option<ScanItem>> {
+        if let (CorruptionKind::Unreadable, Some(dir)) = (&cause, &self.expected.dir) {
+            read::check_disk(dir)?;
+        }
         let mut budget = self.budget;
         let is_plausible =
             |header: &BatchHeader| header.base_offset > self.next && self.check(header).is_ok();

@@ -4,7 +4,7 @@ use std::{fs, path::PathBuf};
 
 use proptest::prelude::*;
 use protocol::{Offset, batch::BatchIterator};
-use storage::{CorruptionKind, Log, RecoveryReport, StorageError, format::FileKind};
+use storage::{Log, RecoveryReport, StorageError, format::FileKind};
 
 use crate::support::*;
 
@@ -166,18 +166,23 @@ fn read_all_until_error(log: &TestLog, from: i64) -> i64 {
 }
 
 #[test]
-fn corruption_below_a_standalone_logs_recovery_point_is_an_error_not_a_truncation() {
+fn corruption_below_a_standalone_logs_recovery_point_fails_only_its_reads() {
     let (log, path, mut bytes) = written();
     let second = layout(&bytes)[1];
     // The length of a synced batch.
     bytes[second.2 + 8] = 0x7f;
     fs::write(&path, &bytes).expect("damage");
-    let error = reopen_standalone(&log, synced_below(48)).expect_err("damaged");
-    let StorageError::Corrupt { position, damage, .. } = error else {
-        panic!("{error}")
-    };
-    assert_eq!(position, second.2 as u64);
-    assert!(matches!(damage, CorruptionKind::Batch(_)));
+    let (log, report) = log.reopen(storage::OpenOptions {
+        is_alone: true,
+        ..synced_below(48)
+    });
+    assert!(!report.lost);
+    let range = log.damaged_ranges().remove(0);
+    assert!(matches!(
+        try_read(&log, range.start.0, i64::MAX, 1),
+        Err(StorageError::Damaged { .. })
+    ));
+    assert!(try_read(&log, range.end.0, i64::MAX, 1).is_ok());
     assert!(fs::read(&path).expect("read") == bytes, "nothing is cut");
 }
 

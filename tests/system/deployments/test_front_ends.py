@@ -186,9 +186,9 @@ class OwnClusters(unittest.TestCase):
                 return cluster.ottla("doctor", "--before-restart", check=False)
 
             for node, effect, problem in (
-                (1, "delay_enter=600s", "has waited .* for a write to its disk"),
-                (101, "delay_enter=600s", "has waited .* for a write to its disk"),
-                (102, "delay_enter=3200ms", "has waited .* for a write to its disk"),
+                (1, "delay_enter=600s", "has waited .* for its disk"),
+                (101, "delay_enter=600s", "has waited .* for its disk"),
+                (102, "delay_enter=3200ms", "has waited .* for its disk"),
                 (103, "error=EIO", "cannot write to .* Input/output error"),
             ):
                 wait_for("a healthy cluster", lambda: cluster.is_healthy("--before-restart"))

@@ -75,6 +75,12 @@ impl Partition {
                 }
             };
         }
+        if !unrepaired.is_empty() && self.rescan_if_readable_again().await {
+            unrepaired.retain(|(part, _)| {
+                self.next_damaged_range(part.start)
+                    .is_some_and(|range| range.start < part.end)
+            });
+        }
         attempt.consulted.retain(|id| !attempt.failed.contains_key(id));
         self.repairs().progress.lock().consulted = std::mem::take(&mut attempt.consulted);
         if !unrepaired.is_empty() && attempt.needs_older_broker() {
@@ -85,6 +91,18 @@ impl Partition {
             self.storage_failed();
         }
         unrepaired
+    }
+
+    /// Ends a damaged range whose read error has passed, and returns whether there was one.
+    async fn rescan_if_readable_again(&self) -> bool {
+        let log = self.log();
+        // A failing read may take seconds, so it does not run on the executor of the appends.
+        let Ok(Some(start)) = self.shared().reads.run(move || log.find_readable_again()).await else {
+            return false;
+        };
+        self.change_damaged_ranges(move |log| log.rescan(start))
+            .await
+            .is_ok()
     }
 }
 

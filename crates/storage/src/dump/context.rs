@@ -88,7 +88,7 @@ fn journaled_end(dir: &Path, base: Offset) -> Result<Option<Offset>, StorageErro
         let Some(id) = file.file_name().to_str().and_then(JournalFileId::from_file_name) else {
             continue;
         };
-        let bytes = crate::journal::file::read(&file.path())?;
+        let bytes = crate::journal::file::read(&file.path())?.bytes;
         let entries = groups(id, &bytes).flat_map(|group| group.entries);
         for entry in
             entries.filter(|entry| entry.header.segment == base && tokens.contains(&entry.header.token))

@@ -18,7 +18,10 @@ pub(super) fn dump(
     options: &DumpOptions,
     out: &mut dyn Write,
 ) -> Result<DumpSummary, DumpError> {
-    let bytes = file::read(path)?;
+    let crate::FileContents { bytes, is_complete } = file::read(path)?;
+    if !is_complete {
+        return Err(crate::StorageError::io("read", path)(rustix::io::Errno::IO.into()).into());
+    }
     super::print_title(path, out)?;
     let recorded = format::groups(id, &bytes).map(|group| group.header.replay_from);
     let replay_from = recorded.max().unwrap_or(1).max(1);

@@ -25,7 +25,8 @@ use super::CHECKED_COPIES_FILE;
 use super::framing::Framing;
 use crate::error::StorageError;
 use crate::fs::disk;
-use crate::fs::durable_file::{read_if_present, remove_durably};
+use crate::fs::durable_file::remove_durably;
+use crate::fs::read::read_verifiable;
 
 const VERSION: &str = "version=1\n";
 
@@ -133,7 +134,7 @@ fn read_copies(dir: &Path) -> Result<BTreeMap<String, String>, StorageError> {
 }
 
 fn read(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
-    read_if_present(path).map_err(StorageError::io("read", path))
+    read_verifiable(path).map_err(StorageError::io("read", path))
 }
 
 /// An unreadable copy counts as a damaged one, so that the next write replaces it. If the disk has failed, that write fails too.

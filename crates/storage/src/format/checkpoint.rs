@@ -25,7 +25,8 @@ use std::{
 use protocol::{Offset, PartitionIndex, TopicId, TopicName};
 
 use crate::format::checked_copy::FileAndCopy;
-use crate::fs::durable_file::{read_if_present, write_atomically};
+use crate::fs::durable_file::write_atomically;
+use crate::fs::read::read_verifiable;
 
 /// The checkpoint file with each log's recovery point: the offset up to which it was flushed, and at which recovery
 /// begins.
@@ -177,7 +178,7 @@ fn read_by_partition<T>(
     path: &Path,
     value: impl Fn(&str) -> Option<T>,
 ) -> Result<Option<BTreeMap<PartitionName, T>>, CheckpointError> {
-    let bytes = read_if_present(path).map_err(|source| CheckpointError::Io {
+    let bytes = read_verifiable(path).map_err(|source| CheckpointError::Io {
         path: path.to_owned(),
         source,
     })?;

@@ -14,7 +14,8 @@ use protocol::BrokerEpoch;
 
 use crate::format::properties;
 use crate::format::properties::store_checked;
-use crate::fs::durable_file::{read_if_present, remove_durably, sync_dir, temp_path};
+use crate::fs::durable_file::{remove_durably, sync_dir, temp_path};
+use crate::fs::read::read_verifiable;
 
 pub(crate) const MARKER: &str = "clean-shutdown";
 pub(super) const LAST_BOOT: &str = "last-boot";
@@ -69,7 +70,7 @@ pub fn forget_shutdown(dir: &Path) -> io::Result<()> {
 /// marker that is damaged or has an unknown version counts as an unclean shutdown.
 pub fn take_marker(dir: &Path) -> io::Result<Option<CleanShutdown>> {
     let path = dir.join(MARKER);
-    let marker = read_if_present(&path)?.and_then(|bytes| {
+    let marker = read_verifiable(&path)?.and_then(|bytes| {
         let epoch: i64 = load(&bytes, "broker.epoch")?.parse().ok()?;
         Some(CleanShutdown {
             broker_epoch: (epoch >= 0).then_some(BrokerEpoch(epoch)),
@@ -92,7 +93,7 @@ pub fn write_last_boot(dir: &Path, boot_id: &str) -> io::Result<()> {
 
 /// The boot id recorded in `dir`, or `None` if it is missing or unreadable.
 pub fn read_last_boot(dir: &Path) -> io::Result<Option<String>> {
-    Ok(read_if_present(&dir.join(LAST_BOOT))?.and_then(|bytes| load(&bytes, "boot.id")))
+    Ok(read_verifiable(&dir.join(LAST_BOOT))?.and_then(|bytes| load(&bytes, "boot.id")))
 }
 
 /// Records the broker epoch in `dir`.
@@ -124,7 +125,7 @@ pub fn write_last_epoch(dir: &Path, epoch: BrokerEpoch) -> io::Result<()> {
 /// recognised, and neither is a copy on a file system without creation times.
 pub(crate) fn is_copy(dir: &Path) -> io::Result<bool> {
     let path = dir.join(LAST_EPOCH);
-    let stored = read_if_present(&path)?.and_then(|bytes| load(&bytes, CREATED));
+    let stored = read_verifiable(&path)?.and_then(|bytes| load(&bytes, CREATED));
     Ok(stored
         .zip(creation_time(&path))
         .is_some_and(|(stored, found)| stored != found))
@@ -137,12 +138,12 @@ fn creation_time(path: &Path) -> Option<String> {
 
 /// Whether the version that last registered with `dir` keeps checksummed copies of the checkpoint files.
 pub(crate) fn keeps_checked_copies(dir: &Path) -> io::Result<bool> {
-    Ok(read_if_present(&dir.join(LAST_EPOCH))?.is_some_and(|bytes| load(&bytes, CHECKED_COPIES).is_some()))
+    Ok(read_verifiable(&dir.join(LAST_EPOCH))?.is_some_and(|bytes| load(&bytes, CHECKED_COPIES).is_some()))
 }
 
 /// The broker epoch recorded in `dir`, or `None` if it is missing or unreadable.
 pub fn read_last_epoch(dir: &Path) -> io::Result<Option<BrokerEpoch>> {
-    let epoch = read_if_present(&dir.join(LAST_EPOCH))?
+    let epoch = read_verifiable(&dir.join(LAST_EPOCH))?
         .and_then(|bytes| load(&bytes, "broker.epoch")?.parse().ok())
         .filter(|&epoch: &i64| epoch >= 0);
     Ok(epoch.map(BrokerEpoch))

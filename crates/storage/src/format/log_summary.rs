@@ -13,7 +13,7 @@ use protocol::checksum::crc32c;
 
 use super::{EPOCH_CHECKPOINT_FILE, LOG_SUMMARY_FILE, epochs::EpochCache, framing::Framing};
 use crate::error::StorageError;
-use crate::fs::{disk, durable_file::read_if_present};
+use crate::fs::{disk, read::read_verifiable};
 
 /// The contents of a `log-summary` file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -72,7 +72,7 @@ impl StoredEpochs {
     pub(crate) fn load(dir: &Path) -> Result<Self, StorageError> {
         let read = |name| {
             let path = dir.join(name);
-            let bytes = read_if_present(&path).map_err(StorageError::io("read", &path));
+            let bytes = read_verifiable(&path).map_err(StorageError::io("read", &path));
             bytes.map(Option::unwrap_or_default)
         };
         let text = read(EPOCH_CHECKPOINT_FILE)?;

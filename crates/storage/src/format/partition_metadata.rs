@@ -12,7 +12,8 @@ use protocol::TopicId;
 
 use crate::error::StorageError;
 use crate::fs::disk;
-use crate::fs::durable_file::{read_if_present, write_atomically};
+use crate::fs::durable_file::write_atomically;
+use crate::fs::read::read_verifiable;
 
 /// The file's name within a partition's directory.
 pub const FILE_NAME: &str = "partition.metadata";
@@ -74,7 +75,7 @@ fn text(topic_id: TopicId) -> String {
 /// Reads the topic id of a partition's directory; `None` when there is no such file.
 pub fn load(dir: &Path) -> Result<Option<TopicId>, PartitionMetadataError> {
     let path = dir.join(FILE_NAME);
-    match read_if_present(&path) {
+    match read_verifiable(&path) {
         Ok(None) => Ok(None),
         Ok(Some(bytes)) => match parse(&bytes) {
             Some(topic_id) => Ok(Some(topic_id)),

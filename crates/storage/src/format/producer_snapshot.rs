@@ -10,13 +10,13 @@
 //! five, oldest first: a batch repeated across a restart is then still recognised. Kafka's tools
 //! print them all, and a reader that keeps one per producer ends with the last, as Kafka means it.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use bytes::Buf;
 use protocol::checksum::crc32c;
 use protocol::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId};
 
-use crate::fs::disk;
+use crate::fs::{disk, read::read_verifiable};
 use crate::producers::{ProducerBatch, ProducerEntry, ProducerState};
 use crate::{error::StorageError, format::FileKind};
 
@@ -231,7 +231,10 @@ pub(crate) fn load_latest_snapshot(
             continue;
         }
         let path = FileKind::ProducerSnapshot.path(dir, offset);
-        match ProducerState::from_snapshot(&fs::read(&path).map_err(StorageError::io("read", &path))?) {
+        let Some(bytes) = read_verifiable(&path).map_err(StorageError::io("read", &path))? else {
+            continue;
+        };
+        match ProducerState::from_snapshot(&bytes) {
             Ok(state) => return Ok(Some((offset, state))),
             Err(error) => {
                 tracing::warn!(path = %path.display(), %error, "removing a damaged producer state snapshot");

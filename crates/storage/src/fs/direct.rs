@@ -9,23 +9,31 @@ use std::{
 
 use rustix::fs::OFlags;
 
-use super::disk;
+use super::{pending_writes, read};
 use crate::error::StorageError;
 
 /// The alignment of a direct read's position, length and memory.
-const BLOCK: usize = 4096;
+pub(super) const BLOCK: usize = 4096;
 
 /// Opens a file for direct reads, or for ordinary ones if the file system does not support those.
 pub(crate) fn open(path: &Path) -> Result<File, StorageError> {
+    open_file(path).map_err(StorageError::io("open", path))
+}
+
+pub(super) fn open_file(path: &Path) -> io::Result<File> {
     let flags = OFlags::DIRECT.bits() as i32;
+    let is_supported = |file: &File| {
+        let probe = pending_writes::track(|| read_aligned(file, &mut [0], 0));
+        probe.err().is_none_or(|error| read::is_unreadable(&error))
+    };
     match OpenOptions::new().read(true).custom_flags(flags).open(path) {
-        Ok(file) if read_aligned(&file, &mut [0], 0).is_ok() => Ok(file),
-        _ => disk::open(path),
+        Ok(file) if is_supported(&file) => Ok(file),
+        _ => File::open(path),
     }
 }
 
 /// Fills `buffer` from any position of a file, which may come from [`open`].
-pub(crate) fn read_exact_at(file: &File, buffer: &mut [u8], position: u64) -> io::Result<()> {
+pub(super) fn read_exact_at(file: &File, buffer: &mut [u8], position: u64) -> io::Result<()> {
     match file.read_exact_at(buffer, position) {
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => read_aligned(file, buffer, position),
         read => read,

@@ -13,7 +13,7 @@ use std::{
 
 use super::pending_writes::track;
 use crate::error::StorageError;
-use crate::fs::durable_file;
+use crate::fs::{durable_file, read};
 
 /// Slices that one `pwritev` takes (Linux' IOV_MAX).
 const SLICES_MAX: usize = 1024;
@@ -93,7 +93,7 @@ pub(crate) fn overwrite(file: &File, path: &Path, bytes: &[u8], position: u64) -
 
 /// Rewrites the bytes in `range` unchanged, so that their pages become dirty and the next sync writes them. Otherwise a
 /// sync skips pages whose write-back failed earlier, because Linux marks them clean. A crash during the rewrite is
-/// harmless.
+/// harmless. Unreadable blocks are left as they are, because they are not in the page cache.
 pub(crate) fn write_again(file: &File, path: &Path, range: Range<u64>) -> Result<(), StorageError> {
     #[cfg(test)]
     let range = faults::note_range(range);
@@ -102,11 +102,13 @@ pub(crate) fn write_again(file: &File, path: &Path, range: Range<u64>) -> Result
     let mut at = range.start;
     while at < range.end {
         chunk.truncate((range.end - at) as usize);
-        file.read_exact_at(&mut chunk, at)
-            .map_err(StorageError::io("read", path))?;
-        file.write_all_at(&chunk, at)
+        let len = read::prefix(file, &mut chunk, at).map_err(StorageError::io("read", path))?;
+        file.write_all_at(&chunk[..len], at)
             .map_err(StorageError::io("rewrite", path))?;
-        at += chunk.len() as u64;
+        at += len as u64;
+        if len < chunk.len() {
+            at = read::block_end(at);
+        }
     }
     Ok(())
 }
@@ -214,7 +216,7 @@ pub(crate) fn write_again_if_present(path: &Path) -> Result<(), StorageError> {
 /// Replaces a small file, if it exists, with a copy of itself, so that the next sync writes all of it. Until then a
 /// power loss may lose both the original and the copy, so use it only for files that can be rebuilt.
 pub(crate) fn copy_again(path: &Path) -> Result<(), StorageError> {
-    match durable_file::read_if_present(path).map_err(StorageError::io("read", path))? {
+    match read::read_verifiable(path).map_err(StorageError::io("read", path))? {
         Some(bytes) => replace(path, &bytes),
         None => Ok(()),
     }

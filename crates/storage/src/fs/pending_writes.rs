@@ -1,4 +1,4 @@
-//! Tracks the writes and syncs that this process is waiting for, so that a stalled disk can be reported while it is stalled.
+//! Tracks the reads, writes and syncs that this process is waiting for, so that a stalled disk can be reported while it is stalled.
 
 use std::time::{Duration, Instant};
 
@@ -47,13 +47,13 @@ impl Drop for PendingWrite<'_> {
     }
 }
 
-/// Runs `write`, a write or sync that blocks while the disk or its file system does not respond.
+/// Runs an operation that blocks while the disk or its file system does not respond.
 pub(crate) fn track<T>(write: impl FnOnce() -> T) -> T {
     let _pending = PendingWrite::begin();
     write()
 }
 
-/// How long this process's oldest unfinished write or sync has taken so far. Zero if there is none. Not blocking.
+/// How long this process's oldest unfinished read, write or sync has taken so far. Zero if there is none. Not blocking.
 pub fn longest_pending_write() -> Duration {
     process_state::current()
         .pending_writes

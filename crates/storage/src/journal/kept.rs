@@ -109,7 +109,7 @@ impl Findings {
         let (mut files, mut has_unknown_token) = (file::list(log_dir)?, false);
         files.retain(|id| id.journal() == journal);
         for &id in &files {
-            let bytes = file::read(&log_dir.join(id.file_name()))?;
+            let bytes = file::read(&log_dir.join(id.file_name()))?.bytes;
             for entry in format::groups(id, &bytes).flat_map(|group| group.entries) {
                 let (end, token) = (entry.header.end, entry.header.token);
                 has_unknown_token |= !logs.contains_key(&token);

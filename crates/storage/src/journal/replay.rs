@@ -28,7 +28,7 @@ use super::sequence::SequenceFile;
 use super::unsynced_marker::{self, TokenStates};
 use super::{file, kept, owner};
 use crate::error::StorageError;
-use crate::fs::{disk, syncfs};
+use crate::fs::{disk, read::FileContents, syncfs};
 use crate::log::{loss, raise_recovery_point};
 use crate::manager::in_parallel;
 
@@ -66,6 +66,8 @@ struct JournalContents {
     entries: BTreeMap<JournalToken, Vec<JournalEntryWithPosition>>,
     /// The number of groups that are missing before the last one.
     missing_groups: u64,
+    /// Whether a block is unreadable. It may hide the last groups, which would then pass for torn or unwritten.
+    has_unreadable: bool,
 }
 
 /// A log with a token.
@@ -195,6 +197,8 @@ impl JournalSurvey {
                 &members,
                 inputs.deleted_logs,
             );
+        } else if contents.has_unreadable {
+            contents.missing_groups = contents.missing_groups.max(1);
         }
         Ok(Self {
             id,
@@ -383,7 +387,8 @@ pub(super) fn lacks_groups(
     files: &[JournalFileId],
 ) -> Result<bool, StorageError> {
     let paths: Vec<_> = files.iter().map(|file| dir.join(file.file_name())).collect();
-    Ok(scan(files, &paths, SequenceFile::new(dir, journal).read())?.missing_groups > 0)
+    let contents = scan(files, &paths, SequenceFile::new(dir, journal).read())?;
+    Ok(contents.missing_groups > 0 || contents.has_unreadable)
 }
 
 fn memberships(log: &Path) -> Result<Vec<Member>, StorageError> {
@@ -446,7 +451,8 @@ fn scan(
     let (mut sequences, mut replay_from) = (Vec::new(), 1);
     let mut last_begun = last_synced.map_or(0, |synced| synced.saturating_add(1));
     for (index, (&id, path)) in ids.iter().zip(paths).enumerate() {
-        let bytes = file::read(path)?;
+        let FileContents { bytes, is_complete } = file::read(path)?;
+        contents.has_unreadable |= !is_complete;
         last_begun = format::last_begun(id, &bytes).unwrap_or(0).max(last_begun);
         for group in format::groups(id, &bytes) {
             replay_from = group.header.replay_from.max(replay_from);

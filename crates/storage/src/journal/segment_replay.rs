@@ -14,14 +14,14 @@ use protocol::batch::BatchHeader;
 use super::replay::JournalEntryWithPosition;
 use crate::error::StorageError;
 use crate::format::FileKind;
-use crate::fs::disk;
+use crate::fs::{disk, read};
 use crate::scan::BatchScanner;
 
 /// The size from which adjacent entries are no longer merged into one write.
 const WRITE_BYTES: usize = 1 << 20;
 
-/// Writes `entries`, which all belong to one segment of `log`. Returns `false` if some of them do not fit it. The segment
-/// may lack `max_hole` bytes before an entry.
+/// Writes `entries`, which all belong to one segment of `log`. Returns `false` if some of them do not fit it, or meet an
+/// unreadable block. The segment may lack `max_hole` bytes before an entry.
 pub(super) fn replay_segment(
     journal: &[(File, PathBuf)],
     log: &Path,
@@ -68,13 +68,15 @@ impl ReplayedSegment {
                 let (file, file_path) = &journal[entry.file as usize];
                 let start = bytes.len();
                 bytes.resize(start + entry.len as usize, 0);
-                file.read_exact_at(&mut bytes[start..], entry.at.into())
-                    .map_err(StorageError::io("read", file_path))?;
+                let read = read::with_filler(file, &mut bytes[start..], entry.at.into());
+                if !read.map_err(StorageError::io("read", file_path))? {
+                    read::check_disk(file_path).map_err(StorageError::io("read", file_path))?;
+                    return Ok(false);
+                }
                 if bytes.len() >= WRITE_BYTES || index + 1 == run.len() {
-                    if !self.fits(boundary, position, &bytes)? {
+                    if !self.fits(boundary, position, &bytes)? || !self.overwrite(position, &bytes)? {
                         return Ok(false);
                     }
-                    disk::overwrite(&self.file, &self.path, &bytes, position)?;
                     position += bytes.len() as u64;
                     boundary = position;
                     bytes.clear();
@@ -82,6 +84,20 @@ impl ReplayedSegment {
             }
         }
         Ok(true)
+    }
+
+    /// Returns `false` if the write fails because it covers a part of an unreadable block.
+    fn overwrite(&self, position: u64, batches: &[u8]) -> Result<bool, StorageError> {
+        let meets_unreadable = || {
+            let end = self.file.metadata()?.len().min(position + batches.len() as u64);
+            read::check_disk(&self.path)?;
+            read::is_readable(&self.file, position.min(end).saturating_sub(1)..end)
+                .map(|is_readable| !is_readable)
+        };
+        match disk::overwrite(&self.file, &self.path, batches, position) {
+            Err(error) if error.is_unreadable() && meets_unreadable().unwrap_or(false) => Ok(false),
+            written => written.map(|()| true),
+        }
     }
 
     fn fits(&self, boundary: u64, position: u64, batches: &[u8]) -> Result<bool, StorageError> {

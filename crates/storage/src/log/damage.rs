@@ -4,6 +4,7 @@ mod at_open;
 mod files;
 #[cfg(test)]
 pub(super) mod tests;
+mod unreadable;
 
 use std::{io, ops::Range, sync::Arc};
 
@@ -12,7 +13,7 @@ use protocol::Offset;
 
 use super::{Log, ReadRequest};
 use crate::damaged_ranges::{DamageEntry, DamagedRange};
-use crate::error::StorageError;
+use crate::error::{CorruptionKind, StorageError};
 use crate::format::{FileKind, epochs::EpochCache};
 use crate::fs::direct;
 use crate::segment::Segment;
@@ -105,6 +106,9 @@ impl Log {
         let found = scanner
             .all_damage(segment.compacted_layout())
             .map_err(|error| segment.read_error(error))?;
+        let has_unreadable = found
+            .iter()
+            .any(|damage| damage.cause == CorruptionKind::Unreadable);
         let mut found: Vec<_> = found.into_iter().map(DamageEntry::from).collect();
         for entry in &mut found {
             // The indexes of missing segments are gone too.
@@ -152,6 +156,9 @@ impl Log {
         }
         self.files.damage.replace(&dir, &(base..end), found);
         self.forget_verified(&segment);
+        if has_unreadable {
+            self.seal_unreadable(structure, &segment)?;
+        }
         Ok(())
     }
 

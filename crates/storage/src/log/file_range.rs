@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 
 use super::{Log, page_cache::read_if_cached};
-use crate::{scan::BatchScanner, segment::Segment};
+use crate::{fs::read::is_unreadable, scan::BatchScanner, segment::Segment};
 
 /// The number of bytes whose checksums are verified at once when a zero-copy send misses the page cache, rounded up to
 /// whole batches.
@@ -81,9 +81,11 @@ impl FileRange {
             return Ok(None);
         };
         self.check_generation()?;
-        match rustix::fs::sendfile(socket, &file, Some(&mut self.bytes.start), len)? {
-            0 if len > 0 => Err(io::ErrorKind::UnexpectedEof.into()),
-            sent => Ok(Some(sent)),
+        match rustix::fs::sendfile(socket, &file, Some(&mut self.bytes.start), len).map_err(io::Error::from) {
+            Ok(0) if len > 0 => Err(io::ErrorKind::UnexpectedEof.into()),
+            // A page between the two ends was evicted. After `read`, the next fetch locates the damage.
+            Err(error) if is_unreadable(&error) => Ok(None),
+            sent => sent.map(Some),
         }
     }
 

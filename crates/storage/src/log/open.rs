@@ -46,8 +46,8 @@ pub struct OpenOptions {
 
 impl Log {
     /// Opens the log in `dir`, creating the directory if necessary. After an unclean shutdown the tail is scanned,
-    /// truncated if it is torn, and synced. Other damage becomes [`Log::damaged_ranges`], or in a standalone log
-    /// returns [`StorageError::Corrupt`].
+    /// truncated if it is torn, and synced. Other damage becomes [`Log::damaged_ranges`]. An unreadable end, and damage above a
+    /// standalone log's recovery point, return [`StorageError::Corrupt`].
     pub fn open(
         dir: &Path,
         config: LogConfig,
@@ -129,13 +129,26 @@ impl Log {
         if sync_failure.is_some() {
             SyncFailure::forget(dir)?;
         }
-        if !log.is_alone {
+        if log.is_alone {
+            for range in log.files.damage.unreadable() {
+                log.rescan(range.start)?;
+            }
+            log.forget_removed_damage();
+        } else {
             let is_from_kafka =
                 recovered.may_be_imported && dir.with_file_name(IMPORTED_EPOCHS_FILE).exists();
             log.load_placement();
             log.check_segments(&plan.orphans, recovered.has_lost_ranges, is_from_kafka)?;
         }
         Ok((log, opened.report))
+    }
+
+    /// Durably stores the recovery point beside the segments, so that the next open takes no damage below it for a torn write.
+    pub fn store_recovery_point(&self) -> Result<(), StorageError> {
+        let _structure = self.structure.lock();
+        self.check_open()?;
+        self.own_checkpoint
+            .notify(&self.files.dir(), self.bounds(), self.bounds())
     }
 
     /// Closes the log to all changes. A clean close flushes everything and writes the indexes and a producer snapshot,

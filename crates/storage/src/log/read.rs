@@ -13,6 +13,7 @@ use super::{
 use crate::{
     error::{CorruptionKind, StorageError},
     format::FileKind,
+    fs::read,
     scan::BatchScanner,
     segment::{Segment, SegmentId},
 };
@@ -236,15 +237,7 @@ impl Log {
             let limit = position + (size - position).min(wanted.max(INDEX_SLACK) as u64);
             let useful = segment.read_end(position, limit, size, upper) - position;
             let len = useful.max(needed).min(limit - position) as usize;
-            let buffer = pread(&file, position, len).map_err(|source| segment.read_error(source))?;
-            if buffer.len() < len {
-                // The file is shorter than what was written. The caller rules out a truncation.
-                let error = BatchError::Truncated {
-                    needed: len,
-                    available: buffer.len(),
-                };
-                return Err(segment.corrupt(position, error));
-            }
+            let buffer = read_bytes(segment, &file, position, len)?;
             let selection = BatchSelectionLimits {
                 request,
                 upper,
@@ -283,6 +276,9 @@ impl Log {
                     });
                 }
                 BatchSelection::Nothing => return Ok(ReadOutcome::empty(request.from)),
+                BatchSelection::Further { skip, .. } if buffer.len() < len => {
+                    return Err(segment.corrupt(position + skip as u64, CorruptionKind::Unreadable));
+                }
                 BatchSelection::Further {
                     skip,
                     needed: cut_off,
@@ -333,6 +329,24 @@ impl Log {
             }
             _ => Ok(()),
         }
+    }
+}
+
+/// Reads `len` bytes at `position` of a segment's `file`, fewer only before an unreadable block.
+fn read_bytes(segment: &Segment, file: &File, position: u64, len: usize) -> Result<Vec<u8>, StorageError> {
+    match read::attempt(file, position..position + len as u64, || {
+        pread(file, position, len)
+    }) {
+        Ok(buffer) if buffer.len() < len => {
+            // The file is shorter than what was written. The caller rules out a truncation.
+            let error = BatchError::Truncated {
+                needed: len,
+                available: buffer.len(),
+            };
+            Err(segment.corrupt(position, error))
+        }
+        Err(error) if read::is_unreadable(&error) => segment.readable_prefix(position, len),
+        read => read.map_err(|error| segment.read_error(error)),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Verifies a log's files in steps. Damaged batches become damaged ranges, and wrong derived files are rebuilt.
 
-use std::ops::Range;
+use std::{ops::Range, time::Instant};
 
 use protocol::Offset;
 
@@ -29,6 +29,8 @@ pub struct ScrubProgress {
 pub(super) struct ScrubState {
     cursor: Option<Box<ScrubCursor>>,
     pub(super) unexplained_gaps: Vec<Range<Offset>>,
+    /// The earliest time at which unreadable ranges are read again.
+    pub(super) next_reread: Option<Instant>,
 }
 
 /// Where a step ended inside a segment, so that the next one need not load the indexes again.
@@ -70,7 +72,7 @@ impl Log {
     fn scrub_segment(&self, from: Offset, max_bytes: u64) -> Result<ScrubProgress, StorageError> {
         let from = from.max(self.log_start_offset());
         if Self::is_replaced(&self.segment_at(from).0)? {
-            self.inspect_if_open(from)?;
+            self.rescan(from)?;
         }
         let rewrites = self.rewrite_count();
         let (segment, end) = self.segment_at(from);
@@ -127,7 +129,7 @@ impl Log {
         let (next, position) = (scanner.next_offset(), scanner.position());
         if is_surprising || (next == end && !layout.damage((segment.base(), end), segment.size()).is_empty())
         {
-            self.inspect_if_open(from)?;
+            self.rescan(from)?;
         }
         if next < end {
             let at = (segment.id(), rewrites, next);
@@ -153,7 +155,8 @@ impl Log {
         })
     }
 
-    fn inspect_if_open(&self, offset: Offset) -> Result<(), StorageError> {
+    /// Scans the segment that holds `offset`, and replaces its damaged ranges with those that it has now. Blocking.
+    pub fn rescan(&self, offset: Offset) -> Result<(), StorageError> {
         let structure = self.structure.lock();
         self.check_open()?;
         self.inspect(&structure, offset)

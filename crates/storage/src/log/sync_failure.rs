@@ -12,7 +12,7 @@ use super::open::OpenOptions;
 use crate::error::StorageError;
 use crate::format::SYNC_FAILURE_FILE;
 use crate::fs::disk;
-use crate::fs::durable_file::read_if_present;
+use crate::fs::read::read_verifiable;
 
 /// The marker file that a failed fsync leaves in a log's directory. It holds the offset from which data may not be on
 /// disk.
@@ -32,7 +32,7 @@ impl SyncFailure {
     /// Loads the marker from `dir`. A malformed marker means that nothing is known to be synced.
     pub(super) fn load(dir: &Path) -> Result<Option<Self>, StorageError> {
         let path = dir.join(SYNC_FAILURE_FILE);
-        let text = read_if_present(&path).map_err(StorageError::io("read", &path))?;
+        let text = read_verifiable(&path).map_err(StorageError::io("read", &path))?;
         Ok(text.map(|text| {
             let text = String::from_utf8_lossy(&text);
             let offset = text.strip_suffix('\n').and_then(|offset| offset.parse().ok());

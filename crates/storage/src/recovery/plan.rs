@@ -1,6 +1,6 @@
 //! The decisions of recovery, as pure functions of what the survey has found.
 
-use protocol::{Offset, batch::BatchError};
+use protocol::Offset;
 
 use crate::OpenOptions;
 use crate::error::CorruptionKind;
@@ -107,6 +107,8 @@ pub(super) struct Tail {
     pub(super) is_incomplete: bool,
     /// Whether their first batch has a sector of zeroes.
     pub(super) lacks_a_sector: bool,
+    /// Whether the disk cannot read some of them. They may be intact, and cannot be copied.
+    pub(super) is_unreadable: bool,
     pub(super) later_segments: usize,
     /// The size of the later segments.
     pub(super) later_bytes: u64,
@@ -118,7 +120,7 @@ pub(super) enum TailVerdict {
     Torn,
     /// It may have been acknowledged. The replica reports a loss, keeps the bytes in another file, and truncates them.
     Lost,
-    /// No crash explains it, and a truncation would remove other records, or a standalone log's only evidence of the loss.
+    /// No crash explains it, and a truncation would remove other records, unreadable bytes, or a standalone log's only evidence of the loss.
     /// The log does not open.
     Corrupt,
 }
@@ -140,13 +142,13 @@ impl LastRun {
             // A snapshot may cover these batches. Otherwise the read that needs them fails.
             match damage.cause {
                 CorruptionKind::Missing { .. } => is_synced || recovery_point.is_none(),
-                CorruptionKind::Batch(BatchError::Crc { .. }) => is_synced,
-                _ => false,
+                _ => is_synced || damage.is_stored || damage.start < self.options.log_start_offset,
             }
         } else {
             is_synced
                 || damage.is_stored
                 || damage.is_one_written_batch
+                || (*damage.cause == CorruptionKind::Unreadable && damage.are_epochs_known)
                 || (recovery_point.is_none() && damage.is_sealed)
         };
         if is_range {
@@ -170,6 +172,7 @@ impl LastRun {
         let has_hole = !has_page_cache && tail.lacks_a_sector;
         let is_in_last_segment = tail.later_segments + usize::from(tail.has_invalid_bytes) <= 1;
         let may_truncate = match recovery_point {
+            _ if tail.is_unreadable => false,
             // No batch follows, and the controller learns of the loss.
             _ if !is_alone && tail.later_segments == 0 => true,
             Some(_) if is_synced => false,
@@ -248,6 +251,13 @@ mod tests {
                 [Lost, Torn, Torn],
             ),
             (invalid, [Lost, Lost, Corrupt]),
+            (
+                Tail {
+                    is_unreadable: true,
+                    ..incomplete
+                },
+                [Corrupt; 3],
+            ),
             (
                 Tail {
                     start: Offset(9),

@@ -212,7 +212,10 @@ impl LogRecovery {
             .or(next_base);
         let stored_end = stored.as_ref().map(|stored| stored.offsets.end);
         let mut other_ends = stored_end.into_iter().chain(self.last_run.options.recovery_point);
-        let end = found_end.or_else(|| other_ends.find(|&end| is_one_batch(&span, &(start..end))));
+        let mut end = found_end.or_else(|| other_ends.find(|&end| is_one_batch(&span, &(start..end))));
+        if end.is_none() && damage.cause == CorruptionKind::Unreadable {
+            end = survey::end_at_clean_close(&self.files, self.last_run.options)?;
+        }
         let Some(end) = end.filter(|&end| end > start) else {
             return Ok(None);
         };
@@ -345,7 +348,10 @@ impl LogRecovery {
                 &mut walk,
             )?;
         }
-        if !self.last_run.options.is_alone && !walk.ranges.is_empty() {
+        // A standalone log has a gap where a snapshot has replaced its batches.
+        walk.ranges
+            .retain(|range| !(self.last_run.options.is_alone && range.bytes.is_empty()));
+        if !walk.ranges.is_empty() {
             walk.ranges.iter_mut().for_each(DamageEntry::mark_unapplied);
             let ranges = std::mem::take(&mut walk.ranges);
             self.files
@@ -370,6 +376,8 @@ impl LogRecovery {
             has_invalid_bytes: valid < segment.size(),
             is_incomplete: false,
             lacks_a_sector: survey::lacks_a_sector(&segment, valid)?,
+            is_unreadable: damage == CorruptionKind::Unreadable
+                || !segment.is_readable(valid..segment.size())?,
             later_segments: segments.len() - at - 1,
             later_bytes: segments[at + 1..].iter().map(|segment| segment.size()).sum(),
         };

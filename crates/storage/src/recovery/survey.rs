@@ -10,7 +10,8 @@ use protocol::{
 use super::scan::ActiveSegmentState;
 use crate::error::{CorruptionKind, StorageError};
 use crate::format::{FileKind, MAX_RELATIVE, epochs::EpochCache, log_summary::StoredEpochs};
-use crate::fs::disk;
+use crate::fs::{disk, read};
+use crate::log::OpenOptions;
 use crate::log_config::LogConfig;
 use crate::scan::BatchScanner;
 use crate::segment::{LOOKUP_BYTES, LogFiles, Segment};
@@ -99,6 +100,15 @@ pub(super) fn clean_tail(
     }))
 }
 
+/// The log end offset without reading a batch. A clean close leaves the recovery point and the last producer snapshot there.
+pub(super) fn end_at_clean_close(
+    files: &LogFiles,
+    options: OpenOptions,
+) -> Result<Option<Offset>, StorageError> {
+    let snapshot = FileKind::ProducerSnapshot.list(&files.dir())?.pop();
+    Ok(snapshot.filter(|_| options.clean_shutdown && snapshot == options.recovery_point))
+}
+
 /// Whether the batches from `start` to `end` have these epochs. Epochs never decrease, so only the batches at both ends
 /// of each are read.
 pub(super) fn batches_confirm_epochs(
@@ -163,10 +173,12 @@ pub(super) fn is_torn(
 ) -> Result<bool, StorageError> {
     let file = segment.file()?;
     let mut tail = vec![0; (segment.size() - valid) as usize];
-    std::os::unix::fs::FileExt::read_exact_at(&*file, &mut tail, valid)
+    let is_readable = read::with_filler(&file, &mut tail, valid)
         .map_err(StorageError::io("read", &segment.path(FileKind::Log)))?;
     let is_truncated = matches!(damage, CorruptionKind::Batch(BatchError::Truncated { .. }));
-    Ok(is_zero(&tail) || (is_truncated && !holds_a_batch(&tail, next)))
+    // The checksum does not cover the length, so a complete batch with a damaged length still matches it.
+    let is_complete = tail.len() >= HEADER_LEN && verify_crc(&tail).is_ok();
+    Ok(is_zero(&tail) || (is_truncated && is_readable && !is_complete && !holds_a_batch(&tail, next)))
 }
 
 /// Whether the invalid batch at `position` has a sector of zeroes. A power loss leaves one if the disk had stored later

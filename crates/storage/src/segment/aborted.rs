@@ -15,7 +15,7 @@ use super::{Segment, summary::SegmentSummary};
 use crate::error::StorageError;
 use crate::format::{FileKind, TransactionIndexEntry};
 use crate::fs::disk;
-use crate::fs::durable_file::read_if_present;
+use crate::fs::read::read_verifiable;
 
 /// The location of a segment's aborted transactions: in memory or in its `.txnindex` file.
 #[derive(Debug)]
@@ -84,7 +84,7 @@ impl Segment {
             return Ok(Some(entries.clone()));
         }
         let path = self.path(FileKind::TransactionIndex);
-        let bytes = read_if_present(&path).map_err(StorageError::io("read", &path))?;
+        let bytes = read_verifiable(&path).map_err(StorageError::io("read", &path))?;
         let bytes = bytes.unwrap_or_default();
         let is_confirmed = self
             .summary()?

@@ -8,7 +8,7 @@ use std::{
 
 use super::Segment;
 use crate::error::StorageError;
-use crate::format::{DAMAGED_EXTENSION, FileKind};
+use crate::format::FileKind;
 use crate::fs::disk;
 
 impl Segment {
@@ -30,7 +30,7 @@ impl Segment {
         let mut hold = self.hold.lock();
         match path.metadata().map_err(StorageError::io("stat", &path)) {
             Ok(stored) => {
-                let kept = path.with_extension(format!("{}.{DAMAGED_EXTENSION}", stored.ino()));
+                let kept = self.kept_path(stored.ino());
                 disk::rename(&path, &kept)?;
                 tracing::warn!(file = %kept.display(), "renamed a file that had replaced the open segment. To use it, stop the \
                     broker and give it the segment's name again");

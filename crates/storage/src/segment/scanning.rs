@@ -25,6 +25,7 @@ impl Segment {
         SegmentExpectations {
             gaps_below: self.files.gaps_below(),
             damaged: self.files.damage.unreadable(),
+            dir: Some(self.files.dir()),
             ..SegmentExpectations::ordered(self.base)
         }
     }

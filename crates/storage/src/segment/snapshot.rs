@@ -5,13 +5,13 @@ use protocol::Offset;
 use super::Segment;
 use crate::error::StorageError;
 use crate::format::{FileKind, producer_snapshot};
-use crate::fs::{disk, durable_file::read_if_present};
+use crate::fs::{disk, read::read_verifiable};
 use crate::producers::ProducerState;
 
 impl Segment {
     /// The producers when the segment began, unless their snapshot is missing or damaged.
     pub(crate) fn stored_producers(&self) -> Option<ProducerState> {
-        let snapshot = read_if_present(&self.path(FileKind::ProducerSnapshot)).ok()??;
+        let snapshot = read_verifiable(&self.path(FileKind::ProducerSnapshot)).ok()??;
         ProducerState::from_snapshot(&snapshot).ok()
     }
 

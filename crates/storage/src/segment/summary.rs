@@ -145,7 +145,7 @@ impl Segment {
 
     fn stored_summary(&self) -> Result<Option<SegmentSummary>, StorageError> {
         let path = self.summary_path();
-        let bytes = read_if_present(&path).map_err(StorageError::io("read", &path))?;
+        let bytes = crate::read_verifiable(&path).map_err(StorageError::io("read", &path))?;
         Ok(bytes.as_deref().and_then(SegmentSummary::from_bytes))
     }
 

@@ -11,7 +11,6 @@ use std::{
     fs::File,
     io::IoSlice,
     ops::Range,
-    os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -26,7 +25,7 @@ use super::Segment;
 use crate::error::StorageError;
 use crate::format::{DAMAGED_EXTENSION, FileKind};
 use crate::fs::paced_file::SYNC_STEP;
-use crate::fs::{disk, durable_file::temp_path};
+use crate::fs::{disk, durable_file::temp_path, read};
 use crate::log::page_cache;
 
 /// The byte position below which a segment's pages may have been passed to a socket with `sendfile`, behind a lock.
@@ -108,7 +107,8 @@ impl Segment {
         Ok(copy)
     }
 
-    /// Copies `bytes` of the segment's file `from` to the position `at` of another file, and syncs them.
+    /// Copies `bytes` of the segment's file `from` to the position `at` of another file, and syncs them. Unreadable blocks
+    /// become invalid bytes, and the segment's file is then [kept](Self::keep_file).
     pub(crate) fn copy_bytes(
         &self,
         from: &File,
@@ -119,8 +119,9 @@ impl Segment {
         let mut buffer = vec![0; SYNC_STEP];
         for position in bytes.clone().step_by(SYNC_STEP) {
             let chunk = &mut buffer[..(bytes.end - position).min(SYNC_STEP as u64) as usize];
-            from.read_exact_at(chunk, position)
-                .map_err(|error| self.read_error(error))?;
+            if !read::with_filler(from, chunk, position).map_err(|error| self.read_error(error))? {
+                self.keep_file()?;
+            }
             disk::write_at(to, path, &mut [IoSlice::new(chunk)], at + position - bytes.start)?;
             // In steps, so that other logs' flushes do not queue behind a whole segment.
             disk::sync_data(to, path)?;

@@ -10,7 +10,7 @@ use protocol::{
     batch::{BatchHeader, HEADER_LEN, LENGTH_OVERHEAD, MAGIC, verify_crc},
 };
 
-use crate::fs::direct::read_exact_at;
+use crate::fs::read;
 use crate::scan::{BatchScanner, ScanError};
 
 /// The read size of a search.
@@ -81,7 +81,7 @@ pub(super) fn next_batch(
     let mut chunk = vec![0; CHUNK as usize];
     while at + HEADER_LEN as u64 <= bytes.end {
         chunk.truncate(CHUNK.min(bytes.end - at) as usize);
-        read_exact_at(file, &mut chunk, at)?;
+        read::with_filler(file, &mut chunk, at)?;
         for candidate in chunk.windows(HEADER_LEN) {
             budget.0 += VERIFIED_PER_BYTE;
             if candidate[MAGIC_AT] as i8 == MAGIC
@@ -102,7 +102,7 @@ fn is_between_holes(file: &File, searched: Range<u64>, batch: Range<u64>) -> io:
     let len = HEADER_LEN as u64;
     let is_hole = |at| {
         let mut bytes = [0; HEADER_LEN];
-        read_exact_at(file, &mut bytes, at).map(|()| bytes == [0; HEADER_LEN])
+        read::with_filler(file, &mut bytes, at).map(|_| bytes == [0; HEADER_LEN])
     };
     let has_room = searched.start + len <= batch.start && batch.end + len <= searched.end;
     Ok(has_room && is_hole(searched.start)? && is_hole(batch.start - len)? && is_hole(batch.end)?)
@@ -112,7 +112,7 @@ fn is_between_holes(file: &File, searched: Range<u64>, batch: Range<u64>) -> io:
 pub(crate) fn read_span(file: &File, bytes: &Range<u64>) -> io::Result<Vec<u8>> {
     let len = Some(bytes.end - bytes.start).filter(|&len| len <= SPAN_MAX);
     let mut span = vec![0; len.unwrap_or(0) as usize];
-    read_exact_at(file, &mut span, bytes.start)?;
+    read::with_filler(file, &mut span, bytes.start)?;
     Ok(span)
 }
 

@@ -55,7 +55,7 @@ impl LastAppliedMetadataOffsetFile {
     /// Reads the stored metadata position. A file that cannot be read is treated as absent. Blocking.
     pub(super) fn open(directory: &Path) -> Self {
         let path = Self::path_in(directory);
-        let bytes = storage::read_if_present(&path)
+        let bytes = storage::read_verifiable(&path)
             .inspect_err(
                 |error| warn!(file = %path.display(), %error, "failed to read the offset of the last applied metadata"),
             )

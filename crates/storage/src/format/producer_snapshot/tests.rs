@@ -77,23 +77,23 @@ fn a_newer_version_is_rejected() {
 fn a_damaged_file_is_removed_and_the_one_before_it_loaded() {
     let dir = tempfile::tempdir().expect("temp dir");
     let dir = dir.path();
-    fs::write(
+    std::fs::write(
         FileKind::ProducerSnapshot.path(dir, Offset(102)),
         state(1).snapshot_bytes(),
     )
     .expect("write");
-    fs::write(
+    std::fs::write(
         FileKind::ProducerSnapshot.path(dir, Offset(104)),
         state(2).snapshot_bytes(),
     )
     .expect("write");
-    fs::write(
+    std::fs::write(
         FileKind::ProducerSnapshot.path(dir, Offset(106)),
         state(3).snapshot_bytes(),
     )
     .expect("write");
-    fs::write(dir.join("leader-epoch-checkpoint"), "0\n0\n").expect("another file");
-    fs::write(FileKind::ProducerSnapshot.path(dir, Offset(104)), b"garbage").expect("damage");
+    std::fs::write(dir.join("leader-epoch-checkpoint"), "0\n0\n").expect("another file");
+    std::fs::write(FileKind::ProducerSnapshot.path(dir, Offset(104)), b"garbage").expect("damage");
 
     let load =
         |lower, upper| load_latest_snapshot(dir, Offset(lower), Offset(upper)).expect("readable directory");

@@ -16,7 +16,7 @@ use protocol::Offset;
 use crate::error::StorageError;
 use crate::format::CLEANER_CHECKPOINT_VOID_FILE;
 use crate::fs::disk;
-use crate::fs::durable_file::read_if_present;
+use crate::fs::read::read_verifiable;
 
 const UNKNOWN: i64 = -1;
 
@@ -34,7 +34,7 @@ impl FirstDirtyOffset {
     /// invalidate its `cleaner-offset-checkpoint` entry.
     pub(in crate::log) fn open(dir: &Path) -> Result<Self, StorageError> {
         let path = dir.join(CLEANER_CHECKPOINT_VOID_FILE);
-        let text = read_if_present(&path).map_err(StorageError::io("read", &path))?;
+        let text = read_verifiable(&path).map_err(StorageError::io("read", &path))?;
         let void = text.map(|text| {
             let offset = String::from_utf8_lossy(&text).trim().parse();
             // A malformed file invalidates every checkpoint.

@@ -2,6 +2,7 @@
 
 mod replaced_files;
 mod transactions;
+mod unreadable;
 
 use std::{collections::BTreeMap, fs, path::PathBuf};
 

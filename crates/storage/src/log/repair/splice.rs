@@ -1,6 +1,6 @@
 //! Replaces bytes of a segment file.
 
-use std::{ops::Range, path::Path};
+use std::{fs::File, ops::Range, path::Path};
 
 use crate::error::StorageError;
 use crate::format::{FileKind, TEMP_SUFFIX};
@@ -10,7 +10,7 @@ use crate::segment::Segment;
 
 impl Log {
     /// Durably replaces the bytes `old`, which nobody reads, with `new`. If no other batch has to move, the file is
-    /// written in place. Otherwise a copy replaces it.
+    /// written in place. Otherwise, or if the bytes stay unreadable, a copy replaces it.
     pub(in crate::log) fn splice(
         &self,
         structure: &StructureGuard<'_>,
@@ -19,11 +19,15 @@ impl Log {
         new: &[u8],
     ) -> Result<(), StorageError> {
         let (path, new_end) = (segment.path(FileKind::Log), old.start + new.len() as u64);
-        if new_end != old.end {
+        let is_readable = segment.is_readable(old.clone())?;
+        if new_end != old.end || !is_readable {
             self.seal(structure, segment)?;
         }
+        if !is_readable && new_end == old.end && overwrite_unreadable(segment, old.clone(), new)? {
+            return Ok(());
+        }
         let grows_at_end = new_end > old.end && old.end == segment.size();
-        if new_end == old.end || grows_at_end {
+        if is_readable && (new_end == old.end || grows_at_end) {
             let file = disk::open_for_write(&path)?;
             let written =
                 disk::overwrite(&file, &path, new, old.start).and_then(|()| disk::sync_data(&file, &path));
@@ -36,7 +40,12 @@ impl Log {
         }
         let temp = path.with_extension(format!("log{TEMP_SUFFIX}"));
         let replace = || {
-            write_copy(segment, &temp, old, new)?;
+            let from = if is_readable {
+                segment.file()?
+            } else {
+                segment.direct_file()?
+            };
+            write_copy(segment, &from, &temp, old, new)?;
             segment.pin_file()?;
             // The positions in the old index would be wrong.
             disk::remove(&segment.path(FileKind::OffsetIndex))?;
@@ -54,12 +63,30 @@ impl Log {
     }
 }
 
-fn write_copy(segment: &Segment, path: &Path, old: Range<u64>, new: &[u8]) -> Result<(), StorageError> {
-    let (from, copy) = (segment.file()?, disk::create(path)?);
-    segment.copy_bytes(&from, 0..old.start, (&copy, path), 0)?;
+/// Writes `new` over unreadable bytes, and returns whether they are readable now. Most disks replace a bad sector when it is written.
+fn overwrite_unreadable(segment: &Segment, old: Range<u64>, new: &[u8]) -> Result<bool, StorageError> {
+    let path = segment.path(FileKind::Log);
+    let file = disk::open_for_write(&path)?;
+    match disk::overwrite(&file, &path, new, old.start) {
+        Err(error) if error.is_unreadable() => return Ok(false),
+        written => written?,
+    }
+    disk::sync_data(&file, &path)?;
+    segment.is_readable(old)
+}
+
+fn write_copy(
+    segment: &Segment,
+    from: &File,
+    path: &Path,
+    old: Range<u64>,
+    new: &[u8],
+) -> Result<(), StorageError> {
+    let copy = disk::create(path)?;
+    segment.copy_bytes(from, 0..old.start, (&copy, path), 0)?;
     disk::overwrite(&copy, path, new, old.start)?;
     segment.copy_bytes(
-        &from,
+        from,
         old.end..segment.size(),
         (&copy, path),
         old.start + new.len() as u64,

@@ -119,6 +119,10 @@ fn read_segment(
             Ok(Some((header, _))) => header,
             Ok(None) => break,
             Err(ScanError::Io(error)) => return Err(error),
+            // These bytes may be intact, so the stray must not count as lacking them.
+            Err(ScanError::Damage(cause @ crate::CorruptionKind::Unreadable)) if batches.is_empty() => {
+                return Err(io::Error::other(cause));
+            }
             Err(ScanError::Damage(_)) => {
                 if let Ok(Some((header, _))) = scanner.next_header() {
                     resume = resume.min(header.next_offset());

@@ -306,6 +306,24 @@ fn a_torn_last_group_is_ignored_and_damage_before_it_is_reported() {
 }
 
 #[test]
+fn an_unreadable_last_group_is_not_taken_for_a_torn_one() {
+    let fixture = Fixture::new(2);
+    assert_eq!(fixture.write("second") + fixture.write("third"), 0);
+    fixture.manager.directories[0].forget_boot().expect("removes");
+    for name in names_in(fixture.dir.path())
+        .iter()
+        .filter(|name| name.ends_with(".journal-sequence"))
+    {
+        set_len(&fixture.dir.path().join(name), 0);
+    }
+    let (path, at) = fixture.find_in_journal("third");
+    let _sector = crate::fs::bad_sector::BadSector::at(&path, at as u64);
+    let (_dir, _manager, report) = fixture.crash();
+    assert_eq!((report.damaged.len(), report.failed.len()), (2, 0));
+    assert!(path.exists(), "the journal is kept");
+}
+
+#[test]
 fn missing_journal_files_are_reported_as_a_loss_once() {
     let remove_all: fn(&Fixture) = |fixture| {
         for name in names_in(fixture.dir.path())
