@@ -143,7 +143,7 @@ async fn a_minority_commits_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_behind_the_log_start_gets_a_snapshot() {
+async fn a_follower_behind_the_log_start_gets_a_snapshot_even_if_it_was_damaged() {
     let settings = RaftSettings {
         snapshot_every: 20,
         keep_entries: 2,
@@ -167,6 +167,17 @@ async fn a_follower_behind_the_log_start_gets_a_snapshot() {
         }
     }
     assert!(last < BrokerId(199), "the log was never purged");
+    for entry in fs::read_dir(quorum.seats[active].dir.path().join("__cluster_metadata-0")).unwrap() {
+        let path = entry.unwrap().path();
+        if path
+            .extension()
+            .is_some_and(|extension| extension == "checkpoint")
+        {
+            let mut bytes = fs::read(&path).unwrap();
+            bytes[100] ^= 1;
+            fs::write(path, bytes).unwrap();
+        }
+    }
     quorum.start_seat(late).await;
     let caught_up = quorum
         .image(late, |image| image.brokers.contains_key(&last))

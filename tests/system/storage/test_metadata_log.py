@@ -16,9 +16,15 @@ def test_a_flipped_bit_is_kept_and_the_advised_recovery_loses_nothing(name):
         cluster.stop(CONTROLLER)
         directory = cluster.home(CONTROLLER) / "__cluster_metadata-0"
         damaged = bytearray((directory / name).read_bytes())
-        # This is in the first batch. A later one may end in a sector of zeroes, which looks like a torn write.
         damaged[70] ^= 1
         (directory / name).write_bytes(damaged)
+        if name == "quorum-state":
+            # The backup replaces it, unless that is damaged too.
+            cluster.resume()
+            cluster.create("other", [1])
+            cluster.stop(CONTROLLER)
+            for copy in (name, "backup-quorum-state"):
+                (directory / copy).write_bytes(damaged)
 
         # A supervisor starts a failed process again.
         for _ in range(2):

@@ -1,10 +1,50 @@
-//! Distinguishes temporary resource exhaustion (file descriptors, disk space) from a disk failure.
+//! Distinguishes temporary resource exhaustion (file descriptors, disk space) from a disk failure, and waits for its end.
 
 use std::error::Error;
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use rustix::io::Errno;
 use storage::{AppendError, StorageError};
+
+/// The shortest delay before a write is repeated.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// The minimum interval between warnings that file descriptors or disk space are exhausted.
+const WARN_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Repeats a controller's writes while file descriptors or disk space are exhausted, because Raft stops at any error.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ExhaustionRetry {
+    is_stopped: Arc<AtomicBool>,
+}
+
+impl ExhaustionRetry {
+    /// Runs `write`, which must be safe to repeat, until it has another outcome than exhaustion. Blocking.
+    pub(super) fn run<T>(&self, mut write: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        let mut next_log_at = Instant::now();
+        loop {
+            let began = Instant::now();
+            match write() {
+                Err(error) if is_exhaustion(&error) && !self.is_stopped.load(Ordering::Relaxed) => {
+                    if next_log_at <= began {
+                        next_log_at = began + WARN_INTERVAL;
+                        tracing::error!(%error, "the metadata log cannot be written: out of file descriptors or disk space; retrying");
+                    }
+                    // A large snapshot must not occupy the remaining space all the time.
+                    std::thread::sleep(RETRY_INTERVAL.max(began.elapsed()));
+                }
+                written => return written,
+            }
+        }
+    }
+
+    /// Ends the retries of all clones, because the process is shutting down.
+    pub(super) fn stop(&self) {
+        self.is_stopped.store(true, Ordering::Relaxed);
+    }
+}
 
 /// Whether the error means that file descriptors or disk space have run out, in which case the operation may be
 /// retried.
@@ -46,5 +86,19 @@ mod tests {
         assert!(!is_exhaustion(&io::Error::other(AppendError::from(sorted(
             Errno::IO
         )))));
+    }
+
+    #[test]
+    fn a_snapshot_waits_for_space_until_the_shutdown() {
+        let (retry, mut attempts) = (ExhaustionRetry::default(), 0);
+        let written: io::Result<()> = retry.run(|| {
+            attempts += 1;
+            if attempts == 2 {
+                retry.stop();
+            }
+            let (path, source) = ("snapshot".into(), Errno::NOSPC.into());
+            Err(crate::raft::snapshot::SnapshotFileError::Io { path, source }.into())
+        });
+        assert_eq!((written.is_err(), attempts), (true, 2));
     }
 }

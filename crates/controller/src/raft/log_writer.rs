@@ -8,7 +8,6 @@
 use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 use std::{io, thread};
@@ -20,17 +19,13 @@ use protocol::batch::BatchHeader;
 use storage::Log;
 use tokio::sync::oneshot;
 
-use super::exhaustion::is_exhaustion;
+use super::exhaustion::{ExhaustionRetry, is_exhaustion};
 use super::quorum_state::{QuorumState, QuorumStateFile, StoredVoterDirectoryId};
 use super::types::{LogId, TypeConfig, Vote};
 use crate::metric;
 
 /// The minimum interval between writes of the last known committed log id to the quorum state file.
 const COMMITTED_HINT_INTERVAL: Duration = Duration::from_secs(1);
-/// The retry delay while file descriptors or disk space are exhausted.
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// The minimum interval between warnings that file descriptors or disk space are exhausted.
-const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The channel on which the writer thread reports a job's result to the caller that waits for it.
 pub(crate) type CompletionSender = oneshot::Sender<io::Result<()>>;
@@ -66,44 +61,44 @@ pub(crate) enum LogWriterJob {
 #[derive(Clone, Debug)]
 pub(crate) struct LogWriter {
     queue: Sender<LogWriterJob>,
-    ending: Arc<AtomicBool>,
+    retry: ExhaustionRetry,
 }
 
 impl LogWriter {
     /// Starts the writer thread, which holds the log's `lock` file until it ends. `durable` is called with the Raft
     /// index up to which appends are on disk.
-    pub(crate) fn start(
+    pub(super) fn start(
         log: Arc<Log>,
         directory: PathBuf,
         lock: File,
         state: QuorumState,
+        retry: ExhaustionRetry,
         durable: impl Fn(u64) + Send + 'static,
     ) -> io::Result<Self> {
         let (queue, jobs) = channel();
-        let ending = Arc::new(AtomicBool::new(false));
         let writer = LogWriterThread {
             log,
             _probe: storage::DiskProbe::register(&directory, QuorumStateFile::NAMES),
             file: QuorumStateFile::open(&directory, &state).map_err(io::Error::other)?,
             directory,
             lock: Some(lock),
-            ending: Arc::clone(&ending),
-            next_log_at: Instant::now(),
+            retry: retry.clone(),
             state,
             hint_written: Instant::now(),
             hint_is_due: false,
+            has_new_entries: true,
             failed: None,
             durable,
         };
         thread::Builder::new()
             .name("ottla-raft-log".to_owned())
             .spawn(move || writer.run(&jobs))?;
-        Ok(Self { queue, ending })
+        Ok(Self { queue, retry })
     }
 
     /// Stops retrying when file descriptors or disk space are exhausted, because the process is shutting down.
     pub(crate) fn end_timeout(&self) {
-        self.ending.store(true, Ordering::Relaxed);
+        self.retry.stop();
     }
 
     /// Puts a job into the queue.
@@ -130,11 +125,12 @@ struct LogWriterThread<F> {
     file: QuorumStateFile,
     /// The metadata log's lock file, which is held for as long as this thread may write.
     lock: Option<File>,
-    ending: Arc<AtomicBool>,
-    next_log_at: Instant,
+    retry: ExhaustionRetry,
     state: QuorumState,
     hint_written: Instant,
     hint_is_due: bool,
+    /// Whether entries may have been acknowledged since [`Self::protect_uncommitted`].
+    has_new_entries: bool,
     /// The first failure. Every later job fails with it.
     failed: Option<(io::ErrorKind, String)>,
     durable: F,
@@ -143,11 +139,12 @@ struct LogWriterThread<F> {
 impl<F: Fn(u64)> LogWriterThread<F> {
     fn run(mut self, jobs: &Receiver<LogWriterJob>) {
         loop {
-            let first = if self.hint_is_due {
+            let first = if self.hint_is_due || self.has_new_entries {
                 match jobs.recv_timeout(COMMITTED_HINT_INTERVAL) {
                     Ok(job) => job,
                     Err(RecvTimeoutError::Timeout) => {
                         self.write_hint();
+                        self.protect_uncommitted();
                         continue;
                     }
                     Err(RecvTimeoutError::Disconnected) => break,
@@ -203,6 +200,7 @@ impl<F: Fn(u64)> LogWriterThread<F> {
                         let result = self.guarded(|w| {
                             w.log.flush().map_err(io::Error::other)?;
                             w.store_state()?;
+                            w.protect_uncommitted();
                             w.log.close(true).map_err(io::Error::other)
                         });
                         // Release the lock first, because the caller may reopen the log immediately.
@@ -258,6 +256,7 @@ impl<F: Fn(u64)> LogWriterThread<F> {
         metrics::histogram!(metric::LOG_FLUSH).record(started.elapsed().as_secs_f64());
         match result {
             Ok(()) => {
+                self.has_new_entries = true;
                 (self.durable)(last);
                 for flushed in waiting {
                     flushed.io_completed(Ok(()));
@@ -333,31 +332,27 @@ impl<F: Fn(u64)> LogWriterThread<F> {
         }
     }
 
+    /// Stores that the entries above the commit hint are synced, so that a start does not take damage to them for a torn write.
+    /// The leader may have committed them. An idle quorum normally has no such entries, and then nothing is written.
+    fn protect_uncommitted(&mut self) {
+        self.has_new_entries = false;
+        let covered = self.state.committed.and_then(|id| offset_after(id).ok());
+        if self.failed.is_none()
+            && self.log.log_end_offset() > covered.unwrap_or(Offset::ZERO)
+            && let Err(error) = self.log.store_recovery_point()
+            && !error.is_exhaustion()
+        {
+            self.fail(&io::Error::other(error));
+        }
+    }
+
     /// Runs `work`, retrying while file descriptors or disk space are exhausted. `work` must be safe to repeat.
     fn guarded(&mut self, mut work: impl FnMut(&mut Self) -> io::Result<()>) -> io::Result<()> {
-        loop {
-            if let Some((kind, message)) = &self.failed {
-                return Err(io::Error::new(*kind, message.clone()));
-            }
-            match work(self) {
-                Ok(()) => return Ok(()),
-                Err(error) if is_exhaustion(&error) && !self.ending.load(Ordering::Relaxed) => {
-                    if self.next_log_at <= Instant::now() {
-                        self.next_log_at = Instant::now() + WARN_INTERVAL;
-                        tracing::error!(
-                            %error,
-                            directory = %self.directory.display(),
-                            "the metadata log cannot be written: out of file descriptors or disk space; retrying"
-                        );
-                    }
-                    thread::sleep(RETRY_INTERVAL);
-                }
-                Err(error) => {
-                    self.fail(&error);
-                    return Err(error);
-                }
-            }
+        if let Some((kind, message)) = &self.failed {
+            return Err(io::Error::new(*kind, message.clone()));
         }
+        let retry = self.retry.clone();
+        retry.run(|| work(self)).inspect_err(|error| self.fail(error))
     }
 
     fn fail(&mut self, error: &io::Error) {

@@ -9,7 +9,7 @@ use openraft::storage::RaftLogStorage;
 use openraft::{RaftLogReader, StorageHelper};
 use protocol::{BrokerId, Offset, wall_ms};
 
-use super::log_store::LogStore;
+use super::log_store::{self, LogStore, SnapshotSummary};
 use super::recovery::finish_interrupted_exchange;
 use super::snapshot::SnapshotDirectory;
 use super::start_error::RaftStartError;
@@ -236,10 +236,15 @@ pub(super) fn open_files(
     let started = Instant::now();
     let bootstrap_mode = BootstrapMode::load(directory.parent().unwrap_or(directory))
         .map_err(|error| RaftStartError::Storage(Box::new(error)))?;
-    let store = LogStore::open(directory, wall_ms())?;
+    let lock = log_store::lock(directory)?;
     let machine = StateMachine::open(SnapshotDirectory::new(directory.to_owned()))
         .map_err(|error| RaftStartError::Storage(Box::new(error)))?;
     let applied = machine.last_applied();
+    let snapshot = SnapshotSummary {
+        last: applied,
+        metadata_version: machine.watch().borrow().metadata_version(),
+    };
+    let store = LogStore::open_locked(directory, lock, snapshot, machine.retry(), wall_ms())?;
     let (last, committed) = store.pointers();
     let index = |id: Option<LogId>| id.map(|id| id.index);
     let lost = |what: String| RaftStartError::Lost {

@@ -5,7 +5,8 @@
 //! file is written and synced, the two files are exchanged, and the directory is synced. Both files and the directory
 //! stay open, so that a process that is out of file descriptors can still vote.
 //!
-//! Start scripts and advice for Kafka remove this file, so every vote is first written to a backup in the same format.
+//! Start scripts and advice for Kafka remove this file, so every vote is also written to a backup in the same format. Both
+//! are durable before the controller acts on a vote, so either one is enough after a crash.
 //!
 //! An older release drops the voters' directories when it writes the file. They are then learned again, and any disk
 //! replacement in the meantime goes undetected.
@@ -14,6 +15,7 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::thread;
 
 use protocol::{BrokerId, DirectoryId};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -32,6 +34,10 @@ const FORMAT_VERSION: u32 = 2;
 /// The format version of a state without `raft_id`, which commit b4c8e7f can read. That release must not read a state
 /// with a `raft_id`, because it would vote as a different member.
 const WITHOUT_RAFT_ID: u32 = 1;
+
+/// The `metadata.version` from which no release that ignores the backup can be a member. Below it, a rollback may have left the
+/// backup with an older vote.
+pub(super) const ALWAYS_BACKED_UP: i16 = 10;
 
 /// Why the quorum state could not be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -116,6 +122,20 @@ impl QuorumState {
         }
     }
 
+    /// Like [`Self::load`], but returns the backup and the error if the file is damaged. The caller must then check for
+    /// [`ALWAYS_BACKED_UP`].
+    pub(super) fn load_or_backup(
+        directory: &Path,
+    ) -> Result<(Self, Option<QuorumStateError>), QuorumStateError> {
+        match Self::load(directory) {
+            Err(damage @ QuorumStateError::Damaged { .. }) => match Self::read(directory.join(BACKUP_NAME)) {
+                Ok(Some(backup)) => Ok((backup, Some(damage))),
+                _ => Err(damage),
+            },
+            loaded => Ok((loaded?, None)),
+        }
+    }
+
     /// The part of the state that the backup holds. The commit hint changes often, and a start does not need it.
     fn without_hint(&self) -> Self {
         Self {
@@ -125,22 +145,16 @@ impl QuorumState {
     }
 
     fn read(path: PathBuf) -> Result<Option<Self>, QuorumStateError> {
-        let text = match std::fs::read_to_string(&path) {
-            Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                return Err(QuorumStateError::Damaged {
-                    path,
-                    what: "it is not text".to_owned(),
-                });
-            }
+        let bytes = match storage::read_verifiable(&path) {
+            Ok(Some(bytes)) => bytes,
+            Ok(None) => return Ok(None),
             Err(source) => return Err(QuorumStateError::Io { path, source }),
         };
         let damaged = |what: String| QuorumStateError::Damaged {
             path: path.clone(),
             what,
         };
-        let file = format!("{}\n", text.trim_end());
+        let file = format!("{}\n", String::from_utf8_lossy(&bytes).trim_end());
         let json = Framing::OneLine
             .decode_text(file.as_bytes())
             .ok_or_else(|| damaged("the checksum is missing or does not match".to_owned()))?;
@@ -173,6 +187,7 @@ impl QuorumState {
 /// The writer of the quorum state file and its backup.
 #[derive(Debug)]
 pub(crate) struct QuorumStateFile {
+    directory: File,
     main: StateWriter,
     backup: StateWriter,
     /// What the backup holds. `None` after a failed write.
@@ -186,7 +201,13 @@ impl QuorumStateFile {
     /// Opens the files in `directory`, and makes both hold `state`.
     pub(crate) fn open(directory: &Path, state: &QuorumState) -> Result<Self, QuorumStateError> {
         let backed_up = state.without_hint();
+        // An earlier process may have ended between an exchange and its sync.
+        let synced = File::open(directory).and_then(|file| file.sync_all().map(|()| file));
         Ok(Self {
+            directory: synced.map_err(|source| QuorumStateError::Io {
+                path: directory.to_owned(),
+                source,
+            })?,
             main: StateWriter::open(directory, FILE_NAME, state)?,
             backup: StateWriter::open(directory, BACKUP_NAME, &backed_up)?,
             backed_up: Some(backed_up),
@@ -196,11 +217,34 @@ impl QuorumStateFile {
     /// Replaces the state; durable when it returns.
     pub(crate) fn store(&mut self, state: &QuorumState) -> Result<(), QuorumStateError> {
         let needed = state.without_hint();
-        if self.backed_up.take().as_ref() != Some(&needed) {
-            self.backup.store(&needed)?;
-        }
+        let stored = if self.backed_up.take().as_ref() == Some(&needed) {
+            self.main.store(state)
+        } else {
+            self.store_both(state, &needed)
+        };
+        // Also after an error: an exchange must be durable before the next attempt overwrites the spare file.
+        self.directory.sync_all().map_err(|source| QuorumStateError::Io {
+            path: self.main.path.clone(),
+            source,
+        })?;
+        stored?;
         self.backed_up = Some(needed);
-        self.main.store(state)
+        Ok(())
+    }
+
+    /// Syncs the two files concurrently, because an election waits for them.
+    fn store_both(&mut self, state: &QuorumState, backup: &QuorumState) -> Result<(), QuorumStateError> {
+        let (main, concurrent) = thread::scope(|scope| {
+            let helper = thread::Builder::new().name("ottla-raft-vote".to_owned());
+            let helper = helper.spawn_scoped(scope, || self.backup.store(backup));
+            let main = self.main.store(state);
+            (
+                main,
+                helper.map(|helper| helper.join().expect("a write returns errors and does not panic")),
+            )
+        });
+        concurrent.unwrap_or_else(|_no_thread| self.backup.store(backup))?;
+        main
     }
 }
 
@@ -216,7 +260,6 @@ struct StateWriter {
 
 #[derive(Debug)]
 struct OpenQuorumStateFiles {
-    directory: File,
     current: File,
     spare: File,
 }
@@ -237,15 +280,10 @@ impl StateWriter {
             let mut options = OpenOptions::new();
             options.write(true).create(true).truncate(false).open(path)
         };
-        let held = File::open(directory)
-            .and_then(|directory| {
-                Ok(OpenQuorumStateFiles {
-                    directory,
-                    current: open(&path)?,
-                    spare: open(&spare_path)?,
-                })
-            })
-            .map_err(failed)?;
+        let held = OpenQuorumStateFiles {
+            current: open(&path).map_err(failed)?,
+            spare: open(&spare_path).map_err(failed)?,
+        };
         Ok(Self {
             path,
             spare_path,
@@ -253,6 +291,7 @@ impl StateWriter {
         })
     }
 
+    /// Replaces the file. The caller syncs the directory.
     fn store(&mut self, state: &QuorumState) -> Result<(), QuorumStateError> {
         let stored = state.to_bytes().and_then(|bytes| self.replace(&bytes));
         stored.map_err(|source| QuorumStateError::Io {
@@ -269,7 +308,7 @@ impl StateWriter {
             match renameat_with(CWD, &self.spare_path, CWD, &self.path, RenameFlags::EXCHANGE) {
                 Ok(()) => {
                     std::mem::swap(&mut held.current, &mut held.spare);
-                    return held.directory.sync_all();
+                    return Ok(());
                 }
                 Err(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP) => self.held = None,
                 // Only the spare file was removed.

@@ -10,15 +10,15 @@
 
 use std::fmt;
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Read, Write};
-use std::os::unix::fs::FileExt;
+use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use metadata::{ClusterImage, SnapshotReader, snapshot_entries};
 use prost::Message;
 use protocol::grpc::v1::{MetadataEntry, SnapshotHeader};
-use storage::IncrementallySyncedFile;
+use storage::{FileContents, IncrementallySyncedFile};
 
 use super::types::SnapshotMeta;
 
@@ -74,6 +74,15 @@ pub(crate) struct SnapshotFile {
     path: PathBuf,
     file: Arc<File>,
     length: u64,
+    /// Whether a read has failed or found damage.
+    needs_replacement: Arc<AtomicBool>,
+    received: Option<Arc<ReceivedSnapshot>>,
+}
+
+/// A snapshot from the leader that has been verified. Its temporary file is removed if Raft does not install it.
+struct ReceivedSnapshot {
+    image: Arc<ClusterImage>,
+    _temporary: IncomingSnapshot,
 }
 
 impl fmt::Debug for SnapshotFile {
@@ -90,6 +99,8 @@ impl SnapshotFile {
                 path,
                 file: Arc::new(file),
                 length,
+                needs_replacement: Arc::default(),
+                received: None,
             }),
             Err(source) => Err(SnapshotFileError::Io { path, source }),
         }
@@ -100,69 +111,78 @@ impl SnapshotFile {
         self.length
     }
 
-    /// Up to `max` bytes from `at` on; fewer at the end. Blocking.
-    pub(crate) fn read_at(&self, at: u64, max: usize) -> io::Result<Vec<u8>> {
-        let left = usize::try_from(self.length.saturating_sub(at)).unwrap_or(usize::MAX);
-        let mut bytes = vec![0; left.min(max)];
-        self.file.read_exact_at(&mut bytes, at)?;
-        Ok(bytes)
+    /// Whether [`Self::read_verified`] has failed for this file.
+    pub(super) fn needs_replacement(&self) -> bool {
+        self.needs_replacement.load(Ordering::Relaxed)
+    }
+
+    /// The whole file, if it matches its checksum. Blocking.
+    pub(super) fn read_verified(&self) -> Result<Vec<u8>, SnapshotFileError> {
+        let is_intact =
+            |(body, crc): (&[u8], &[u8; 4])| protocol::checksum::crc32c(body).to_be_bytes() == *crc;
+        let error = match FileContents::read(&self.file, &self.path, self.length) {
+            Ok(read) if !read.is_complete => self.damaged("the disk cannot read all of it"),
+            Ok(read) if read.bytes.split_last_chunk().is_some_and(is_intact) => return Ok(read.bytes),
+            Ok(_) => self.damaged("the checksum does not match"),
+            Err(source) => SnapshotFileError::Io {
+                path: self.path.clone(),
+                source,
+            },
+        };
+        self.needs_replacement.store(true, Ordering::Relaxed);
+        Err(error)
+    }
+
+    /// The image of a snapshot that must end at `expected`. A received one is not read again. Blocking.
+    pub(super) fn image(&self, expected: &SnapshotMeta) -> Result<Arc<ClusterImage>, SnapshotFileError> {
+        if let Some(received) = &self.received {
+            return Ok(Arc::clone(&received.image));
+        }
+        match self.load()? {
+            (found, image) if found == *expected => Ok(Arc::new(image)),
+            (found, _) => Err(self.damaged(format_args!("it ends at {found} instead of {expected}"))),
+        }
     }
 
     /// Checks the whole file and rebuilds the image it holds. Blocking.
-    pub(crate) fn load(&self) -> Result<(SnapshotMeta, ClusterImage), SnapshotFileError> {
-        let reader = FileReader {
-            file: &self.file,
-            at: 0,
-        };
-        let mut input = ChecksummedIo {
-            inner: BufReader::with_capacity(1 << 20, reader),
-            crc: 0,
-        };
-        let damaged = |what: String| SnapshotFileError::Damaged {
-            path: self.path.clone(),
-            what,
-        };
-        let failed = |error: io::Error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => damaged("the file is truncated".to_owned()),
-            io::ErrorKind::InvalidData => damaged(error.to_string()),
-            _ => SnapshotFileError::Io {
-                path: self.path.clone(),
-                source: error,
-            },
-        };
-        let mut magic = [0; 8];
-        input.read_exact(&mut magic).map_err(failed)?;
-        if magic != *MAGIC {
-            return Err(damaged("it is not a snapshot".to_owned()));
-        }
-        let found = input.read_u32().map_err(failed)?;
+    fn load(&self) -> Result<(SnapshotMeta, ClusterImage), SnapshotFileError> {
+        let bytes = self.read_verified()?;
+        let (version, mut rest) = bytes
+            .strip_prefix(MAGIC)
+            .and_then(<[u8]>::split_first_chunk)
+            .ok_or_else(|| self.damaged("it is not a snapshot"))?;
+        let found = u32::from_be_bytes(*version);
         if found > FORMAT_VERSION {
             return Err(SnapshotFileError::FormatVersion {
                 path: self.path.clone(),
                 found,
             });
         }
-        let meta = input
-            .read_frame(self.length)
-            .map_err(failed)?
-            .ok_or_else(|| damaged("it has no metadata".to_owned()))?;
-        let meta: SnapshotMeta = serde_json::from_slice(&meta).map_err(|e| damaged(e.to_string()))?;
-        let header = input
-            .read_frame(self.length)
-            .map_err(failed)?
-            .ok_or_else(|| damaged("it has no header".to_owned()))?;
-        let header = SnapshotHeader::decode(header.as_slice()).map_err(|e| damaged(e.to_string()))?;
-        let mut image = SnapshotReader::new(&header).map_err(|e| damaged(e.to_string()))?;
-        while let Some(entry) = input.read_frame(self.length).map_err(failed)? {
-            let entry = MetadataEntry::decode(entry.as_slice()).map_err(|e| damaged(e.to_string()))?;
-            image.entry(&entry).map_err(|e| damaged(e.to_string()))?;
-        }
-        let actual = input.crc;
-        let stored = input.read_u32().map_err(failed)?;
-        if stored != actual {
-            return Err(damaged("the checksum does not match".to_owned()));
+        let meta: SnapshotMeta =
+            serde_json::from_slice(self.take_frame(&mut rest)?).map_err(|e| self.damaged(e))?;
+        let header = SnapshotHeader::decode(self.take_frame(&mut rest)?).map_err(|e| self.damaged(e))?;
+        let mut image = SnapshotReader::new(&header).map_err(|e| self.damaged(e))?;
+        while !rest.starts_with(&END.to_be_bytes()) {
+            let entry = MetadataEntry::decode(self.take_frame(&mut rest)?).map_err(|e| self.damaged(e))?;
+            image.entry(&entry).map_err(|e| self.damaged(e))?;
         }
         Ok((meta, image.finish()))
+    }
+
+    fn take_frame<'a>(&self, rest: &mut &'a [u8]) -> Result<&'a [u8], SnapshotFileError> {
+        let (frame, after) = rest
+            .split_first_chunk()
+            .and_then(|(length, after)| after.split_at_checked(u32::from_be_bytes(*length) as usize))
+            .ok_or_else(|| self.damaged("invalid frame length"))?;
+        *rest = after;
+        Ok(frame)
+    }
+
+    fn damaged(&self, what: impl fmt::Display) -> SnapshotFileError {
+        SnapshotFileError::Damaged {
+            path: self.path.clone(),
+            what: what.to_string(),
+        }
     }
 }
 
@@ -185,22 +205,20 @@ impl SnapshotDirectory {
         image: &ClusterImage,
     ) -> Result<SnapshotFile, SnapshotFileError> {
         let temp = self.temp_path();
-        let written = write_file(&temp, meta, image);
-        if let Err(source) = written {
-            let _ = std::fs::remove_file(&temp);
-            return Err(SnapshotFileError::Io { path: temp, source });
-        }
-        self.publish(&temp, meta)
+        write_file(&temp, meta, image)
+            .map_err(|source| SnapshotFileError::Io {
+                path: temp.clone(),
+                source,
+            })
+            .and_then(|()| self.publish(&temp, meta))
+            .inspect_err(|_| drop(std::fs::remove_file(&temp)))
     }
 
     /// Creates a temporary file for a snapshot that is being received from the leader.
     pub(crate) fn incoming(&self) -> Result<IncomingSnapshot, SnapshotFileError> {
         let path = self.temp_path();
         match File::create(&path) {
-            Ok(file) => Ok(IncomingSnapshot {
-                path,
-                file: Some(file),
-            }),
+            Ok(file) => Ok(IncomingSnapshot { path, file }),
             Err(source) => Err(SnapshotFileError::Io { path, source }),
         }
     }
@@ -250,17 +268,22 @@ impl SnapshotDirectory {
 
     fn publish(&self, temp: &Path, meta: &SnapshotMeta) -> Result<SnapshotFile, SnapshotFileError> {
         let path = self.directory.join(file_name(meta));
-        let published = std::fs::rename(temp, &path).and_then(|()| storage::sync_dir(&self.directory));
-        if let Err(source) = published {
-            let _ = std::fs::remove_file(temp);
+        let renamed = match std::fs::rename(temp, &path) {
+            // An earlier attempt has renamed it, and has then run out of space or file descriptors.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && path.exists() => Ok(()),
+            renamed => renamed,
+        };
+        if let Err(source) = renamed.and_then(|()| storage::sync_dir(&self.directory)) {
             return Err(SnapshotFileError::Io { path, source });
         }
+        // A snapshot that has waited for space may be among the old ones already.
+        let file = SnapshotFile::open(path)?;
         let snapshots = self.snapshots()?;
         let old = snapshots.len().saturating_sub(SNAPSHOTS_RETAINED);
         for path in &snapshots[..old] {
             let _ = std::fs::remove_file(path);
         }
-        SnapshotFile::open(path)
+        Ok(file)
     }
 
     /// Snapshots, oldest first: the names sort by offset.
@@ -292,40 +315,41 @@ impl SnapshotDirectory {
     }
 }
 
-/// A snapshot that is being received from the leader. Dropping it unfinished deletes the file.
+/// A snapshot that is being received from the leader. Dropping it deletes the file, unless that was installed.
 #[derive(Debug)]
 pub(crate) struct IncomingSnapshot {
     path: PathBuf,
-    file: Option<File>,
+    file: File,
 }
 
 impl IncomingSnapshot {
     /// Appends a chunk. Blocking.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), SnapshotFileError> {
-        let result = self.file.as_mut().map_or(Ok(()), |file| file.write_all(bytes));
+        let result = self.file.write_all(bytes);
         result.map_err(|source| SnapshotFileError::Io {
             path: self.path.clone(),
             source,
         })
     }
 
-    /// Syncs the file and opens it for reading. Blocking.
-    pub(crate) fn finish(mut self) -> Result<SnapshotFile, SnapshotFileError> {
-        let synced = self.file.as_ref().map_or(Ok(()), File::sync_all);
-        synced.map_err(|source| SnapshotFileError::Io {
+    /// Syncs the file, and checks that it is an intact snapshot that ends at `meta`. Raft would stop at any other. Blocking.
+    pub(crate) fn finish(self, meta: &SnapshotMeta) -> Result<SnapshotFile, SnapshotFileError> {
+        self.file.sync_all().map_err(|source| SnapshotFileError::Io {
             path: self.path.clone(),
             source,
         })?;
-        self.file = None;
-        SnapshotFile::open(self.path.clone())
+        let mut file = SnapshotFile::open(self.path.clone())?;
+        file.received = Some(Arc::new(ReceivedSnapshot {
+            image: file.image(meta)?,
+            _temporary: self,
+        }));
+        Ok(file)
     }
 }
 
 impl Drop for IncomingSnapshot {
     fn drop(&mut self) {
-        if self.file.is_some() {
-            let _ = std::fs::remove_file(&self.path);
-        }
+        let _ = std::fs::remove_file(&self.path);
     }
 }
 
@@ -337,7 +361,7 @@ fn file_name(meta: &SnapshotMeta) -> String {
 }
 
 fn write_file(path: &Path, meta: &SnapshotMeta, image: &ClusterImage) -> io::Result<()> {
-    let mut output = ChecksummedIo {
+    let mut output = ChecksummedWriter {
         inner: BufWriter::with_capacity(1 << 20, IncrementallySyncedFile::new(File::create(path)?)),
         crc: 0,
     };
@@ -356,13 +380,13 @@ fn write_file(path: &Path, meta: &SnapshotMeta, image: &ClusterImage) -> io::Res
     output.inner.get_ref().sync_all()
 }
 
-/// A reader or writer that computes a running checksum.
-struct ChecksummedIo<T> {
+/// A writer that computes a running checksum.
+struct ChecksummedWriter<T> {
     inner: T,
     crc: u32,
 }
 
-impl<W: Write> ChecksummedIo<W> {
+impl<W: Write> ChecksummedWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.crc = protocol::checksum::crc32c_append(self.crc, bytes);
         self.inner.write_all(bytes)
@@ -380,48 +404,6 @@ impl<W: Write> ChecksummedIo<W> {
             })?;
         self.write(&length.to_be_bytes())?;
         self.write(bytes)
-    }
-}
-
-impl<R: Read> ChecksummedIo<R> {
-    fn read_exact(&mut self, bytes: &mut [u8]) -> io::Result<()> {
-        self.inner.read_exact(bytes)?;
-        self.crc = protocol::checksum::crc32c_append(self.crc, bytes);
-        Ok(())
-    }
-
-    fn read_u32(&mut self) -> io::Result<u32> {
-        let mut bytes = [0; 4];
-        self.read_exact(&mut bytes)?;
-        Ok(u32::from_be_bytes(bytes))
-    }
-
-    /// Reads the next frame, or `None` at the end marker. `file_length` limits the allocation for a damaged length.
-    fn read_frame(&mut self, file_length: u64) -> io::Result<Option<Vec<u8>>> {
-        let length = self.read_u32()?;
-        if length == END {
-            return Ok(None);
-        }
-        if length > MAX_FRAME || u64::from(length) > file_length {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid frame length"));
-        }
-        let mut bytes = vec![0; length as usize];
-        self.read_exact(&mut bytes)?;
-        Ok(Some(bytes))
-    }
-}
-
-/// Reads a shared file from the start without changing its file position.
-struct FileReader<'a> {
-    file: &'a File,
-    at: u64,
-}
-
-impl Read for FileReader<'_> {
-    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        let taken = self.file.read_at(bytes, self.at)?;
-        self.at += taken as u64;
-        Ok(taken)
     }
 }
 
@@ -468,7 +450,10 @@ mod tests {
             bad[at] ^= 0x01;
             std::fs::write(&file.path, &bad).expect("write");
             let file = SnapshotFile::open(file.path.clone()).expect("opens");
-            assert!(file.load().is_err(), "byte {at}");
+            assert!(
+                matches!(file.load(), Err(SnapshotFileError::Damaged { .. })),
+                "byte {at}"
+            );
         }
     }
 
@@ -481,6 +466,31 @@ mod tests {
         std::fs::write(&file.path, &bytes[..bytes.len() / 2]).expect("write");
         let (_, meta, _) = snapshots.newest().expect("readable").expect("one is there");
         assert_eq!(meta.last_log_id, Some(log_id(3, 10)));
+    }
+
+    #[test]
+    fn a_received_snapshot_is_verified_and_its_installation_can_be_repeated() {
+        let (source, dir) = (
+            tempfile::tempdir().expect("temp dir"),
+            tempfile::tempdir().expect("temp dir"),
+        );
+        let (_, file, meta) = some_snapshot(source.path(), 10);
+        let bytes = file.read_verified().expect("intact");
+        let snapshots = SnapshotDirectory::new(dir.path().to_owned());
+        let receive = |bytes: &[u8]| {
+            let mut incoming = snapshots.incoming().expect("created");
+            incoming.write(bytes).expect("written");
+            incoming.finish(&meta)
+        };
+        assert!(receive(&bytes[..bytes.len() - 1]).is_err());
+        drop(receive(&bytes).expect("intact"));
+        assert_eq!(std::fs::read_dir(dir.path()).expect("listed").count(), 0);
+        let received = receive(&bytes).expect("intact");
+        for _ in 0..2 {
+            snapshots.install(&received, &meta).expect("installed");
+        }
+        drop(received);
+        assert!(snapshots.newest().expect("readable").is_some());
     }
 
     #[test]

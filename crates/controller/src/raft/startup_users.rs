@@ -26,7 +26,7 @@ pub struct StartupScramCredentials {
 }
 
 /// The `metadata.version` that `records` finalize, if any.
-fn finalized_level(records: &[MetadataRecord]) -> Option<i16> {
+pub(super) fn finalized_level(records: &[MetadataRecord]) -> Option<i16> {
     records.iter().rev().find_map(|record| match &record.record {
         Some(Record::Feature(feature)) if feature.name == protocol::features::METADATA_VERSION => {
             feature.level.try_into().ok()

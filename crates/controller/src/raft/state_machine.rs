@@ -1,7 +1,7 @@
 //! Raft's state machine, which applies each entry to the cluster image and publishes the result.
 //!
 //! The image is in memory; only the snapshots and the log are durable. A snapshot is written in the background from a
-//! clone of the image, while entries continue to be applied.
+//! clone of the image, while entries continue to be applied. A snapshot that turns out to be damaged is replaced in the same way.
 
 use std::io;
 use std::sync::Arc;
@@ -16,9 +16,11 @@ use prost::Message;
 use protocol::grpc::v1::MetadataEntry;
 use protocol::{LeaderEpoch, Offset};
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
 use super::codec::CodecError;
-use super::snapshot::{SnapshotDirectory, SnapshotFile};
+use super::exhaustion::ExhaustionRetry;
+use super::snapshot::{SnapshotDirectory, SnapshotFile, SnapshotFileError};
 use super::types::{
     Entry, EntryAppliedResponse, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
 };
@@ -31,8 +33,11 @@ const CONTRADICTIONS: &str = "ottla_controller_metadata_errors_total";
 pub(crate) struct StateMachine {
     applied: StateMachineState,
     snapshots: SnapshotDirectory,
+    retry: ExhaustionRetry,
     current: Arc<Mutex<Option<(SnapshotMeta, SnapshotFile)>>>,
     published: watch::Sender<Arc<ClusterImage>>,
+    /// The task that replaces a damaged snapshot.
+    replacement: Option<JoinHandle<io::Result<()>>>,
 }
 
 /// The metadata image as of one Raft log id. It is cheap to clone.
@@ -67,7 +72,14 @@ impl StateMachine {
             snapshots,
             current: Arc::new(Mutex::new(current)),
             published,
+            retry: ExhaustionRetry::default(),
+            replacement: None,
         })
+    }
+
+    /// The retry of the snapshots' writes. The log shares it, so that a shutdown ends both.
+    pub(super) fn retry(&self) -> ExhaustionRetry {
+        self.retry.clone()
     }
 
     /// Watches the committed image.
@@ -158,27 +170,23 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         SnapshotFileBuilder {
             state: self.applied.clone(),
             snapshots: self.snapshots.clone(),
+            retry: self.retry(),
             current: Arc::clone(&self.current),
         }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotFile) -> io::Result<()> {
-        let snapshots = self.snapshots.clone();
-        let expected = meta.clone();
+        let (snapshots, retry, expected) = (self.snapshots.clone(), self.retry(), meta.clone());
         let (file, image) = tokio::task::spawn_blocking(move || {
-            let (found, image) = snapshot.load()?;
-            if found != expected {
-                let what = format!("expected a metadata snapshot at {expected}, but received one at {found}");
-                return Err(io::Error::new(io::ErrorKind::InvalidData, what));
-            }
-            Ok((snapshots.install(&snapshot, &expected)?, image))
+            let image = snapshot.image(&expected)?;
+            io::Result::Ok((retry.run(|| Ok(snapshots.install(&snapshot, &expected)?))?, image))
         })
         .await
         .map_err(io::Error::other)??;
         self.applied = StateMachineState {
             last: meta.last_log_id,
             membership: meta.last_membership.clone(),
-            image: Arc::new(image),
+            image,
         };
         *self.current.lock() = Some((meta.clone(), file));
         self.published.send_replace(Arc::clone(&self.applied.image));
@@ -186,11 +194,18 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        let current = self.current.lock();
-        Ok(current.as_ref().map(|(meta, file)| Snapshot {
-            meta: meta.clone(),
-            snapshot: file.clone(),
-        }))
+        if let Some(finished) = self.replacement.take_if(|task| task.is_finished()) {
+            finished.await.map_err(io::Error::other)??;
+        }
+        let Some((meta, snapshot)) = self.current.lock().clone() else {
+            return Ok(None);
+        };
+        // Raft asks again after each failed transfer. Waiting here would keep entries from being applied.
+        if snapshot.needs_replacement() && self.replacement.is_none() {
+            tracing::error!(?snapshot, "the metadata snapshot is damaged; writing a new one");
+            self.replacement = Some(tokio::spawn(self.get_snapshot_builder().await.replace_damaged()));
+        }
+        Ok(Some(Snapshot { meta, snapshot }))
     }
 }
 
@@ -199,7 +214,19 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 pub(crate) struct SnapshotFileBuilder {
     state: StateMachineState,
     snapshots: SnapshotDirectory,
+    retry: ExhaustionRetry,
     current: Arc<Mutex<Option<(SnapshotMeta, SnapshotFile)>>>,
+}
+
+impl SnapshotFileBuilder {
+    /// Writes a snapshot and reads it back. Fails only if the disk has failed.
+    async fn replace_damaged(mut self) -> io::Result<()> {
+        let file = self.build_snapshot().await?.snapshot;
+        match tokio::task::spawn_blocking(move || file.read_verified()).await? {
+            Ok(_) | Err(SnapshotFileError::Damaged { .. }) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotFileBuilder {
@@ -211,7 +238,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotFileBuilder {
             last_membership: self.state.membership.clone(),
         };
         let (snapshots, state, for_file) = (self.snapshots.clone(), self.state.clone(), meta.clone());
-        let file = tokio::task::spawn_blocking(move || snapshots.write(&for_file, &state.image))
+        let retry = self.retry.clone();
+        let write = move || retry.run(|| Ok(snapshots.write(&for_file, &state.image)?));
+        let file = tokio::task::spawn_blocking(write)
             .await
             .map_err(io::Error::other)??;
         let mut current = self.current.lock();

@@ -7,7 +7,9 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{RaftLogReader, StorageError};
 use tempfile::TempDir;
 
-use super::log_store::LogStore;
+use super::exhaustion::ExhaustionRetry;
+use super::log_store::{LogStore, LogStoreError, SnapshotSummary, lock};
+use super::quorum_state::ALWAYS_BACKED_UP;
 use super::snapshot::SnapshotDirectory;
 use super::state_machine::StateMachine;
 use super::types::{Entry, MetadataLogCommand, Payload, TypeConfig, Vote, log_id};
@@ -182,4 +184,100 @@ async fn a_second_process_cannot_open_the_log() {
         .close()
         .await
         .expect("closed");
+}
+
+const SEGMENT: &str = "00000000000000000000.log";
+
+/// A closed log with a vote and ten entries of equal size, whose file `name` is then changed.
+async fn damaged_log(committed: u64, name: &str, change: fn(&mut Vec<u8>)) -> (TempDir, Vec<u8>) {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let mut store = LogStore::open(dir.path(), 0).expect("opens");
+    store.save_vote(&Vote::new(2, 101)).await.expect("saved");
+    store
+        .blocking_append((0..10).map(|index| command(1, index, 1000)))
+        .await
+        .expect("appended");
+    store
+        .save_committed(Some(log_id(1, committed)))
+        .await
+        .expect("saved");
+    store.close().await.expect("closed");
+    let mut bytes = std::fs::read(dir.path().join(name)).expect("read");
+    change(&mut bytes);
+    std::fs::write(dir.path().join(name), &bytes).expect("written");
+    (dir, bytes)
+}
+
+fn open_after_snapshot(dir: &TempDir, last: u64, metadata_version: i16) -> Result<LogStore, LogStoreError> {
+    let snapshot = SnapshotSummary {
+        last: Some(log_id(1, last)),
+        metadata_version,
+    };
+    LogStore::open_locked(
+        dir.path(),
+        lock(dir.path())?,
+        snapshot,
+        ExhaustionRetry::default(),
+        0,
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_that_looks_like_a_torn_write_stops_the_start() {
+    let changes: [fn(&mut Vec<u8>); 3] = [
+        |bytes| bytes[5120..5632].fill(0),
+        |bytes| bytes[10_240..].fill(0),
+        |bytes| bytes.truncate(10_240),
+    ];
+    for change in changes {
+        for committed in [1, 9] {
+            let (dir, damaged) = damaged_log(committed, SEGMENT, change).await;
+            assert!(matches!(
+                LogStore::open(dir.path(), 0),
+                Err(LogStoreError::Lost { .. })
+            ));
+            assert!(
+                std::fs::read(dir.path().join(SEGMENT)).expect("read") == damaged,
+                "truncated"
+            );
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_length_is_no_torn_write_even_above_the_recovery_point() {
+    let (dir, _) = damaged_log(1, SEGMENT, |bytes| {
+        let last = bytes.len() / 10 * 9;
+        bytes[last + 9] ^= 1;
+    })
+    .await;
+    std::fs::remove_file(dir.path().join("log-checkpoint")).expect("removed");
+    assert!(matches!(
+        LogStore::open(dir.path(), 0),
+        Err(LogStoreError::Lost { .. })
+    ));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_replaces_the_damaged_entries_that_it_contains() {
+    let (dir, _) = damaged_log(7, SEGMENT, |bytes| bytes[5120..5632].fill(0)).await;
+    assert!(open_after_snapshot(&dir, 4, 1).is_err());
+    for end in [10, 8] {
+        let mut store = open_after_snapshot(&dir, 5, 1).expect("opens");
+        let expected: Vec<_> = (6..end).map(|index| command(1, index, 1000)).collect();
+        assert_eq!(store.try_get_log_entries(0..).await.expect("read"), expected);
+        store.truncate_after(Some(log_id(1, 7))).await.expect("truncated");
+        store.close().await.expect("closed");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_backup_replaces_a_damaged_vote_only_if_every_release_has_maintained_it() {
+    let (dir, _) = damaged_log(9, "quorum-state", |bytes| bytes[20] ^= 1).await;
+    for _ in 0..2 {
+        assert!(open_after_snapshot(&dir, 0, ALWAYS_BACKED_UP - 1).is_err());
+    }
+    let mut store = open_after_snapshot(&dir, 0, ALWAYS_BACKED_UP).expect("opens");
+    assert_eq!(store.read_vote().await.expect("vote"), Some(Vote::new(2, 101)));
+    store.close().await.expect("closed");
 }
