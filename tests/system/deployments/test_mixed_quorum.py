@@ -1,5 +1,6 @@
 """Controllers of the last release and of this version form one quorum, which is then rolled back."""
 
+import contextlib
 import os
 import shutil
 
@@ -66,6 +67,15 @@ class MixedQuorum(Cluster):
     def snapshots(self, node):
         return [path.read_bytes() for path in self.home(node).glob("__cluster_metadata-0/*.checkpoint")]
 
+    @contextlib.contextmanager
+    def damaged_snapshot(self, node):
+        """Makes a controller of this version write its own snapshot before it sends one."""
+        (path,) = self.home(node).glob("__cluster_metadata-0/*.checkpoint")
+        intact = path.read_bytes()
+        path.write_bytes(intact[:-1])
+        yield
+        path.write_bytes(intact)
+
     def grow_log(self, end):
         """Sends one change at a time, because concurrent ones would share an entry."""
         kind = IncrementalAlterConfigsRequest.AlterConfigsResource
@@ -100,7 +110,8 @@ class MixedQuorum(Cluster):
         """The others have purged the start of their logs, so the voter must install the leader's snapshot."""
         self.remove(node)
         assert self.add(node)
-        assert self.snapshots(node) in [self.snapshots(other) for other in self.controllers if other != node]
+        (installed,) = self.snapshots(node)
+        assert any(installed in self.snapshots(other) for other in self.controllers if other != node)
 
     def hand_over(self, node):
         """Removes the voter while it leads. Returns false if an election on a busy machine came first."""
@@ -132,16 +143,14 @@ def test_a_mixed_quorum_elects_replicates_installs_snapshots_and_rolls_back():
         cluster.create("orders", [BROKER])
         records = cluster.produce("orders", [(b"key", b"before")])
 
-        # A sole voter fills the log fastest. The others return just in time to write their own snapshots.
+        # A sole voter fills the log fastest.
         cluster.remove(102)
         cluster.remove(103)
-        cluster.grow_log(SNAPSHOT_ENTRIES - 100)
-        cluster.binaries |= {102: new, 103: new}
-        assert not cluster.add(102)
-        assert not cluster.add(103)
         cluster.grow_log(SNAPSHOT_ENTRIES + 1)
-        wait_for("the snapshots", lambda: all(map(cluster.snapshots, cluster.controllers)))
-        print("both versions wrote a snapshot")
+        wait_for("the snapshot", lambda: cluster.snapshots(101))
+        cluster.binaries |= {102: new, 103: new}
+        assert cluster.add(102)
+        assert cluster.add(103)
 
         # Controller 103 is alone with its version, so every message to or from it is between versions.
         for majority, minority, snapshot_writer in [(old, new, 101), (new, old, 102)]:
@@ -150,7 +159,8 @@ def test_a_mixed_quorum_elects_replicates_installs_snapshots_and_rolls_back():
             cluster.fail_over_to(103)
             print(f"{minority} was elected by {majority}")
             cluster.fail_over_to(snapshot_writer)
-            cluster.replace_disk(103)
+            with cluster.damaged_snapshot(snapshot_writer) if majority == new else contextlib.nullcontext():
+                cluster.replace_disk(103)
             print(f"{minority} installed a snapshot from {majority}")
             wait_for("a leadership transfer", lambda: cluster.hand_over(103))
             print(f"{minority} handed over to {majority}")
