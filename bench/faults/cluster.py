@@ -77,7 +77,10 @@ class Cluster:
         for node in nodes:
             command = [*self.network.command_prefix(node % 100), *self._system.server, str(self._config(node))]
             with self._log(node).open("ab") as log:
-                self._processes[node] = subprocess.Popen(command, stdout=log, stderr=log, env=self._variables)
+                # With autogroups, Linux shares the CPUs between sessions, so busy clients cannot starve a node.
+                self._processes[node] = subprocess.Popen(
+                    command, stdout=log, stderr=log, env=self._variables, start_new_session=True
+                )
 
     def kill(self, *nodes: int) -> None:
         processes = [self._processes.pop(node) for node in nodes]

@@ -21,17 +21,9 @@ from .watch import Watch, start_light_load
 
 Results = Iterator[Mapping[str, object]]
 
-_JAVA_TIMEOUTS = (
-    "request.timeout.ms=5000 socket.connection.setup.timeout.ms=3000 socket.connection.setup.timeout.max.ms=3000"
-)
-_LIBRDKAFKA_TIMEOUTS = "socket.timeout.ms=5000 socket.connection.setup.timeout.ms=3000"
-CLIENT_SETTINGS = {
-    "java": {"defaults": "", "timeouts": _JAVA_TIMEOUTS, "refresh": f"{_JAVA_TIMEOUTS} metadata.max.age.ms=5000"},
-    "librdkafka": {
-        "defaults": "",
-        "timeouts": _LIBRDKAFKA_TIMEOUTS,
-        "refresh": f"{_LIBRDKAFKA_TIMEOUTS} topic.metadata.refresh.interval.ms=5000 metadata.max.age.ms=900000",
-    },
+SHORT_TIMEOUTS = {
+    "java": "request.timeout.ms=5000 socket.connection.setup.timeout.ms=3000",
+    "librdkafka": "socket.timeout.ms=5000 socket.connection.setup.timeout.ms=3000",
 }
 
 
@@ -108,7 +100,7 @@ def _start_clients_with_each_setting(cluster: Cluster, victim: int, copies: int)
     rows = {}
     for name in LIBRARIES:
         library = Library(name, cluster.folder)
-        for label, settings in CLIENT_SETTINGS[name].items():
+        for label, settings in (("defaults", ""), ("short-timeouts", SHORT_TIMEOUTS[name])):
             rows[f"{name} producer, {label}"] = [library.producer("produced", settings) for _ in range(copies)]
             for fate, broker in (("stays", survivor), ("vanishes", victim)):
                 groups = (probe.group_coordinated_by(broker, f"{name}-{label}-{n}") for n in range(copies))
@@ -161,9 +153,8 @@ def saturated(cluster: Cluster, options: Options) -> Results:
         counts["failed_writes" if error else "writes"] += 1
 
     def flood(partition: int) -> None:
-        producer = Producer(
-            {"bootstrap.servers": BOOTSTRAP, "enable.idempotence": True, "queue.buffering.max.kbytes": 32 << 10}
-        )
+        settings = {"enable.idempotence": True, "queue.buffering.max.kbytes": 32 << 10, "log_level": 2}
+        producer = Producer({"bootstrap.servers": BOOTSTRAP, **settings})
         while True:
             try:
                 producer.produce("flooded", value, partition=partition, on_delivery=count)
