@@ -4,34 +4,58 @@
 //! protects against a replica that is missing for another reason. Brokers must still be restarted one at a time.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use metadata::{ClusterImage, configs::min_insync_replicas};
+use metadata::{ClusterImage, SlowDisks, configs::min_insync_replicas};
 use protocol::{BrokerId, TopicPartition};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
 use broker::context::BrokerContext;
-use broker::control_plane::session::SessionStatus;
+use broker::control_plane::session::{LeaseState, SessionStatus};
+
+/// How long a broker without a configured delay waits for replicas on slow disks to take its place. They left the ISR only
+/// because this broker was in it.
+const SLOW_REPLICA_WAIT: Duration = Duration::from_secs(8);
 
 /// Delays a shutdown until no partition needs this broker to meet `min.insync.replicas`, or for at most
 /// `shutdown_min_isr_wait`. The broker keeps serving meanwhile.
 pub(super) async fn wait(broker: &BrokerContext, mut status: watch::Receiver<SessionStatus>) {
-    let bound = broker.config.shutdown_min_isr_wait;
-    if bound.is_zero() {
-        return;
+    let is_configured = !broker.config.shutdown_min_isr_wait.is_zero();
+    let bound = if is_configured {
+        broker.config.shutdown_min_isr_wait
+    } else {
+        SLOW_REPLICA_WAIT
+    };
+    let mut deadline = std::pin::pin!(tokio::time::sleep(bound));
+    let lacks_controller = |status: &SessionStatus| status.lease == LeaseState::Expired { is_serving: true };
+    if is_configured && lacks_controller(&status.borrow()) {
+        warn!(
+            "delaying shutdown, because no controller is active: this broker's partitions would stop without it"
+        );
+        tokio::select! {
+            () = &mut deadline => return,
+            _ = status.wait_for(|status| !lacks_controller(status)) => {}
+        }
     }
-    let needed = |image: &ClusterImage| summary(image, &needed_by(image, broker.config.node_id));
+    let needed = |image: &ClusterImage| {
+        let (mut needed, slow) = (
+            needed_by(image, broker.config.node_id),
+            broker.replicas.slow_disks(),
+        );
+        needed.retain(|&tp| is_configured || has_demoted_replica(image, &slow, tp));
+        summary(image, &needed)
+    };
     let mut images = broker.images.subscribe();
     let Some(mut partitions) = needed(&broker.images.current()) else {
         return;
     };
     let at_most_ms = bound.as_millis() as u64;
     info!(%partitions, at_most_ms, "delaying shutdown, because partitions would fall below min.insync.replicas");
-    let mut deadline = std::pin::pin!(tokio::time::sleep(bound));
     loop {
         tokio::select! {
             () = &mut deadline => break,
-            // A fenced broker acknowledges nothing, and without a controller its image will not change.
+            // The broker was fenced, or the controllers are stopping too.
             _ = status.wait_for(|status| !status.unfenced) => return,
             Ok(()) = images.changed() => {}
         }
@@ -42,6 +66,15 @@ pub(super) async fn wait(broker: &BrokerContext, mut status: watch::Receiver<Ses
         }
     }
     warn!(%partitions, "shutting down without further delay: these partitions will reject acks=all");
+}
+
+/// Whether a running replica is outside the partition's ISR and on a slow disk.
+fn has_demoted_replica(image: &ClusterImage, slow: &SlowDisks, tp: TopicPartition) -> bool {
+    image.partition(tp).is_some_and(|partition| {
+        let is_running = |id| image.brokers.get(id).is_some_and(|broker| broker.is_eligible());
+        let mut outside = partition.replicas.iter().filter(|id| !partition.isr.contains(id));
+        outside.any(|id| slow.is_demoted(partition, *id) && is_running(id))
+    })
 }
 
 /// The partitions that would have too few in-sync replicas without `broker`, but would have enough once other replicas

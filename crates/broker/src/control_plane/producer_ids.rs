@@ -71,6 +71,7 @@ impl ProducerIdBlockFetcher {
         let broker_epoch = self
             .broker_epoch
             .borrow()
+            .filter(|_| !self.controller.is_cut_off())
             .ok_or(ErrorCode::CoordinatorLoadInProgress)?;
         let request = AllocateProducerIdsRequest {
             broker_id: self.broker_id.get(),
@@ -101,7 +102,21 @@ impl ProducerIdBlockFetcher {
 async fn serve(blocks: Arc<ProducerIdBlockFetcher>, mut requests: mpsc::Receiver<ProducerIdReplySender>) {
     let mut current = 0..0;
     let mut following: Option<JoinHandle<Result<Range<i64>, ErrorCode>>> = None;
-    while let Some(response) = requests.recv().await {
+    let mut images = blocks.controller.subscribe();
+    images.mark_changed();
+    loop {
+        let response = tokio::select! {
+            biased;
+            request = requests.recv() => match request {
+                Some(response) => Some(response),
+                None => return,
+            },
+            // Once the cluster uses producer ids, every broker holds a block, which outlasts an outage of the controllers.
+            Ok(()) = images.changed() => None,
+        };
+        if response.is_none() && images.borrow().next_producer_id.get() == 0 {
+            continue;
+        }
         // The first mirror link moves the cluster to a range that its source's producers do not use.
         let lowest = blocks.controller.producer_id_range_start().get();
         if current.start < lowest {
@@ -124,6 +139,9 @@ async fn serve(blocks: Arc<ProducerIdBlockFetcher>, mut requests: mpsc::Receiver
                 }
             }
         }
+        let Some(response) = response else {
+            continue;
+        };
         let id = current
             .next()
             .expect("the block was just checked to be non-empty");
@@ -138,11 +156,11 @@ async fn serve(blocks: Arc<ProducerIdBlockFetcher>, mut requests: mpsc::Receiver
 
 /// Fails all waiting callers, so that the failed controller request is not repeated for each of them.
 fn reject(
-    first: ProducerIdReplySender,
+    first: Option<ProducerIdReplySender>,
     requests: &mut mpsc::Receiver<ProducerIdReplySender>,
     code: ErrorCode,
 ) {
-    let mut next = Some(first);
+    let mut next = first;
     while let Some(response) = next {
         let _ = response.send(Err(code));
         next = requests.try_recv().ok();

@@ -66,8 +66,8 @@ impl LeaderConfirmation {
             }
             let (leaderships, others) = (self.leaderships(), self.other_brokers());
             if now >= expiry {
-                let is_hung = is_disk_hung();
-                let suspended = enforce(&leaderships, |led| !is_hung && responses.confirm(led, now));
+                let may_serve = !is_disk_hung() && (others.is_empty() || responses.show_outage(now));
+                let suspended = enforce(&leaderships, |led| may_serve && responses.confirm(led, now));
                 if logged.replace(suspended) != Some(suspended) {
                     warn!(
                         leading = leaderships.len() - suspended,
@@ -76,9 +76,7 @@ impl LeaderConfirmation {
                          all in-sync replicas confirm"
                     );
                 }
-                let has_company =
-                    responses.has_peer_without_controller(now) || (others.is_empty() && suspended == 0);
-                on_round(!is_hung && has_company);
+                on_round(may_serve);
             }
             // Followers outside the ISR are asked too, so that one can join without interrupting the leader.
             for id in others.into_iter().filter(|&id| asked.insert(id)) {

@@ -1,7 +1,8 @@
 //! Brokers that go on without any controller.
 
 use harness::kafka_requests::{Producer, commit, committed, fetch, heartbeat, leader, produce};
-use harness::{Cluster, attempt, batch, http_get, records_of, wait_until};
+use harness::{Client, Cluster, attempt, batch, http_get, records_of, wait_until};
+use kafka_protocol::messages::InitProducerIdRequest;
 
 #[test]
 fn records_groups_and_transactions_outlive_the_controller() {
@@ -28,6 +29,14 @@ fn records_groups_and_transactions_outlive_the_controller() {
     commit(&cluster, "readers", 2);
     assert_eq!(committed(&cluster, "readers"), Some(2));
     assert!(heartbeat(&cluster, "new", 0).is_ok());
+    for id in [1, 2] {
+        let request = InitProducerIdRequest::default().with_transactional_id(None);
+        assert_eq!(
+            Client::connect(cluster.address(id)).call(4, &request).error_code,
+            0,
+            "broker {id} holds ids"
+        );
+    }
     let (is_safe, report) = attempt(&mut cluster.command("doctor --before-restart"));
     assert!(!is_safe && report.contains("controller"), "{report}");
 

@@ -24,6 +24,12 @@ impl BrokerLookup for PartitionBrokers<'_> {
         BrokerLookup::is_live(self.image, broker)
     }
 
+    fn is_demoted(&self, broker: BrokerId) -> bool {
+        let slow = self.partition.shared.slow_disks.load();
+        let registration = self.image.partition(self.partition.tp);
+        registration.is_some_and(|partition| slow.is_demoted(partition, broker))
+    }
+
     fn is_too_slow(&self, broker: BrokerId, min_isr: usize) -> bool {
         let slow = self.partition.shared.slow_disks.load();
         let registration = self.image.partition(self.partition.tp);

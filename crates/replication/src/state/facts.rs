@@ -34,6 +34,11 @@ pub trait BrokerLookup {
     /// Whether the broker is registered and not fenced. A broker that is shutting down is still live.
     fn is_live(&self, broker: BrokerId) -> bool;
 
+    /// Whether the controller has found the disk of the broker's replica slow.
+    fn is_demoted(&self, _broker: BrokerId) -> bool {
+        false
+    }
+
     /// Whether the broker's replica of this partition stays out of the ISR because its disk is slow.
     fn is_too_slow(&self, _broker: BrokerId, _min_isr: usize) -> bool {
         false

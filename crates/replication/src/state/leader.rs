@@ -19,6 +19,9 @@ use crate::{
     error::{FollowerFetchError, RoleError},
 };
 
+/// The lag up to which the high watermark waits for a follower to join: three syncs on the slowest disk that is not demoted.
+const JOINING_LAG: Duration = Duration::from_millis(1500);
+
 /// A leader replica's state for one leader epoch: the ISR and its followers' progress.
 #[derive(Clone, Debug)]
 pub struct LeaderState {
@@ -237,7 +240,14 @@ impl LeaderState {
         let durable = progress.durable()?;
         let joins = may_join && durable >= high_watermark && durable >= self.start;
         let has_records = progress.log_end() >= Some(high_watermark.max(self.start));
-        progress.set_about_to_join(may_join && has_records && !joins, facts.now);
+        // A demoted replica may join only if the ISR needs it, which is worth a longer wait.
+        let is_awaited = may_join
+            && has_records
+            && !joins
+            && (progress.is_about_to_join(facts.now, JOINING_LAG)
+                || progress.keeps_up(facts.now, JOINING_LAG)
+                || facts.brokers.is_demoted(from));
+        progress.set_about_to_join(is_awaited, facts.now);
         if !joins {
             return None;
         }

@@ -57,11 +57,12 @@ impl ControllerClient {
 
     async fn committed_offset(&self, deadline: Instant) -> Result<Offset, MetadataReadBarrierTimeout> {
         let called = Instant::now();
-        if self
-            .barrier
-            .failed_at
-            .lock()
-            .is_some_and(|at| called < at + BACKOFF)
+        if self.is_cut_off()
+            || self
+                .barrier
+                .failed_at
+                .lock()
+                .is_some_and(|at| called < at + BACKOFF)
         {
             return Err(MetadataReadBarrierTimeout);
         }

@@ -215,6 +215,17 @@ impl ControllerClient {
         self.images.current().producer_id_range_start
     }
 
+    /// Subscribes to this broker's metadata.
+    pub(crate) fn subscribe(&self) -> tokio::sync::watch::Receiver<Arc<metadata::ClusterImage>> {
+        self.images.subscribe()
+    }
+
+    /// Whether the broker has found no controller for about a session timeout. Requests of producers and consumers must
+    /// not wait for one then, because they would delay the later requests on their connection.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.images.has_lost_contact() && self.known_active().is_none()
+    }
+
     /// The last known active controller.
     pub fn known_active(&self) -> Option<ActiveController> {
         self.locator.known_active()

@@ -135,6 +135,14 @@ impl MetadataImageStore {
             .is_some_and(|contact| contact.covers(Instant::now()))
     }
 
+    /// Whether this broker had contact with a controller, and may have been fenced since.
+    pub(crate) fn has_lost_contact(&self) -> bool {
+        let contact = self.contact.load();
+        contact
+            .as_ref()
+            .is_some_and(|contact| contact.until <= Instant::now())
+    }
+
     /// Whether a controller has responded to one of the last two heartbeats, and has not fenced this broker.
     pub fn has_controller(&self) -> bool {
         let contact = self.contact.load();

@@ -22,8 +22,8 @@ pub(super) struct FollowerResponses {
     validity: Duration,
     /// Each broker's last response from a time when it had no controller either.
     confirmations: HashMap<BrokerId, FollowerResponse>,
-    /// When a broker last had a controller.
-    controller_seen_at: Option<Instant>,
+    /// The brokers that have a controller, with the first and the last time at which they said so.
+    with_controller: HashMap<BrokerId, (Instant, Instant)>,
 }
 
 impl FollowerResponses {
@@ -31,23 +31,25 @@ impl FollowerResponses {
         Self {
             validity,
             confirmations: HashMap::new(),
-            controller_seen_at: None,
+            with_controller: HashMap::new(),
         }
     }
 
     pub(super) fn record(&mut self, broker: BrokerId, response: FollowerResponse) {
         if !response.has_controller {
+            self.with_controller.remove(&broker);
             self.confirmations.insert(broker, response);
             return;
         }
         // That controller fences this broker unless it registers soon, so the earlier confirmation is not renewed.
-        self.controller_seen_at = self.controller_seen_at.max(Some(response.asked_at));
+        let at = response.asked_at;
+        self.with_controller.entry(broker).or_insert((at, at)).1 = at;
         if let Some(earlier) = self.confirmations.get_mut(&broker) {
             earlier.follows.retain(|led| response.follows.contains(led));
         }
     }
 
-    /// Whether the broker may lead at `now`.
+    /// Whether every possible successor has recently confirmed the leadership.
     pub(super) fn confirm(&self, leadership: &Leadership, now: Instant) -> bool {
         let confirms = |id: &BrokerId| {
             self.confirmations.get(id).is_some_and(|response| {
@@ -57,20 +59,23 @@ impl FollowerResponses {
                         .contains(&(leadership.partition, leadership.epoch))
             })
         };
-        // A partition with one replica needs no confirmation, and stops only for this reason.
-        let is_fenced = self.controller_seen_at.is_some_and(|at| self.is_fresh(at, now))
-            && !self.has_peer_without_controller(now);
-        !is_fenced
-            && leadership
-                .successors
-                .as_ref()
-                .is_some_and(|successors| successors.iter().all(confirms))
+        let successors = leadership.successors.as_ref();
+        successors.is_some_and(|successors| successors.iter().all(confirms))
     }
 
-    pub(super) fn has_peer_without_controller(&self, now: Instant) -> bool {
-        self.confirmations
+    /// Whether the other brokers lack a controller too. Otherwise this broker is isolated, or a controller has been active
+    /// for long enough to fence it.
+    pub(super) fn show_outage(&self, now: Instant) -> bool {
+        let is_fresh = |at| self.is_fresh(at, now);
+        let is_fenced = self
+            .with_controller
             .values()
-            .any(|response| self.is_fresh(response.asked_at, now))
+            .any(|&(first, last)| !is_fresh(first) && is_fresh(last));
+        !is_fenced
+            && self
+                .confirmations
+                .values()
+                .any(|response| is_fresh(response.asked_at))
     }
 
     fn is_fresh(&self, asked_at: Instant, now: Instant) -> bool {
@@ -117,8 +122,8 @@ mod tests {
         }
 
         fn leads(&self, second: u64) -> bool {
-            self.responses
-                .confirm(&self.leadership, self.start + Duration::from_secs(second))
+            let now = self.start + Duration::from_secs(second);
+            self.responses.show_outage(now) && self.responses.confirm(&self.leadership, now)
         }
     }
 
@@ -146,12 +151,15 @@ mod tests {
     }
 
     #[test]
-    fn the_only_replica_leads_unless_the_other_brokers_have_a_controller() {
+    fn even_the_only_replica_stops_if_its_broker_is_isolated_or_fenced() {
         let mut leader = Leader::with_followers(&[]);
-        assert!(leader.leads(0));
-        leader.hears(0, 2, 0, true);
-        assert!(!leader.leads(1));
-        leader.hears(1, 2, 0, false);
-        assert!(leader.leads(1));
+        assert!(!leader.leads(0));
+        for second in 0..=3 {
+            leader.hears(second, 2, 0, false);
+            leader.hears(second, 3, 0, true);
+            assert_eq!(leader.leads(second), second < 3);
+        }
+        leader.hears(4, 3, 0, false);
+        assert!(leader.leads(4));
     }
 }

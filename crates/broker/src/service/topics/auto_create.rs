@@ -36,6 +36,12 @@ pub(crate) async fn create_missing<'a>(
             ..NewTopic::default()
         })
         .collect();
+    if broker.controller.is_cut_off() {
+        return missing
+            .into_iter()
+            .map(|topic| (topic.name, ErrorCode::LeaderNotAvailable))
+            .collect();
+    }
     // The coordinators create their own topics, with the right settings.
     let (internal, missing): (Vec<_>, Vec<_>) = missing
         .into_iter()

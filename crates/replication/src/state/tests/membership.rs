@@ -237,6 +237,9 @@ fn a_stale_compare_and_set_waits_for_the_metadata() {
 /// A leader with 30 records and the high watermark 20. Broker 3 is outside the ISR, and has synced 10 of its 20 records.
 fn with_trailing_follower() -> Replica {
     let mut replica = Replica::leading(10, &[1, 2]);
+    replica.cluster.fenced.push(THREE);
+    replica.ack(THREE, 10);
+    replica.cluster.fenced.clear();
     replica.appended(30, 30);
     replica.ack(TWO, 20);
     replica
@@ -260,6 +263,16 @@ fn the_high_watermark_waits_for_a_joining_follower_no_longer_than_for_a_member()
 
     let mut replica = with_trailing_follower();
     replica.cluster.fenced.push(THREE);
+    assert_eq!(replica.ack(TWO, 30).high_watermark, Some(Offset(30)));
+}
+
+#[test]
+fn the_high_watermark_does_not_wait_for_a_follower_whose_syncs_take_seconds() {
+    let mut replica = with_trailing_follower();
+    replica.now = replica.now.after(Duration::from_secs(2));
+    replica
+        .fetch_in(THREE, epoch_of(THREE), 5, Some(5), 30, 15)
+        .unwrap();
     assert_eq!(replica.ack(TWO, 30).high_watermark, Some(Offset(30)));
 }
 

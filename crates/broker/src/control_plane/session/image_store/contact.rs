@@ -9,7 +9,7 @@ use crate::control_plane::session::SessionTimings;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ControllerLease {
     from: Instant,
-    until: Instant,
+    pub(super) until: Instant,
     /// When the next response is overdue.
     pub(super) overdue_at: Instant,
 }

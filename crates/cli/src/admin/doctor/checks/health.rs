@@ -37,7 +37,8 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
             "mirror-link" => report.add(finding(CheckKind::Mirror, problem)),
             "tiered-storage" => report.add(finding(CheckKind::Tier, problem)),
             "iceberg-table" => report.add(finding(CheckKind::Table, problem)),
-            "offline-partitions" | "under-replicated" => report.add(finding(CheckKind::Partition, problem)),
+            "under-replicated" => report.add(under_replicated(cluster, problem)),
+            "offline-partitions" => report.add(finding(CheckKind::Partition, problem)),
             _ if problem.topic.is_empty() => report.add(finding(CheckKind::Broker, problem)),
             _ => report.add(finding(CheckKind::Partition, problem)),
         }
@@ -88,6 +89,22 @@ fn finding(check: CheckKind, problem: &HealthProblem) -> Finding {
         problem: problem.sentence.clone(),
         next_step: problem.advice.clone(),
     }
+}
+
+fn under_replicated(cluster: &CollectedClusterDiagnostics, problem: &HealthProblem) -> Finding {
+    let mut found = finding(CheckKind::Partition, problem);
+    let diagnosed = cluster.diagnosed();
+    let slow =
+        diagnosed.filter(|(_, diagnosis)| diagnosis.disks.iter().any(|disk| disk.slow_sync_ms.is_some()));
+    let slow: Vec<i32> = slow.map(|(id, _)| id.get()).collect();
+    if !slow.is_empty() {
+        found.next_step = format!(
+            "{} Replicas also stay out of the ISR while their disk is slow, as on {}.",
+            found.next_step,
+            brokers(&slow)
+        );
+    }
+    found
 }
 
 fn min_isr(problem: &HealthProblem) -> Finding {

@@ -99,7 +99,7 @@ fn incomplete_health(cluster: &CollectedClusterDiagnostics, report: &mut DoctorR
         report.skip(
             "partitions and brokers",
             format!(
-                "broker {} has stale metadata, so use another bootstrap server",
+                "broker {} has stale metadata; if the controllers work, use another bootstrap server",
                 listener.broker_id
             ),
         );
