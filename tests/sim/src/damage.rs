@@ -7,6 +7,7 @@ use std::{
     io,
     os::unix::fs::{FileExt, MetadataExt},
     path::{Path, PathBuf},
+    sync::Mutex,
     time::Duration,
 };
 
@@ -23,7 +24,7 @@ use crate::{
     recovery, report,
 };
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(crate) enum Damage {
     FlippedBit,
     /// Reads of one sector fail with EIO.
@@ -40,7 +41,11 @@ type Files = BTreeMap<PathBuf, Vec<u8>>;
 /// How often the operator checks the replicas before replacing the broker's disks.
 const CHECKS: u32 = 6;
 
-pub(crate) async fn inject(cluster: &Cluster, rng: &mut StdRng) {
+/// The disk, the file and the position of each damage so far.
+static DAMAGED: Mutex<Vec<(DiskId, PathBuf, usize)>> = Mutex::new(Vec::new());
+
+/// The seed chooses the kind of damage, unless it is `forced`.
+pub(crate) async fn inject(cluster: &Cluster, forced: Option<Damage>, rng: &mut StdRng) {
     use Damage::{BadSector, Cut, FlippedBit, OlderDisks, OlderFile, Removed};
     let candidates = cluster
         .brokers()
@@ -51,6 +56,7 @@ pub(crate) async fn inject(cluster: &Cluster, rng: &mut StdRng) {
     let damage = [
         FlippedBit, FlippedBit, BadSector, BadSector, Cut, Removed, OlderFile, OlderDisks,
     ][rng.random_range(0..8)];
+    let damage = forced.unwrap_or(damage);
     let older = read_files(node);
     sleep(random_duration(rng)).await;
     durability::excuse(node.machine);
@@ -138,13 +144,17 @@ pub(crate) fn damage_file(damage: Damage, path: &Path, rng: &mut StdRng) {
         // A preallocated file ends in zeroes.
         let at = rng.random_range(0..=bytes.iter().rposition(|&byte| byte != 0).unwrap_or(0));
         tracing::warn!(at, len = bytes.len(), "{damage:?}: {}", path.display());
+        let (disk, inode) = locate(path)?;
+        DAMAGED
+            .lock()
+            .expect("a panic ends the run")
+            .push((disk, path.to_owned(), at));
         let file = OpenOptions::new().write(true).open(path)?;
         match damage {
             Damage::FlippedBit => {
-                file.write_all_at(&[bytes[at] ^ (1 << rng.random_range(0..8))], at as u64)?
+                file.write_all_at(&[bytes[at] ^ (1 << rng.random_range(0..8))], at as u64)?;
             }
             Damage::BadSector => {
-                let (disk, inode) = locate(path)?;
                 kernel(|kernel| kernel.disk(disk).lose_sector(inode, at));
             }
             Damage::Cut => file.set_len(at as u64)?,
@@ -154,6 +164,14 @@ pub(crate) fn damage_file(damage: Damage, path: &Path, rng: &mut StdRng) {
         file.sync_all()
     };
     apply().expect("the driver's disk operations succeed");
+}
+
+/// The end of the last page of a file that has been damaged, or 0.
+pub(crate) fn end_of_damage(path: &Path) -> usize {
+    let Ok((disk, _)) = locate(path) else { return 0 };
+    let damaged = DAMAGED.lock().expect("a panic ends the run");
+    let own = damaged.iter().filter(|it| it.0 == disk && it.1 == path);
+    own.map(|it| (it.2 + 1).next_multiple_of(4096)).max().unwrap_or(0)
 }
 
 pub(crate) fn has_bad_sector(path: &Path) -> bool {

@@ -27,7 +27,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, ValueEnum, builder::PossibleValuesParser};
 
-use crate::environment::Environment;
+use crate::{damage::Damage, environment::Environment};
 
 /// Runs Ottla's real code under simulated faults, in virtual time.
 #[derive(Debug, Parser)]
@@ -69,6 +69,9 @@ struct Choices {
     /// Run in this environment. Without --short or --episode, every seed then runs like one that ends in 6.
     #[arg(long)]
     environment: Option<Environment>,
+    /// Begin a short run with this damage on one broker.
+    #[arg(long, requires = "short")]
+    damage: Option<Damage>,
     /// Run only this episode.
     #[arg(long, conflicts_with = "short", value_parser = PossibleValuesParser::new(episodes::names()))]
     episode: Option<String>,
@@ -78,9 +81,11 @@ impl Choices {
     /// The options that make the same choices.
     fn options(&self) -> Vec<String> {
         let environment = self.environment.and_then(|it| it.to_possible_value());
+        let damage = self.damage.and_then(|it| it.to_possible_value());
         let options = [
             self.short.then(|| "--short".to_owned()),
             environment.map(|it| format!("--environment={}", it.get_name())),
+            damage.map(|it| format!("--damage={}", it.get_name())),
             self.episode.as_ref().map(|name| format!("--episode={name}")),
         ];
         options.into_iter().flatten().collect()

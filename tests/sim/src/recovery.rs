@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     cluster::{Cluster, Node},
+    damage,
     environment::scaled,
     report,
 };
@@ -133,9 +134,17 @@ fn first_difference(cluster: &Cluster) -> Option<Offset> {
     let segments = files
         .map(|file| file.path())
         .filter(|path| path.extension() == Some("log".as_ref()));
-    let batches = segments
-        .flat_map(fs::read)
-        .flat_map(|bytes| BatchIterator::new(bytes.into()).map_while(Result::ok));
+    let batches = segments.flat_map(|path| {
+        // A damaged entry that a snapshot covers stays in its segment.
+        let (mut position, intact_from) = (0, damage::end_of_damage(&path));
+        BatchIterator::new(fs::read(path).unwrap_or_default().into())
+            .map_while(Result::ok)
+            .skip_while(move |(_, bytes)| {
+                let start = position;
+                position += bytes.len();
+                start < intact_from
+            })
+    });
     for (header, bytes) in batches {
         let entry = (header.leader_epoch, bytes.slice(batch::HEADER_LEN..));
         if *known.entry(header.base_offset).or_insert_with(|| entry.clone()) != entry {

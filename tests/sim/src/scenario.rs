@@ -14,7 +14,8 @@ use crate::{
     Choices,
     clients::{self, Clients, History, Workload},
     cluster::{Cluster, Layout},
-    damage, durability,
+    damage::{self, Damage},
+    durability,
     environment::{self, Environment, scaled, scaled_ms},
     episodes,
     faults::Fault,
@@ -74,7 +75,7 @@ pub(crate) fn run(seed: u64, choices: &Choices) {
         environment.apply(choices.environment.is_some(), rng);
         let layout = Layout {
             brokers: rng.random_range(3..=4),
-            is_combined: rng.random_bool(0.2) && ![1, 2, 4, 7].contains(&kind),
+            is_combined: rng.random_bool(0.2) && ![1, 2, 4, 7].contains(&kind) && choices.damage.is_none(),
             has_host_names: environment == Environment::SlowLookups || seed / 10 % 2 == 1,
         };
         let store = [3, 8].contains(&kind).then(tiering::add_store);
@@ -102,6 +103,7 @@ pub(crate) fn run(seed: u64, choices: &Choices) {
                 None if is_short => {
                     exercise_for(
                         SHORT_PERIOD_MS,
+                        choices.damage,
                         cluster,
                         Workload::choose(rng),
                         1,
@@ -112,7 +114,7 @@ pub(crate) fn run(seed: u64, choices: &Choices) {
                 }
                 None if kind == 9 => mirroring::exercise(cluster, settings, rng).await,
                 None if [1, 4].contains(&kind) => {
-                    episodes::exercise(cluster, episodes::BAD_MOMENTS, only, rng).await
+                    episodes::exercise(cluster, episodes::BAD_MOMENTS, only, rng).await;
                 }
                 None if kind == 2 => {
                     let all = [episodes::ANY_ENVIRONMENT, episodes::LASTING_FAULTS].concat();
@@ -190,18 +192,19 @@ pub(crate) async fn exercise(
     rng: &mut StdRng,
     alongside: impl AsyncFnOnce(Duration),
 ) -> History {
-    exercise_for(PERIOD_MS, cluster, workload, rounds, rng, alongside).await
+    exercise_for(PERIOD_MS, None, cluster, workload, rounds, rng, alongside).await
 }
 
 async fn exercise_for(
     period_ms: u64,
+    forced_damage: Option<Damage>,
     cluster: &Cluster,
     workload: Workload,
     rounds: u64,
     rng: &mut StdRng,
     alongside: impl AsyncFnOnce(Duration),
 ) -> History {
-    let has_damage = rng.random_bool(0.2);
+    let has_damage = rng.random_bool(0.2) || forced_damage.is_some();
     // With few kinds of events, each happens often enough to meet the others at the wrong moment.
     let share = rng.random_range(0.15..0.6);
     let faults = Fault::ALL.map(Event::Fault).into_iter();
@@ -241,7 +244,7 @@ async fn exercise_for(
     let clients = Clients::start(&cluster.bootstrap_servers(), &workload, rng);
     if has_damage {
         sleep(scaled(Duration::from_secs(8))).await;
-        damage::inject(cluster, rng).await;
+        damage::inject(cluster, forced_damage, rng).await;
         recovery::expect_healthy(cluster).await;
     }
     let period_ms = if has_damage {

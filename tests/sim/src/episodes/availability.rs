@@ -80,7 +80,7 @@ pub(super) async fn stop_replicating(cluster: &Cluster, probe: &mut Probe, rng: 
         .with_load(async |probe| {
             probe
                 .expect_service(&[leader], LAG_TIME + scaled(FAILOVER_TIME))
-                .await
+                .await;
         })
         .await;
     drop(blocked);

@@ -14,7 +14,9 @@ use crate::{
     recovery, report,
 };
 
-const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:ANONYMOUS\n";
+/// The clients must not be super users, whose access depends on no ACL.
+const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+                          allow.everyone.if.no.acl.found=true\n";
 
 /// The quorum is lost for a long time. Clients go on, and its return changes no leader and fences no broker.
 pub(super) async fn lose_quorum(cluster: &Cluster, probe: &mut Probe, rng: &mut StdRng) {
