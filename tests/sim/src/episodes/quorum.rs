@@ -115,6 +115,9 @@ async fn cut_off(cluster: &Cluster, probe: &mut Probe, count: usize, rng: &mut S
     let nodes = replicas.map(|id| cluster.broker(id));
     let script = async |probe: &mut Probe| {
         let mut blocked = vec![cluster.isolate(&nodes[..1], CONTROLLER_PORT)];
+        // A leader gives up if any broker that it can reach has a controller.
+        let fourth = cluster.brokers().nth(3).filter(|_| count == replicas.len());
+        blocked.extend(fourth.map(|node| cluster.isolate(&[node], CONTROLLER_PORT)));
         let mut followers = Vec::new();
         for &node in &nodes[1..count] {
             sleep(Duration::from_millis(rng.random_range(0..1_500))).await;
