@@ -120,7 +120,8 @@ async fn cut_off(cluster: &Cluster, probe: &mut Probe, count: usize, rng: &mut S
         blocked.extend(fourth.map(|node| cluster.isolate(&[node], CONTROLLER_PORT)));
         let mut followers = Vec::new();
         for &node in &nodes[1..count] {
-            sleep(Duration::from_millis(rng.random_range(0..1_500))).await;
+            // All are cut off before the leader is fenced, so none learns of a successor.
+            sleep(Duration::from_millis(rng.random_range(0..1_000))).await;
             followers.push((node, cluster.isolate(&[node], CONTROLLER_PORT)));
         }
         // A follower that falls silent just before it learns of the election leaves the leader with a recent confirmation.
