@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::{Routes, RoutesBuilder};
 use transport::Dialer;
 
+use crate::broker_lookups;
 use crate::controller_service::ControllerService;
 use crate::event_loop::{ActiveControllerView, EventLoop, EventLoopSettings};
 use crate::first_credentials::{InitialScramCredentials, InitialScramCredentialsError};
@@ -215,10 +216,16 @@ impl Controller {
             );
         tokio::spawn(node.voter_discovery().clone().run(stop.clone()));
         tokio::spawn(node.clone().follow_members(stop.clone()));
+        let dialer = identity.dialer.clone();
+        let lookups = broker_lookups::run(node.images(), move |address| {
+            dialer.look_up_in_background(address)
+        });
+        tokio::spawn(stop.clone().run_until_cancelled_owned(lookups));
         let running = tokio::spawn({
             let node = node.clone();
             async move {
                 event_loop.run(stop).await;
+                node.resign().await;
                 node.shutdown().await;
             }
         });

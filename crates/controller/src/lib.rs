@@ -12,6 +12,7 @@
 //! → `event_loop` (notify waiters) → the response.
 
 mod balance_description;
+mod broker_lookups;
 mod controller;
 mod controller_service;
 pub mod decisions;

@@ -112,10 +112,6 @@ impl SessionService {
             ));
         };
         self.identity.check_other(register.hello.as_ref())?;
-        // The probe after a crash needs the address at once, and a restarted broker may have a new one.
-        self.identity
-            .dialer
-            .look_up_in_background(&register.internal_address);
         Ok(register)
     }
 

@@ -48,8 +48,20 @@ async fn slow_proxy(target: SocketAddr) -> SocketAddr {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quorum_starts_and_fails_over_with_round_trips_of_300_ms() {
-    let mut quorum =
-        Quorum::start_behind(3, RaftSettings::default(), Duration::from_secs(3), slow_proxy).await;
+    start_and_replace_the_leader(RaftSettings::default()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_planned_stop_does_not_wait_for_a_long_fetch_timeout() {
+    let settings = RaftSettings {
+        fetch_timeout: Duration::from_secs(600),
+        ..RaftSettings::default()
+    };
+    start_and_replace_the_leader(settings).await;
+}
+
+async fn start_and_replace_the_leader(settings: RaftSettings) {
+    let mut quorum = Quorum::start_behind(3, settings, Duration::from_secs(3), slow_proxy).await;
     let first = quorum.active().await;
     for seat in 0..3 {
         quorum.image(seat, |image| image.lineage.is_some()).await;

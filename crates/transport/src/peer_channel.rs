@@ -12,6 +12,7 @@ use http::{Request, Response};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::transport::Channel;
 use tonic::{ConnectError, Status, TimeoutExpired};
@@ -51,6 +52,7 @@ pub struct PeerConnection {
     /// When bytes last arrived.
     pub last_read: LastReadTime,
     ip: IpAddr,
+    opened: Instant,
     is_closed: Arc<AtomicBool>,
 }
 
@@ -121,8 +123,10 @@ impl PeerChannel {
 impl SharedChannel {
     fn usable(&self, outcome: &SetupOutcome) -> Option<PeerConnection> {
         let connection = outcome.as_ref()?.as_ref().ok()?;
-        let is_usable =
-            !connection.is_closed.load(Ordering::Relaxed) && self.destination.host.contains(connection.ip);
+        let silence = connection.last_read.get().unwrap_or(connection.opened).elapsed();
+        let is_usable = !connection.is_closed.load(Ordering::Relaxed)
+            && !self.traffic.is_stalled_after(silence)
+            && self.destination.host.contains(connection.ip);
         is_usable.then(|| connection.clone())
     }
 
@@ -199,6 +203,7 @@ impl SharedChannel {
             channel,
             last_read,
             ip,
+            opened: Instant::now(),
             is_closed,
         })
     }

@@ -29,6 +29,12 @@ pub enum Traffic {
 }
 
 impl Traffic {
+    /// Whether a connection that has received nothing for `silence` gets no further calls. A long ping timeout lets a
+    /// connection outlast a network outage, after which TCP may wait as long again before it retransmits.
+    pub(crate) fn is_stalled_after(self, silence: Duration) -> bool {
+        self == Self::MetadataLog && silence > PING_INTERVAL + ROUND_TRIP_TIMEOUT
+    }
+
     pub(crate) fn configure(self, endpoint: Endpoint) -> Endpoint {
         let large_windows = |endpoint: Endpoint| {
             endpoint

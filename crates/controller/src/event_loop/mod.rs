@@ -231,8 +231,9 @@ impl EventLoop {
             }
             self.run_periodic_tasks();
         }
-        self.publish_view(&self.node.role());
+        // The last view must not show this controller as active, because a leadership transfer ends its lease early.
         self.step_down();
+        self.publish_view(&self.node.role());
         self.events.close();
         while let Ok(event) = self.events.try_recv() {
             Self::reject(event);

@@ -148,7 +148,7 @@ impl RaftNode {
     }
 
     /// Transfers leadership to the most caught-up voter, and waits until this controller has stepped down.
-    async fn transfer_leadership(&self, deadline: Instant) {
+    pub(super) async fn transfer_leadership(&self, deadline: Instant) {
         let mut changes = self.raft.metrics();
         let metrics = changes.borrow_watched().clone();
         let responding = self.responding();
@@ -157,7 +157,7 @@ impl RaftNode {
         let Some(next) = others.max_by_key(|id| matched(&metrics, *id)) else {
             return;
         };
-        tracing::info!(to = ?self.voters.name(next), "this controller is leaving the quorum; transferring leadership");
+        tracing::info!(to = ?self.voters.name(next), "this controller is stopping or leaving the quorum; transferring leadership");
         // This controller stops leading even if the target does not take over. An election then follows.
         if self.raft.trigger().transfer_leader(next).await.is_err() {
             return;

@@ -31,6 +31,8 @@ use crate::joins_quorum::BootstrapChecks;
 
 /// The leader lease duration of a sole voter, which in effect never expires.
 const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+/// How long a stopping leader waits for its successor. The transfer needs only that its request has been sent.
+const RESIGN_TIMEOUT: Duration = Duration::from_millis(300);
 /// Name of the metadata log's directory within the log directory.
 pub(super) const LOG_NAME: &str = "__cluster_metadata-0";
 
@@ -255,6 +257,21 @@ impl RaftNode {
         RaftServer::new(self.service.clone())
             .max_decoding_message_size(MAX_MESSAGE)
             .max_encoding_message_size(MAX_MESSAGE)
+    }
+
+    /// Transfers the leadership before a shutdown, so that a raised fetch timeout does not lengthen a planned restart.
+    /// The controller must no longer be active.
+    pub(crate) async fn resign(&self) {
+        let is_raised = self.quorum_timeout > RaftSettings::default().fetch_timeout * 2;
+        if is_raised
+            && self
+                .role()
+                .lease_until
+                .is_some_and(|until| Instant::now() < until)
+        {
+            let deadline = tokio::time::Instant::now() + RESIGN_TIMEOUT;
+            let _ = tokio::time::timeout_at(deadline, self.transfer_leadership(deadline)).await;
+        }
     }
 
     /// Stops Raft and closes its log.

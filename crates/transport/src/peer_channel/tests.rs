@@ -135,3 +135,16 @@ async fn a_peer_is_found_after_another_node_has_taken_its_address() {
         .await
         .unwrap();
 }
+
+#[tokio::test]
+async fn a_silent_connection_for_the_metadata_log_is_replaced() {
+    let listener = TcpListener::bind((ip(1), 0)).await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let channel = Dialer::plain().channel(&address, Traffic::MetadataLog).unwrap();
+    let first = channel.connect().await.unwrap();
+    assert!(channel.is_connected());
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(5)).await;
+    tokio::time::resume();
+    assert!(channel.connect().await.unwrap().opened > first.opened);
+}
