@@ -9,7 +9,7 @@ use std::{
     path::Path,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -116,9 +116,16 @@ pub(crate) struct DamageRegistry {
     /// Held during a change. It is true while the file is out of date.
     is_unstored: Mutex<bool>,
     changes: AtomicU64,
+    is_memory_only: AtomicBool,
 }
 
 impl DamageRegistry {
+    /// Stores no ranges from now on. A controller finds its damage again at each start, and one of 0.4.0 would refuse a stored
+    /// range even after its bytes are intact again.
+    pub(crate) fn keep_in_memory(&self) {
+        self.is_memory_only.store(true, Ordering::Relaxed);
+    }
+
     /// Reads the file in `dir`. Returns `false` if it is damaged, so that any segment may have a damaged range.
     pub(crate) fn load(&self, dir: &Path) -> Result<bool, StorageError> {
         let path = dir.join(DAMAGED_RANGES_FILE);
@@ -196,7 +203,7 @@ impl DamageRegistry {
         self.entries.store(Arc::new(entries));
         if *is_unstored {
             let path = dir.join(DAMAGED_RANGES_FILE);
-            match text {
+            match text.filter(|_| !self.is_memory_only.load(Ordering::Relaxed)) {
                 Some(text) => disk::replace_durably(&path, &text)?,
                 None => disk::remove(&path).and_then(|()| disk::sync_dir(dir))?,
             }

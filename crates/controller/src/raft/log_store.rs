@@ -215,9 +215,9 @@ impl LogStore {
             directory: directory.to_owned(),
             what,
         };
-        let failed = |source: io::Error| match source.get_ref().and_then(|error| error.downcast_ref()) {
-            Some(StorageError::Corrupt { .. } | StorageError::Damaged { .. }) => lost(source.to_string()),
-            _ => LogStoreError::Log {
+        let failed = |source: io::Error| match source {
+            damage if is_damage(&damage) => lost(damage.to_string()),
+            source => LogStoreError::Log {
                 directory: directory.to_owned(),
                 source,
             },
@@ -250,6 +250,13 @@ impl LogStore {
             purge_log(&log, purged).map_err(failed)?;
         }
         let mut from = purge_damage(&log, &mut state, snapshot.last).map_err(failed)?;
+        if read_log(&log, from, log.log_end_offset(), 1).is_err_and(|error| is_damage(&error)) {
+            // Finding the first entry may have to pass damage among the purged ones in its segment.
+            log.rescan(from).map_err(|e| failed(io::Error::other(e)))?;
+        }
+        if let Some(range) = log.damaged_ranges().iter().find(|range| range.end > from) {
+            return Err(lost(format!("entry {} is damaged: {}", range.start, range.cause)));
+        }
         let mut level = snapshot.metadata_version;
         let mut tail = RecentEntryCache::default();
         let mut last = state.purged;
@@ -425,22 +432,40 @@ impl LogStore {
     }
 }
 
-/// Purges the entries up to `snapshot` if all damage is among them, and returns the offset of the first remaining entry. The
+/// Purges the entries up to `snapshot` if one of them is damaged, and returns the offset of the first remaining entry. The
 /// writer stores `state` when it starts, and the next purge removes the files.
 fn purge_damage(log: &Log, state: &mut QuorumState, snapshot: Option<LogId>) -> io::Result<Offset> {
     if let Some(last) = snapshot
-        && let Some(damage) = log.damaged_ranges().pop()
         && let start = offset_after(last)?
-        && damage.end <= start
+        && let Some(damage) = find_damage(log, start)?
     {
         if log.log_end_offset() < start {
             purge_log(log, last)?;
         }
         state.purged = Some(last);
-        tracing::warn!(start = %damage.start, end = %damage.end, "the metadata snapshot replaces damaged entries of the log");
+        tracing::warn!(%damage, "the metadata snapshot replaces damaged entries of the log");
         return Ok(start);
     }
     Ok(log.log_start_offset())
+}
+
+/// The first damage below `end`. It reads the batches, because opening a log does not scan its older segments.
+fn find_damage(log: &Log, end: Offset) -> io::Result<Option<io::Error>> {
+    let (mut from, end) = (log.log_start_offset(), end.min(log.log_end_offset()));
+    while from < end {
+        match read_log(log, from, end, READ_BYTES) {
+            Err(error) if is_damage(&error) => return Ok(Some(error)),
+            read => from = read?.1,
+        }
+    }
+    Ok(None)
+}
+
+fn is_damage(error: &io::Error) -> bool {
+    matches!(
+        error.get_ref().and_then(|error| error.downcast_ref()),
+        Some(StorageError::Corrupt { .. } | StorageError::Damaged { .. })
+    )
 }
 
 /// The `metadata.version` that an entry finalizes.

@@ -262,11 +262,32 @@ async fn a_damaged_length_is_no_torn_write_even_above_the_recovery_point() {
 async fn a_snapshot_replaces_the_damaged_entries_that_it_contains() {
     let (dir, _) = damaged_log(7, SEGMENT, |bytes| bytes[5120..5632].fill(0)).await;
     assert!(open_after_snapshot(&dir, 4, 1).is_err());
+    assert!(!dir.path().join("damaged-ranges").exists());
     for end in [10, 8] {
         let mut store = open_after_snapshot(&dir, 5, 1).expect("opens");
         let expected: Vec<_> = (6..end).map(|index| command(1, index, 1000)).collect();
         assert_eq!(store.try_get_log_entries(0..).await.expect("read"), expected);
         store.truncate_after(Some(log_id(1, 7))).await.expect("truncated");
+        store.close().await.expect("closed");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_replaces_the_damaged_entries_of_an_older_segment() {
+    let (dir, mut bytes) = damaged_log(9, SEGMENT, |_| {}).await;
+    let newer = bytes.split_off(bytes.len() / 2);
+    std::fs::write(dir.path().join(SEGMENT), &bytes).expect("written");
+    std::fs::write(dir.path().join("00000000000000000005.log"), newer).expect("written");
+    let intact = LogStore::open(dir.path(), 0).expect("opens");
+    intact.close().await.expect("closed");
+    bytes[2500] ^= 1;
+    std::fs::write(dir.path().join(SEGMENT), &bytes).expect("written");
+
+    assert!(open_after_snapshot(&dir, 1, 1).is_err());
+    for last in [2, 2, 5] {
+        let mut store = open_after_snapshot(&dir, last, 1).expect("opens");
+        let expected: Vec<_> = (last + 1..10).map(|index| command(1, index, 1000)).collect();
+        assert_eq!(store.try_get_log_entries(0..).await.expect("read"), expected);
         store.close().await.expect("closed");
     }
 }

@@ -58,6 +58,9 @@ impl Log {
             std::fs::create_dir_all(dir).map_err(StorageError::io("create", dir))?;
         }
         let files = Arc::new(LogFiles::new(dir.to_owned()));
+        if options.is_alone {
+            files.damage.keep_in_memory();
+        }
         let is_checkpointed = options.recovery_point.is_some();
         let (own_checkpoint, options) = LogOffsetsCheckpoint::open(dir, options)?;
         let sync_failure = SyncFailure::load(dir)?;
