@@ -1,7 +1,7 @@
 //! The controller-related state that each log directory stores: the broker epoch under which it was last used, and the
 //! applied metadata. Both are durable before replicas act on them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,13 +9,14 @@ use metadata::ClusterImage;
 use parking_lot::Mutex;
 use protocol::grpc::v1::DirectoryRuns;
 use protocol::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, TopicPartition};
+use storage::format::clean_shutdown::has_last_epoch_file;
 use storage::{LogDirLookup, LogManager};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
 use super::directory_runs;
 use broker::control_plane::controller_client::VoterCache;
-use broker::control_plane::session::MetadataStore;
+use broker::control_plane::session::{MetadataStore, read_stored_metadata};
 
 /// The interval at which the position of the last applied metadata entry is written to the log directories
 /// ([`MetadataStore::checkpoint`]).
@@ -72,10 +73,11 @@ impl LogDirBrokerEpochStates {
         };
         let remembered = ids
             .into_iter()
+            .zip(&paths)
             .zip(runs)
-            .map(|(id, (runs, has_own_run))| LogDirBrokerEpochState {
+            .map(|((id, path), (runs, has_own_run))| LogDirBrokerEpochState {
                 id,
-                epoch: epoch_of(id),
+                epoch: epoch_of(id).or_else(|| epoch_in_metadata(broker, path)),
                 runs,
                 has_own_run,
             });
@@ -186,6 +188,16 @@ impl LogDirBrokerEpochStates {
         };
         stop.run_until_cancelled(follow).await;
     }
+}
+
+/// Replaces a damaged `last-broker-epoch` with the epoch in the same directory's metadata. Both are stored at each registration,
+/// so an old copy of the directory has an old epoch in both. Blocking.
+fn epoch_in_metadata(broker: BrokerId, directory: &Path) -> Option<BrokerEpoch> {
+    if !has_last_epoch_file(directory) {
+        return None;
+    }
+    let image = read_stored_metadata(directory).ok()??;
+    Some(image.brokers.get(&broker)?.epoch)
 }
 
 /// The number of partitions that are leaderless because one of this broker's directories is missing.

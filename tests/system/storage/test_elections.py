@@ -38,6 +38,25 @@ def wait_for_doctor(cluster, text):
     wait_for(f"doctor to print {text!r}", lambda: text in " ".join(cluster.ottla("doctor", check=False).stdout.split()))
 
 
+@pytest.mark.parametrize("is_old_copy", [False, True])
+def test_a_damaged_broker_epoch_is_taken_from_the_stored_metadata(is_old_copy):
+    with Cluster(brokers=1) as cluster:
+        cluster.create("orders", [1])
+        restore = snapshot(cluster, 1)
+        cluster.stop(1)
+        cluster.resume()
+        records = cluster.produce("orders", [(b"key", b"value")])
+        cluster.kill(1)
+        if is_old_copy:
+            restore()
+        next(cluster.home(1).rglob("last-broker-epoch")).write_bytes(b"damaged")
+        cluster.start(1)
+        if is_old_copy:
+            wait_for("the copy to be recognised", lambda: "restored from an old copy" in cluster.log(1))
+        else:
+            assert cluster.read("orders") == records
+
+
 class ElectionTest(unittest.TestCase):
     def test_a_restored_leader_is_replaced_by_followers_with_a_higher_high_watermark(self):
         with Cluster() as cluster:

@@ -122,13 +122,21 @@ pub fn write_last_epoch(dir: &Path, epoch: BrokerEpoch) -> io::Result<()> {
 }
 
 /// Whether the files in `dir` were copied since the last registration. A snapshot of the whole file system is not
-/// recognised, and neither is a copy on a file system without creation times.
+/// recognised, and neither is a copy on a file system without creation times. A damaged file may hide a copy, so it counts as one.
 pub(crate) fn is_copy(dir: &Path) -> io::Result<bool> {
+    if has_last_epoch_file(dir) && read_last_epoch(dir)?.is_none() {
+        return Ok(true);
+    }
     let path = dir.join(LAST_EPOCH);
     let stored = read_verifiable(&path)?.and_then(|bytes| load(&bytes, CREATED));
     Ok(stored
         .zip(creation_time(&path))
         .is_some_and(|(stored, found)| stored != found))
+}
+
+/// Whether `dir` has a `last-broker-epoch` file, even a damaged one.
+pub fn has_last_epoch_file(dir: &Path) -> bool {
+    dir.join(LAST_EPOCH).exists()
 }
 
 fn creation_time(path: &Path) -> Option<String> {
@@ -204,6 +212,7 @@ mod tests {
         write_last_epoch(dir.path(), BrokerEpoch(9)).expect("write");
         assert_eq!(read_last_epoch(dir.path()).expect("read"), Some(BrokerEpoch(9)));
         fs::write(dir.path().join(LAST_EPOCH), "version=1\nbroker.epoch=10\n").expect("write");
+        assert!(is_copy(dir.path()).expect("read"));
         assert_eq!(read_last_epoch(dir.path()).expect("read"), None);
     }
 
