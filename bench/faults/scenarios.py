@@ -121,13 +121,13 @@ def no_controllers(cluster: Cluster, options: Options) -> Results:
     _warm_up(list(clients.values()))
     watch, killed = Watch(cluster, "java"), time.monotonic()
     cluster.kill(*cluster.controllers)
-    time.sleep(options.watch / 2)
+    yield {"phase": "no controller", **watch.changes(options.watch / 2)}
     for name, library in libraries.items():
         clients[f"new {name} consumer"] = library.consumer(name, f"{name}-late")
         # A producer asks any broker for its id, and the brokers can differ in whether they have ids left.
         for number in range(options.rounds):
             clients[f"new {name} producer {number + 1}"] = library.producer("late")
-    yield {"phase": "no controller", **watch.changes(options.watch / 2)}
+    yield {"phase": "no controller, with new clients", **watch.changes(options.watch / 2)}
     cluster.start(*cluster.controllers)
     yield {"phase": "the minute after the controllers' start", **watch.changes(60)}
     probe.create_topic(cluster, "after-the-return")

@@ -18,10 +18,12 @@ class Watch:
 
     def changes(self, seconds: float) -> dict[str, int]:
         """Watches for this long, and returns the changes since the previous call."""
-        changes = {"leader_changes": 0, "isr_changes": 0}
+        changes = {"leader_changes": 0, "isr_changes": 0, "missed_samples": 0}
         began = time.monotonic()
         while seconds_since(began) < seconds:
-            for index, now in self._sample().items():
+            sample = self._sample()
+            changes["missed_samples"] += not sample
+            for index, now in sample.items():
                 before = self._state.get(index, now)
                 changes["leader_changes"] += now.leader != before.leader
                 changes["isr_changes"] += now.isr != before.isr

@@ -218,7 +218,7 @@ impl Controller {
         tokio::spawn(node.clone().follow_members(stop.clone()));
         let dialer = identity.dialer.clone();
         let lookups = broker_lookups::run(node.images(), move |address| {
-            dialer.look_up_in_background(address)
+            dialer.look_up_in_background(address);
         });
         tokio::spawn(stop.clone().run_until_cancelled_owned(lookups));
         let running = tokio::spawn({

@@ -74,6 +74,11 @@ impl InternalTopic {
         }
         let deadline = Instant::now() + CREATE_WAIT;
         let unavailable = |why: String| (ErrorCode::CoordinatorNotAvailable, why);
+        if self.controller.is_cut_off() {
+            return Err(unavailable(format!(
+                "{name} cannot be created until a controller is active"
+            )));
+        }
         let Ok(_turn) = tokio::time::timeout_at(deadline, self.creating.lock()).await else {
             return Err(unavailable(format!("{name} is being created")));
         };

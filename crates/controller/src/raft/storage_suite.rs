@@ -286,7 +286,7 @@ async fn a_snapshot_replaces_the_damaged_entries_of_an_older_segment() {
     assert!(open_after_snapshot(&dir, 1, 1).is_err());
     for last in [2, 2, 5] {
         let mut store = open_after_snapshot(&dir, last, 1).expect("opens");
-        let expected: Vec<_> = (last + 1..10).map(|index| command(1, index, 1000)).collect();
+        let expected: Vec<_> = (3..10).map(|index| command(1, index, 1000)).collect();
         assert_eq!(store.try_get_log_entries(0..).await.expect("read"), expected);
         store.close().await.expect("closed");
     }

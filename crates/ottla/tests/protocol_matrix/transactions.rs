@@ -98,9 +98,14 @@ impl Writer {
         };
         let request = produce_request(version, topic, -1, batch_with(&header, &[b"x"]))
             .with_transactional_id(Some(self.id.clone()));
-        let response = only_partition(self.client.call(version, &request));
-        self.next_sequence += i32::from(response.error_code == 0);
-        (response.error_code, response.base_offset)
+        let mut result = (0, 0);
+        wait_for("the previous transaction's end", || {
+            let response = only_partition(self.client.call(version, &request));
+            result = (response.error_code, response.base_offset);
+            response.error_code != ErrorCode::ConcurrentTransactions.code()
+        });
+        self.next_sequence += i32::from(result.0 == 0);
+        result
     }
 
     /// Commits or aborts, and adopts the producer id and epoch from the response.

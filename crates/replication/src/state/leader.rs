@@ -19,8 +19,10 @@ use crate::{
     error::{FollowerFetchError, RoleError},
 };
 
-/// The lag up to which the high watermark waits for a follower to join: three syncs on the slowest disk that is not demoted.
+/// The high watermark waits for a follower to join if it lags by at most this, or [`JOINING_FACTOR`] times as much as a
+/// member. Both correspond to the limits above which the controller demotes a disk.
 const JOINING_LAG: Duration = Duration::from_millis(1500);
+const JOINING_FACTOR: u32 = 4;
 
 /// A leader replica's state for one leader epoch: the ISR and its followers' progress.
 #[derive(Clone, Debug)]
@@ -236,6 +238,11 @@ impl LeaderState {
         facts: &PartitionEventInputs<'_>,
     ) -> Option<AlterIsr> {
         let may_join = self.may_join(from, self.followers.get(&from)?, facts);
+        let lag_limit = if may_join {
+            self.joining_lag(facts.now)
+        } else {
+            Duration::ZERO
+        };
         let progress = self.followers.get_mut(&from)?;
         let durable = progress.durable()?;
         let joins = may_join && durable >= high_watermark && durable >= self.start;
@@ -244,8 +251,8 @@ impl LeaderState {
         let is_awaited = may_join
             && has_records
             && !joins
-            && (progress.is_about_to_join(facts.now, JOINING_LAG)
-                || progress.keeps_up(facts.now, JOINING_LAG)
+            && (progress.is_about_to_join(facts.now, lag_limit)
+                || progress.keeps_up(facts.now, lag_limit)
                 || facts.brokers.is_demoted(from));
         progress.set_about_to_join(is_awaited, facts.now);
         if !joins {
@@ -256,6 +263,13 @@ impl LeaderState {
         let change = self.change(wanted, facts);
         self.isr.propose(change.clone(), Some(from), facts.now);
         Some(change)
+    }
+
+    /// The most that a follower may lag for the high watermark to wait for it.
+    fn joining_lag(&self, now: MonotonicTime) -> Duration {
+        let members = self.isr.committed().iter();
+        let lags = members.filter_map(|id| self.followers.get(id)?.lag(now));
+        JOINING_LAG.max(lags.max().unwrap_or_default() * JOINING_FACTOR)
     }
 
     /// Whether a follower could be proposed for the ISR if it had caught up.

@@ -122,6 +122,11 @@ impl FollowerProgress {
         self.caught_up_at = self.caught_up_at.max(Some(now));
     }
 
+    /// The time since the follower was last caught up.
+    pub(super) fn lag(&self, now: MonotonicTime) -> Option<Duration> {
+        self.caught_up_at.map(|at| now.since(at))
+    }
+
     /// Whether the follower was caught up within the last `lag_max`.
     pub(super) fn keeps_up(&self, now: MonotonicTime, lag_max: Duration) -> bool {
         self.caught_up_at.is_some_and(|at| now.since(at) <= lag_max)

@@ -270,7 +270,7 @@ mod tests {
 
         let revoked_at = Instant::now();
         tokio::join!(store.until_access_expires(), async {
-            store.receive(&image_at(2))
+            store.receive(&image_at(2));
         });
         assert_eq!(Instant::now(), revoked_at);
         store.publish(image_at(2));

@@ -43,7 +43,8 @@ config_keys! {
     NODE_ID: NoDefault = int("node.id").valid(AtLeast(0));
 
     /// How long a broker delays its controlled shutdown while a partition would fall below `min.insync.replicas`
-    /// without it. The broker keeps serving during this time and hands over leadership afterwards. 0 disables the wait.
+    /// without it. The broker keeps serving during this time and hands over leadership afterwards. It also waits this long
+    /// for a lost controller. With 0, it waits only for replicas on slow disks, for at most 8 s.
     OTTLA_CONTROLLED_SHUTDOWN_MIN_ISR_WAIT_MS: u64 =
         int("ottla.controlled.shutdown.min.isr.wait.ms").default("0").valid(AtLeast(0));
 

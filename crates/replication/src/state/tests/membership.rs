@@ -267,13 +267,19 @@ fn the_high_watermark_waits_for_a_joining_follower_no_longer_than_for_a_member()
 }
 
 #[test]
-fn the_high_watermark_does_not_wait_for_a_follower_whose_syncs_take_seconds() {
-    let mut replica = with_trailing_follower();
-    replica.now = replica.now.after(Duration::from_secs(2));
-    replica
-        .fetch_in(THREE, epoch_of(THREE), 5, Some(5), 30, 15)
-        .unwrap();
-    assert_eq!(replica.ack(TWO, 30).high_watermark, Some(Offset(30)));
+fn the_high_watermark_waits_for_a_follower_whose_syncs_take_seconds_only_if_the_members_are_slow_too() {
+    for (member_lag_ms, high_watermark) in [(10, 40), (1000, 20)] {
+        let mut replica = with_trailing_follower();
+        replica.now = replica.now.after(Duration::from_secs(2));
+        replica.ack(TWO, 30);
+        replica.appended(40, 40);
+        replica.now = replica.now.after(Duration::from_millis(member_lag_ms));
+        replica
+            .fetch_in(THREE, epoch_of(THREE), 5, Some(5), 40, 15)
+            .unwrap();
+        replica.ack(TWO, 40);
+        assert_eq!(replica.state.high_watermark(), Offset(high_watermark));
+    }
 }
 
 #[test]

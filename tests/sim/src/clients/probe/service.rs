@@ -246,7 +246,7 @@ impl Probe {
         let deadline = Instant::now() + limit;
         loop {
             let view = self.view(broker).await;
-            if view.partitions.iter().all(&holds) {
+            if view.partitions.len() == 2 && view.partitions.iter().all(&holds) {
                 return;
             }
             if Instant::now() > deadline {
