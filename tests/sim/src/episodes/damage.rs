@@ -57,6 +57,20 @@ pub(super) async fn lose_sector(cluster: &Cluster, probe: &mut Probe, rng: &mut 
     }
     probe.expect_write(&replicas, scaled(FAILOVER_TIME)).await;
     probe.expect_records("lost-write").await;
+    // A replica whose end is unreadable after a crash is rebuilt. The damaged copy stays until the operator removes it.
+    for entry in node
+        .log_dirs()
+        .into_iter()
+        .flat_map(fs::read_dir)
+        .flatten()
+        .flatten()
+    {
+        let name = entry.file_name().display().to_string();
+        if name.ends_with("-stray") {
+            command(cluster, "partitions verify").await;
+            command(cluster, &format!("brokers remove-stray {} {name}", node.id)).await;
+        }
+    }
 }
 
 /// The snapshots of the active controller are damaged when another controller needs one. Neither may stop.
