@@ -94,6 +94,14 @@ fn of_disk(image: &ClusterImage, owner: &TierOwner, broker: &BrokerRegistration)
     }
 }
 
+/// Whether the metadata still has the disk of a live broker's previous process.
+pub(super) fn awaits_disk_report(image: &ClusterImage) -> bool {
+    image.tiering.state.disks.iter().any(|disk| {
+        let broker = image.brokers.get(&BrokerId(disk.broker_id));
+        broker.is_some_and(|broker| !broker.fenced && broker.epoch.get() != disk.broker_epoch)
+    })
+}
+
 /// The continuity of the live broker that has changed least.
 pub(super) fn continuity(image: &ClusterImage) -> Continuity {
     let known = image.live_brokers().filter_map(|broker| of_broker(image, broker));

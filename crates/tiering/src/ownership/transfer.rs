@@ -14,6 +14,7 @@ use protocol::grpc::v1::{
 };
 
 use super::catch_up::{Uploads, catch_up_metadata, catch_up_partitions};
+use super::continuity::awaits_disk_report;
 use super::entries::{Holder, SILENT_INTERVALS, Standing, UNKNOWN_RESTORE, entry_key, restore_key};
 use super::renewal::{ENTRY_TEXT, generation_above, supersede};
 use super::{cluster_of, list_owners, observe, owner_of};
@@ -26,6 +27,8 @@ use crate::store::{Bucket, StoreError, StoreErrorKind};
 
 /// How long a command waits for an owner to count as stopped.
 const MAX_WAIT: Duration = Duration::from_secs(20);
+/// How long a claim waits for restarted brokers to report their disks. A broker without a store never does.
+const DISK_REPORT_WAIT: Duration = Duration::from_secs(5);
 /// The longest chain of adoptions that is followed.
 const MAX_ADOPTIONS: usize = 64;
 /// The number of objects that are searched for a recent write by a cluster that does not renew its ownership.
@@ -320,6 +323,12 @@ impl Backups<'_> {
             TierClaimMode::DiscardUploads => false,
         };
         tier.identified_store(&image)?;
+        // The claim records the brokers' disks. A report that came after it would look like another move.
+        let began = tokio::time::Instant::now();
+        while awaits_disk_report(&tier.controller.image()) && began.elapsed() < DISK_REPORT_WAIT {
+            tokio::time::sleep(DISK_REPORT_WAIT / 100).await;
+        }
+        let image = tier.controller.image();
         let (listing, standing, known) = observe(tier).await?;
         if matches!(standing, Standing::Superseded(_)) {
             self.check_stopped(&cluster_directory(&image), OWNER).await?;
