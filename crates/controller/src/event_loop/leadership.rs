@@ -10,10 +10,10 @@
 //! - *Heartbeat responses no longer confirm that the broker is unfenced.* A broker leads its partitions for one session
 //!   timeout after the last confirmation (the broker's `session/lease.rs`). A new controller gives every broker a full
 //!   session timeout from its own claim, which comes after the lease expires. So a broker that was confirmed within the
-//!   lease stops leading before the new controller fences it for missed heartbeats. A response without the confirmation
-//!   only keeps the session open.
+//!   lease leads only with its ISR's confirmation by the time that the new controller fences it for missed heartbeats.
+//!   A response without the confirmation only keeps the session open.
 //! - *Half a session timeout later* this controller steps down. That leaves the brokers the other half to find a new
-//!   active controller before they stop leading.
+//!   active controller before they depend on their ISRs.
 //!
 //! If a majority responds within that time, the controller continues in the same term with the same sessions.
 
