@@ -1,0 +1,1 @@
+"""The cost of full segments, abandoned groups, expired producers and deleted topics. bench/ageing.sh runs it."""
