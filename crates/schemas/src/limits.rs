@@ -20,9 +20,9 @@ pub const REFERENCES: usize = 200;
 pub const REFERENCE_DEPTH: usize = 32;
 /// The total size of the schemas that a schema refers to, in bytes.
 pub const REFERENCED_BYTES: usize = 4 << 20;
-/// The most versions of one subject.
+/// The most versions of one subject that are not deleted.
 pub const SUBJECT_VERSIONS: usize = 10_000;
-/// The most versions of all subjects.
+/// The most versions of all subjects, including soft-deleted ones.
 pub const VERSIONS: usize = 1_000_000;
 /// The total size of all versions, in bytes. Every broker holds them in memory.
 pub const REGISTRY_BYTES: usize = 512 << 20;

@@ -523,10 +523,13 @@ impl Registry {
                 "with its references, metadata and rules it takes {record_bytes} bytes, and the limit is {RECORD_BYTES}"
             )));
         }
-        let full = if self.versions_of(&version.subject, true).count() >= SUBJECT_VERSIONS {
-            format!("The subject has reached its limit of {SUBJECT_VERSIONS} versions")
+        let full = if self.versions_of(&version.subject, false).count() >= SUBJECT_VERSIONS {
+            format!("The subject has reached its limit of {SUBJECT_VERSIONS} versions; delete old versions.")
         } else if self.versions.len() >= VERSIONS || self.bytes + version.size() > REGISTRY_BYTES {
-            format!("The registry has reached its limit of {VERSIONS} versions or {REGISTRY_BYTES} bytes")
+            format!(
+                "The registry has reached its limit of {VERSIONS} versions or {REGISTRY_BYTES} bytes; delete old \
+                 versions permanently."
+            )
         } else if self.highest_ids.len() >= CONTEXTS
             && self.contexts().all(|context| context != version.context())
         {
@@ -536,6 +539,6 @@ impl Registry {
         } else {
             return Ok(());
         };
-        Err(not_permitted(format!("{full}; delete old versions permanently.")))
+        Err(not_permitted(full))
     }
 }

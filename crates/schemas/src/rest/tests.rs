@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::{RequiredPermission, RestRequest, plan, plan_with};
-use crate::limits::{REFERENCE_DEPTH, SCHEMA_BYTES};
+use crate::limits::{REFERENCE_DEPTH, SCHEMA_BYTES, SUBJECT_VERSIONS};
 use crate::tasks::{InProcessRunner, TaskRunner, without_tasks};
 use crate::{Registry, RegistryError, RegistryRecord};
 
@@ -705,4 +705,23 @@ fn json_is_encoded_with_a_version() {
     ] {
         assert_eq!(test.code(line, body), 422);
     }
+}
+
+#[test]
+fn soft_deleted_versions_do_not_count_towards_the_limit_of_a_subject() {
+    let mut test = TestRegistry::default();
+    for version in 1..=SUBJECT_VERSIONS {
+        let key = json!({"keytype": "SCHEMA", "subject": "a", "version": version, "magic": 1});
+        let value =
+            json!({"subject": "a", "version": version, "id": 1, "schema": "\"int\"", "deleted": false});
+        test.append(RegistryRecord {
+            key: key.to_string().into(),
+            value: Some(value.to_string().into()),
+        });
+    }
+    let wider = json!({"schema": "\"long\""});
+    let error = test.register("a", wider.clone()).unwrap_err();
+    assert!(error.message.contains("limit of 10000 versions"), "{error}");
+    test.ok("DELETE /subjects/a/versions/1");
+    assert_eq!(test.register("a", wider), Ok(2));
 }
