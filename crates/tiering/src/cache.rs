@@ -36,6 +36,7 @@ struct CachedValue<V> {
     weight: usize,
     /// The value's key in [`CacheState::by_use`].
     last_use: u64,
+    used_at: Instant,
     /// For a value, the end of its protection. For a failure, the end of its lifetime.
     until: Instant,
 }
@@ -73,6 +74,7 @@ impl<V: Clone> CacheState<V> {
             return None;
         }
         self.uses += 1;
+        cached.used_at = Instant::now();
         let key = self
             .by_use
             .remove(&std::mem::replace(&mut cached.last_use, self.uses))?;
@@ -198,6 +200,7 @@ impl<V: Clone + Send + Sync + 'static> Cache<V> {
             value: value.clone(),
             weight: kept,
             last_use: state.uses,
+            used_at: Instant::now(),
             until: Instant::now() + lifetime,
         };
         state.by_use.insert(cached.last_use, key.clone());
@@ -219,6 +222,30 @@ impl<V: Clone + Send + Sync + 'static> Cache<V> {
             cached.until = Instant::now();
         }
         self.released.notify_one();
+    }
+
+    pub(crate) fn capacity(&self) -> usize {
+        self.capacity
+    }
+
+    /// Lowers the weight of a value that is smaller than its download.
+    pub(crate) fn shrink(&self, key: &CacheKey, weight: usize) {
+        let state = &mut *self.state.lock();
+        if let Some(cached) = state.values.get_mut(key) {
+            let surplus = cached.weight.saturating_sub(weight);
+            cached.weight -= surplus;
+            state.reserved -= surplus;
+        }
+    }
+
+    /// Removes the values that have not been used for `lifetime`.
+    pub(crate) fn evict_unused(&self, lifetime: Duration) {
+        let mut state = self.state.lock();
+        while let Some(oldest) = state.by_use.values().next().cloned()
+            && state.values[&oldest].used_at.elapsed() >= lifetime
+        {
+            state.remove(&oldest);
+        }
     }
 
     /// Whether at least half of the cache is neither protected nor awaited. Reading ahead may use only the other half.
@@ -265,6 +292,22 @@ mod tests {
         futures::future::join_all(readers).await;
         assert_eq!(downloads.load(Ordering::Relaxed), 20);
         assert!(began.elapsed() < PROTECTION);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_values_in_use_keep_their_memory() {
+        let cache = Cache::new(100, Duration::ZERO, Handle::current());
+        for position in 0..3 {
+            cache
+                .get(key(position), 10, async move { Ok(position) })
+                .await
+                .unwrap();
+        }
+        let lifetime = Duration::from_secs(5);
+        tokio::time::advance(lifetime).await;
+        cache.peek(&key(0));
+        cache.evict_unused(lifetime);
+        assert_eq!((cache.reserved(), cache.peek(&key(0))), (10, Some(Ok(0))));
     }
 
     #[tokio::test(start_paused = true)]

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join_all, try_join};
 use metadata::tiering::TierPointer;
 use parking_lot::Mutex;
+use prost::Message;
 use protocol::grpc::v1::{ManifestSummary, RemoteBlock, RemoteSegment, TierPage, TierPageSummary};
 use protocol::{LeaderEpoch, Offset, TopicPartition};
 use replication::{EpochEndOffset, RemoteLogReader, RemoteReadFailed, TieredOutcomes};
@@ -35,6 +36,14 @@ const MIN_BLOCK_WEIGHT: usize = 64 << 10;
 /// How far ahead of a sequential reader blocks are downloaded, in bytes and in segments.
 const READ_AHEAD_BYTES: u64 = 16 << 20;
 const READ_AHEAD_SEGMENTS: usize = 8;
+/// How much of a footer a lookup reads. It holds the blocks of a full segment and about 2,000 aborted transactions.
+const SEGMENT_INDEX_BYTES: u64 = 40 << 10;
+/// The memory for manifests, pages and footers in a small cache.
+const MIN_INDEX_CACHE_BYTES: usize = 8 << 20;
+/// How long an unused block stays cached.
+const BLOCK_LIFETIME: Duration = Duration::from_secs(120);
+/// The same for the other values. A manifest is needed again for the partition's next upload.
+const INDEX_LIFETIME: Duration = Duration::from_secs(3600);
 /// The minimum interval between two log messages about failed reads.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a missing or damaged object is reported after it was last needed.
@@ -49,6 +58,8 @@ const SKIP_CHECKS: usize = 4;
 
 /// The position in the cache key of a manifest's substitute.
 const SUCCESSOR: u64 = u64::MAX;
+/// The position in the cache key of a footer without its producers.
+const SEGMENT_INDEX: u64 = u64::MAX - 1;
 
 /// Whether a lookup may download.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,17 +113,13 @@ pub(crate) struct RemoteReader {
     runtime: Handle,
 }
 
-/// The memory of a decoded manifest, page or footer of `bytes` bytes.
-fn index_weight(bytes: u64) -> usize {
-    1024 + 3 * bytes as usize
-}
-
 impl RemoteReader {
     pub(crate) fn new(bucket: Arc<dyn Bucket>, cache_bytes: usize, runtime: Handle) -> Self {
+        let index_bytes = (cache_bytes / 8).max(MIN_INDEX_CACHE_BYTES.min(cache_bytes / 3));
         Self {
             bucket,
-            indexes: Cache::new(cache_bytes / 8, Duration::ZERO, runtime.clone()),
-            blocks: Cache::new(cache_bytes - cache_bytes / 8, BLOCK_PROTECTION, runtime.clone()),
+            indexes: Cache::new(index_bytes, Duration::ZERO, runtime.clone()),
+            blocks: Cache::new(cache_bytes - index_bytes, BLOCK_PROTECTION, runtime.clone()),
             rate: Arc::new(RateLimiter::unlimited()),
             conflicts: Arc::default(),
             failures: Arc::default(),
@@ -122,6 +129,12 @@ impl RemoteReader {
         }
     }
 
+    /// The memory of a decoded manifest, page or footer of `bytes` bytes. A read needs one of each in the cache at once, so
+    /// none counts as more than a quarter of it.
+    fn index_weight(&self, bytes: u64) -> usize {
+        (1024 + 3 * bytes as usize).min(self.indexes.capacity() / 4)
+    }
+
     /// Sets the result of [`RemoteLogReader::may_be_cluster_store`].
     pub(crate) fn set_usable(&self, is_usable: bool) {
         self.is_usable.store(is_usable, Ordering::Relaxed);
@@ -129,6 +142,12 @@ impl RemoteReader {
 
     pub(crate) fn cached_bytes(&self) -> usize {
         self.indexes.reserved() + self.blocks.reserved()
+    }
+
+    /// Frees the cached values that no reader has used for a while.
+    pub(crate) fn evict_unused(&self) {
+        self.blocks.evict_unused(BLOCK_LIFETIME);
+        self.indexes.evict_unused(INDEX_LIFETIME);
     }
 
     /// The latest missing or damaged object, if it was needed recently.
@@ -181,7 +200,9 @@ impl RemoteReader {
                     let value = decode(&bytes).map_err(|why| StoreError::damaged(&key, why))?;
                     Ok(Arc::new(value) as Arc<dyn Any + Send + Sync>)
                 };
-                self.indexes.get(cache_key, index_weight(bytes), load).await?
+                self.indexes
+                    .get(cache_key, self.index_weight(bytes), load)
+                    .await?
             }
         };
         value
@@ -226,7 +247,7 @@ impl RemoteReader {
                         Ok(Arc::new(found) as Arc<dyn Any + Send + Sync>)
                     };
                     self.indexes
-                        .get(key, index_weight(summary.manifest_bytes), load)
+                        .get(key, self.index_weight(summary.manifest_bytes), load)
                         .await?
                 }
                 read => return read,
@@ -254,12 +275,56 @@ impl RemoteReader {
     async fn footer_with(&self, segment: &RemoteSegment, access: Access) -> Result<Arc<Footer>, LookupError> {
         let range = (segment.batch_bytes, segment.footer_bytes);
         let footer = self.index(&segment.key, range, Footer::decode, access).await?;
-        if footer.0.blocks.last().map(|last| last.end_offset) != Some(segment.end_offset) {
+        if !footer.ends_like(segment) {
             return Err(
                 StoreError::damaged(&segment.key, "it has other offsets than its manifest says").into(),
             );
         }
         Ok(footer)
+    }
+
+    /// Like [`Self::footer_with`], but the result may lack the producers, which can take a megabyte.
+    async fn segment_index_with(
+        &self,
+        segment: &RemoteSegment,
+        access: Access,
+    ) -> Result<Arc<Footer>, LookupError> {
+        let (start, length) = (segment.batch_bytes, segment.footer_bytes);
+        let (Some(end), SEGMENT_INDEX_BYTES..=MAX_MESSAGE_BYTES) = (start.checked_add(length), length) else {
+            return self.footer_with(segment, access).await;
+        };
+        let cache_key = (segment.key.clone(), SEGMENT_INDEX);
+        let value = match access {
+            Access::CacheOnly => self.indexes.peek(&cache_key).ok_or(LookupError::NotCached)??,
+            Access::Download => {
+                let (bucket, key) = (Arc::clone(&self.bucket), segment.key.clone());
+                let load = async move {
+                    let head = bucket.get(&key, start..start + SEGMENT_INDEX_BYTES);
+                    let (head, checksum) = try_join(head, bucket.get(&key, end - 4..end)).await?;
+                    let index = Footer::decode_index(&head, &checksum, length as usize);
+                    Ok(Arc::new(index.map(Arc::new)) as Arc<dyn Any + Send + Sync>)
+                };
+                let weight = self.index_weight(SEGMENT_INDEX_BYTES);
+                let value = self.indexes.get(cache_key.clone(), weight, load).await?;
+                if let Some(index) = value.downcast_ref::<Option<Arc<Footer>>>() {
+                    let bytes = index.as_ref().map_or(0, |index| index.0.encoded_len());
+                    self.indexes.shrink(&cache_key, self.index_weight(bytes as u64));
+                }
+                value
+            }
+        };
+        match value.downcast_ref::<Option<Arc<Footer>>>() {
+            Some(Some(index)) if index.ends_like(segment) => Ok(Arc::clone(index)),
+            // The index is longer, or it is damaged.
+            _ => self.footer_with(segment, access).await,
+        }
+    }
+
+    /// The blocks and the aborted transactions of a segment.
+    pub(crate) async fn segment_index(&self, segment: &RemoteSegment) -> Result<Arc<Footer>, StoreError> {
+        self.segment_index_with(segment, Access::Download)
+            .await
+            .map_err(LookupError::into_store_error)
     }
 
     pub(crate) async fn manifest(&self, summary: &ManifestSummary) -> Result<Arc<Manifest>, StoreError> {
@@ -321,7 +386,7 @@ impl RemoteReader {
     /// Caches a manifest that this broker has just written, so that its next upload need not read it.
     pub(crate) fn remember(&self, summary: &ManifestSummary, manifest: Manifest) {
         let value: Arc<dyn Any + Send + Sync> = Arc::new(manifest);
-        let weight = index_weight(summary.manifest_bytes);
+        let weight = self.index_weight(summary.manifest_bytes);
         drop(
             self.indexes
                 .get((summary.key.clone(), 0), weight, std::future::ready(Ok(value))),
@@ -390,22 +455,44 @@ impl RemoteReader {
         }
     }
 
-    /// Like [`Self::segment_with`] for an offset below the tiered end, and also returns the segment's footer.
+    /// Like [`Self::segment_with`] for an offset below the tiered end.
+    async fn listed_segment(
+        &self,
+        pointer: &TierPointer,
+        offset: Offset,
+        access: Access,
+    ) -> Result<RemoteSegment, LookupError> {
+        self.segment_with(pointer, offset, access).await?.ok_or_else(|| {
+            let key = pointer
+                .manifest
+                .as_ref()
+                .map_or("the manifest", |summary| &summary.key);
+            StoreError::damaged(key, format_args!("it lists no segment with offset {offset}")).into()
+        })
+    }
+
+    /// Returns the segment with an offset below the tiered end, and its whole footer.
     pub(crate) async fn locate(
         &self,
         pointer: &TierPointer,
         offset: Offset,
         access: Access,
     ) -> Result<(RemoteSegment, Arc<Footer>), LookupError> {
-        let segment = self.segment_with(pointer, offset, access).await?.ok_or_else(|| {
-            let key = pointer
-                .manifest
-                .as_ref()
-                .map_or("the manifest", |summary| &summary.key);
-            StoreError::damaged(key, format_args!("it lists no segment with offset {offset}"))
-        })?;
+        let segment = self.listed_segment(pointer, offset, access).await?;
         let footer = self.footer_with(&segment, access).await?;
         Ok((segment, footer))
+    }
+
+    /// Like [`Self::locate`] for a reader of records, which needs no producers.
+    async fn seek(
+        &self,
+        pointer: &TierPointer,
+        offset: Offset,
+        access: Access,
+    ) -> Result<(RemoteSegment, Arc<Footer>), LookupError> {
+        let segment = self.listed_segment(pointer, offset, access).await?;
+        let index = self.segment_index_with(&segment, access).await?;
+        Ok((segment, index))
     }
 
     /// Copies batches from the cached blocks of one segment. The copy does not keep a block in memory.
@@ -414,7 +501,7 @@ impl RemoteReader {
         pointer: &TierPointer,
         request: ReadRequest,
     ) -> Result<ReadCommittedResult, LookupError> {
-        let (segment, footer) = self.locate(pointer, request.from, Access::CacheOnly).await?;
+        let (segment, footer) = self.seek(pointer, request.from, Access::CacheOnly).await?;
         let (mut bytes, mut first, mut next) = (Vec::new(), None, request.from);
         let mut has_finished_block = false;
         for listed in &footer.0.blocks[footer.block_with(request.from)..] {
@@ -479,7 +566,7 @@ impl RemoteReader {
             // Only the first segment's footer is needed to know how much of the segment remains.
             let mut start = 0;
             if offset.get() > segment.base_offset
-                && let Ok(footer) = self.footer(&segment).await
+                && let Ok(footer) = self.segment_index(&segment).await
             {
                 start = footer.0.blocks[footer.block_with(offset)].position;
             }
@@ -489,7 +576,7 @@ impl RemoteReader {
         }
         let reader = &self;
         let downloads = ranges.iter().map(|(segment, range)| async move {
-            let Ok(footer) = reader.footer(segment).await else {
+            let Ok(footer) = reader.segment_index(segment).await else {
                 return;
             };
             let blocks = footer
@@ -640,7 +727,7 @@ impl RemoteLogReader for RemoteReader {
         let reader = self.clone();
         Box::pin(async move {
             // The caches keep a failure for the read that follows.
-            if let Ok((segment, footer)) = reader.locate(&pointer, from, Access::Download).await {
+            if let Ok((segment, footer)) = reader.seek(&pointer, from, Access::Download).await {
                 let _ = reader
                     .block(&segment, &footer.0.blocks[footer.block_with(from)])
                     .await;
@@ -697,3 +784,6 @@ impl RemoteLogReader for RemoteReader {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -68,7 +68,7 @@ impl RemoteReader {
             {
                 continue;
             }
-            let footer = self.footer(segment).await?;
+            let footer = self.segment_index(segment).await?;
             for listed in &footer.0.blocks[footer.block_with(from)..] {
                 if listed.max_timestamp < timestamp {
                     continue;
@@ -120,7 +120,7 @@ impl RemoteReader {
                 largest = largest.max(segment.max_timestamp);
                 continue;
             }
-            let footer = self.footer(segment).await?;
+            let footer = self.segment_index(segment).await?;
             let Some((first, later)) = footer.0.blocks[footer.block_with(from)..].split_first() else {
                 continue;
             };

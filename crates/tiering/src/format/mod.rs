@@ -55,6 +55,7 @@ pub fn parse_any(bytes: &[u8]) {
     if let Ok(page) = Page::decode(&framed) {
         page.summary(String::new(), 0);
     }
+    Footer::decode_index(&framed, &framed[framed.len() - 4..], framed.len());
     if let Ok(footer) = Footer::decode(&framed) {
         footer.block_with(protocol::Offset(9));
         let _ = footer.outcomes(protocol::Offset(9));

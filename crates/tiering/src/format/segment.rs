@@ -4,6 +4,8 @@
 //! block and nothing around it.
 
 use bytes::Bytes;
+use prost::Message;
+use prost::encoding::{WireType, decode_key, decode_varint};
 use protocol::batch::BatchHeader;
 use protocol::checksum::{crc32c, crc32c_append};
 use protocol::grpc::v1::{
@@ -152,7 +154,41 @@ pub(crate) struct Footer(pub(crate) RemoteSegmentFooter);
 
 impl Footer {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let footer: RemoteSegmentFooter = super::decode(bytes)?;
+        Self::validate(super::decode(bytes)?)
+    }
+
+    /// Decodes and verifies the blocks and the aborted transactions of a footer of `length` bytes, from its beginning
+    /// `head` and its final `checksum`. The result has no producers. `None` means that the whole footer must be read.
+    ///
+    /// The producer snapshot comes last, and begins with the CRC of its other bytes. The CRC of a concatenation follows
+    /// from the CRCs and the lengths of its parts, so the footer's checksum can be computed without those bytes.
+    pub(crate) fn decode_index(head: &[u8], checksum: &[u8], length: usize) -> Option<Self> {
+        const PRODUCERS_FIELD: u32 = 3;
+        let message = head.strip_prefix(&[super::VERSION])?;
+        let mut rest = message;
+        let index = loop {
+            let before = &message[..message.len() - rest.len()];
+            let (field, WireType::LengthDelimited) = decode_key(&mut rest).ok()? else {
+                return None;
+            };
+            let bytes = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
+            if field == PRODUCERS_FIELD {
+                break before;
+            }
+            rest = rest.get(bytes..)?;
+        };
+        let (_snapshot_version, rest) = rest.split_first_chunk::<2>()?;
+        let (skipped_crc, rest) = rest.split_first_chunk()?;
+        let read = &head[..head.len() - rest.len()];
+        let zeros = vec![0; length.checked_sub(read.len() + checksum.len())?];
+        let crc = crc32c_append(crc32c(read), &zeros) ^ crc32c(&zeros) ^ u32::from_be_bytes(*skipped_crc);
+        if crc.to_be_bytes() != checksum {
+            return None;
+        }
+        Self::validate(RemoteSegmentFooter::decode(index).ok()?).ok()
+    }
+
+    fn validate(footer: RemoteSegmentFooter) -> Result<Self, String> {
         let (mut position, mut end) = (0, 0);
         for block in &footer.blocks {
             if block.position != position || block.bytes == 0 || block.end_offset <= end {
@@ -184,6 +220,11 @@ impl Footer {
                 .map(|last| last.position + u64::from(last.bytes))?;
             (position == start + at as u64).then_some((position, footer))
         })
+    }
+
+    /// Whether the footer and the manifest's entry agree on the end offset.
+    pub(crate) fn ends_like(&self, segment: &RemoteSegment) -> bool {
+        self.0.blocks.last().map(|last| last.end_offset) == Some(segment.end_offset)
     }
 
     /// The index of the first block that ends after `offset`, or the number of blocks.

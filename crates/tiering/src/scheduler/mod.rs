@@ -243,6 +243,9 @@ impl Scheduler {
             .lock()
             .retain(|_, tracked| tracked.tick == self.tick);
         self.enforce_budget(tails, now);
+        if let Some(store) = &storage.context.store {
+            store.reader.evict_unused();
+        }
         storage.report_usage(&total, !image.tiering.topics.is_empty());
     }
 
