@@ -5,7 +5,8 @@
   latency   the latency again
   idle      memory and CPU time without traffic
   seek      the bytes of index that a seek and a search by time read
-  crash     the start after kill -9, with a cold page cache
+  crash     the start after kill -9 under a light load, with a cold page cache
+  busy      the same under a load of 20 MB/s
   limit     load, compaction and tiering in 512 MiB
 
 The data stays in FOLDER/data and FOLDER/bucket, so a later run can repeat the phases that follow `age`.
@@ -27,7 +28,7 @@ from . import limit, measures, report, state
 from .connection import Connection
 from .server import Server, free_ports
 
-_PHASES = ("new", "age", "latency", "idle", "seek", "crash", "limit")
+_PHASES = ("new", "age", "latency", "idle", "seek", "crash", "busy", "limit")
 _RESULTS = "results.json"
 
 
@@ -43,6 +44,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--phases", nargs="+", choices=_PHASES, metavar="PHASE", help="default: those without a result")
     add("--p99-seconds", type=float, default=300, metavar="N", help="of `new` and of `latency` (default: 300)")
     add("--idle-seconds", type=float, default=60, metavar="N", help="default: 60")
+    add("--crash-seconds", type=float, default=30, metavar="N", help="of writes before the kill (default: 30)")
     add("--limit-seconds", type=float, default=60, metavar="N", help="default: 60")
     add("--cgroup", type=Path, metavar="FOLDER", help="enforce the memory limit with a new cgroup below this one")
     add("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the node")
@@ -71,7 +73,8 @@ def _run(arguments: argparse.Namespace, phases: list[str], results: report.Resul
         "latency": lambda: measures.latency(server, arguments.p99_seconds),
         "idle": lambda: measures.idle(server, arguments.idle_seconds),
         "seek": lambda: measures.seek(server, size, results["age"]["first_ms"]),
-        "crash": lambda: measures.crash(server, size),
+        "crash": lambda: measures.crash(server, size, arguments.crash_seconds, measures.LIGHT_LOAD),
+        "busy": lambda: measures.crash(server, size, arguments.crash_seconds, measures.HEAVY_LOAD),
         "limit": lambda: limit.run(server, size, arguments.limit_seconds, arguments.cgroup),
     }
     for phase in phases:

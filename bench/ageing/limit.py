@@ -67,6 +67,8 @@ def _load(server: Server, seconds: float) -> dict[str, float]:
             server.wait_for("an eviction", lambda _: 0 not in tiered.segments(), pause=0.5)
         cold = server.load("consume", tiered.topic, newest=_ALL_RECORDS, seconds=seconds / 2)
         filled.result()
+    if not all(figures["records"] for figures in (produced.result(), old.result(), cold)):
+        raise Failed("a client made no progress")
     server.wait_for("a compaction", lambda _: compacted.clean_up_to(), pause=0.5)
     return {
         "produced_mib": produced.result()["payload_bytes"] / MIB,
@@ -88,7 +90,10 @@ def run(server: Server, size: state.Size, seconds: float, cgroup: Path | None) -
                 results["anonymous_mib"] = max(results["anonymous_mib"], kernel.anonymous_mib(pid))
 
     server.stop()
-    if not server.is_kafka:
+    if server.is_kafka:
+        # This is what Ottla's cleaner gets. Kafka's default would take 128 MiB of the heap.
+        server.settings.insert(0, f"log.cleaner.dedupe.buffer.size={8 * MIB}")
+    else:
         server.bucket.mkdir(exist_ok=True)
     # Pages that are already cached would not count towards the limit.
     kernel.evict(server.data)

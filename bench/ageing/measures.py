@@ -16,6 +16,8 @@ from .server import Server
 from .state import PARTITIONS, TOPIC, Size
 
 _LOOKUPS = 10
+# Requests per second before a crash: 0.4 and 20 MB/s at the full scale.
+LIGHT_LOAD, HEAVY_LOAD = 1, 50
 # No group has offsets in these partitions, so no monitoring of lag reads their indexes meanwhile.
 _SEARCHED = {"sealed": 99, "active": 98}
 
@@ -61,13 +63,17 @@ def seek(server: Server, size: Size, first_ms: int) -> dict[str, float]:
                 kib = [read / 1024 for read in kernel.bytes_read(server.pid, files, lookups)]
                 results[f"{segment}_{kind}_median_kib"] = statistics.median(kib)
                 results[f"{kind}_kib"] = max(results.get(f"{kind}_kib", 0), *kib)
+    if not results["seek_kib"] + results["search_kib"]:
+        raise Failed("no lookup was seen to read an index, not even in the sealed segment")
     return results
 
 
-def crash(server: Server, size: Size) -> dict[str, float]:
+def crash(server: Server, size: Size, seconds: float, load: int) -> dict[str, float]:
     with server.connect() as connection:
-        requests = (dict.fromkeys(PARTITIONS, state.FULL.build(now_ms())) for _ in range(size.of(100)))
-        connection.produce(TOPIC, requests, acks=-1)
+        began, requests = time.monotonic(), size.of(load * seconds)
+        for number in range(requests):
+            time.sleep(max(0, began + seconds * number / requests - time.monotonic()))
+            connection.produce(TOPIC, [dict.fromkeys(PARTITIONS, state.FULL.build(now_ms()))], acks=-1)
         ends = [connection.offset_at(TOPIC, partition, LATEST) or 0 for partition in PARTITIONS]
     server.kill()
     kernel.evict(server.data)

@@ -7,7 +7,7 @@ from ..compare.markdown import MISSING, number, table
 
 Results = dict[str, Any]
 
-_ROWS: dict[str, Callable[[Results], float]] = {
+_ROWS: dict[str, Callable[[Results], float | None]] = {
     "Data, GiB": lambda run: run["crash"]["data_gib"],
     "Anonymous resident memory, MiB": lambda run: run["idle"]["anonymous_mib"],
     "Live heap, MiB": lambda run: run["idle"]["live_heap_mib"],
@@ -24,16 +24,24 @@ _ROWS: dict[str, Callable[[Results], float]] = {
     "All disk reads of that start, % of the data": lambda run: run["crash"]["disk_percent"],
     "Time until every partition takes a write, s": lambda run: run["crash"]["serving_seconds"],
     "Time until the groups answer too, s": lambda run: run["crash"]["groups_seconds"],
+    "Producers in memory after that start": lambda run: run["crash"]["producers"],
+    "Killed under a heavy load: segments read, %": lambda run: run["busy"]["segments_percent"],
+    "Killed under a heavy load: time until writes, s": lambda run: run["busy"]["serving_seconds"],
     "With 512 MiB: a cgroup enforced the limit": lambda run: run["limit"]["enforced"],
-    "With 512 MiB: kept running": lambda run: run["limit"]["survived"],
+    "With 512 MiB: kept running": lambda run: run["limit"]["survived"] and (run["limit"]["enforced"] or None),
     "With 512 MiB: peak anonymous memory, MiB": lambda run: run["limit"]["anonymous_mib"],
+    "With 512 MiB: MiB produced": lambda run: run["limit"]["produced_mib"],
+    "With 512 MiB: MiB consumed": lambda run: run["limit"]["consumed_old_mib"] + run["limit"]["consumed_new_mib"],
+    "With 512 MiB: failed records": lambda run: run["limit"]["failed_records"],
 }
 
 
-def _cell(row: Callable[[Results], float], run: Results) -> str:
+def _cell(row: Callable[[Results], float | None], run: Results) -> str:
     try:
         value = row(run)
     except KeyError:
+        value = None
+    if value is None:
         return MISSING
     return ("yes" if value else "no") if isinstance(value, bool) else number(value)
 

@@ -29,7 +29,7 @@ def free_ports() -> list[int]:
 class Server:
     def __init__(self, folder: Path, is_kafka: bool, ports: Sequence[int], settings: Sequence[str]) -> None:
         self.folder, self.data, self.bucket, self.is_kafka = folder, folder / "data", folder / "bucket", is_kafka
-        self._ports, self._settings = ports, settings
+        self._ports, self.settings = ports, list(settings)
         self._node: Node | None = None
         # Whether the running process is the one that received the aged state from clients.
         self.has_aged = False
@@ -119,4 +119,4 @@ class Server:
         if self.bucket.exists():
             properties["ottla.tier.url"] = self.bucket
             properties["remote.log.manager.task.interval.ms"] = properties["log.retention.check.interval.ms"] = 1000
-        return properties | dict(setting.split("=", 1) for setting in self._settings)
+        return properties | dict(setting.split("=", 1) for setting in self.settings)
