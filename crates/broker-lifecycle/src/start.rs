@@ -24,7 +24,6 @@ use super::replicas::ReplicationComponents;
 use super::serving::ListenerContext;
 use super::startup_ports::StartupHealthServer;
 use broker::clients::connections::OpenConnections;
-use broker::clients::memory;
 use broker::clients::memory::ClientMemoryPool;
 use broker::clients::quotas::ClientQuotas;
 use broker::clients::telemetry::ClientSeries;
@@ -329,7 +328,9 @@ impl CoreBrokerComponents {
             self.config.node_id,
             PeerConnections::new(Arc::clone(&self.identity), self.images.clone()),
         );
-        let client_memory = self.config.client_memory_bytes.unwrap_or_else(memory::usual);
+        let client_memory = self.config.client_memory_bytes.unwrap_or_else(|| {
+            memory_budget::client_bytes(memory_budget::limit(), self.config.object_store.is_some())
+        });
         let groups = GroupCoordinator::start(groups, self.stop.child_token());
         let mirrors = MirrorDependencies {
             schemas: Arc::clone(&schemas),
@@ -358,7 +359,10 @@ impl CoreBrokerComponents {
             quotas: ClientQuotas::new(self.images.clone()),
             telemetry: ClientTelemetry::new(self.images.clone(), self.config.telemetry_max_bytes),
             memory: ClientMemoryPool::new(client_memory),
-            fetch_sessions: FetchSessionCache::new(self.config.fetch_session_slots, client_memory / 4),
+            fetch_sessions: FetchSessionCache::new(
+                self.config.fetch_session_slots,
+                memory_budget::fetch_session_bytes(client_memory),
+            ),
             share: SharePartitionManager::new(
                 Arc::clone(&self.config),
                 self.images.clone(),

@@ -6,6 +6,8 @@
 // Output goes through `printable`, which escapes text that a client chose.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod allocator;
 mod commands;
 mod config;
 mod help;
@@ -47,11 +49,22 @@ pub fn run() -> ExitCode {
     if let Some(code) = schema_worker::serve_if_requested() {
         return code;
     }
+    roles::PROCESS_SETUP.get_or_init(|| set_up_memory);
     let arguments = match cli::kafka_tools::dispatch(std::env::args_os().collect()) {
         ToolDispatchOutcome::Ottla(arguments) => arguments,
         ToolDispatchOutcome::Finished(code) => return code,
     };
     parse(&arguments).and_then(Command::run).unwrap_or_else(report)
+}
+
+fn set_up_memory() {
+    memory_budget::detect_limit();
+    tracing::info!(
+        mib = memory_budget::limit() >> 20,
+        "caches and workers are sized for this memory limit"
+    );
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    allocator::return_freed_memory();
 }
 
 /// Prepares this process for [`run_embedded`]. The metrics recorder calibrates its clock, which needs real time.

@@ -9,9 +9,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("protocol", &["protocol-grpc"]),
     ("human-units", &[]),
     ("record-filter", &["human-units"]),
+    ("memory-budget", &[]),
     ("security", &[]),
     ("schemas", &[]),
-    ("schema-worker", &["schemas"]),
+    ("schema-worker", &["memory-budget", "schemas"]),
     ("transport", &["protocol", "security"]),
     ("metadata", &["protocol", "security"]),
     ("properties", &["security", "transport"]),
@@ -21,10 +22,16 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("mirror", &["protocol", "security", "metadata", "kafka-client"]),
     ("record-validation", &["protocol", "metadata"]),
-    ("tables", &["protocol", "metadata", "schemas"]),
-    ("storage", &["protocol", "metadata"]),
-    ("replication", &["protocol", "transport", "metadata", "storage"]),
-    ("tiering", &["protocol", "metadata", "storage", "replication"]),
+    ("tables", &["memory-budget", "protocol", "metadata", "schemas"]),
+    ("storage", &["memory-budget", "protocol", "metadata"]),
+    (
+        "replication",
+        &["memory-budget", "protocol", "transport", "metadata", "storage"],
+    ),
+    (
+        "tiering",
+        &["memory-budget", "protocol", "metadata", "storage", "replication"],
+    ),
     ("coordinator", &["protocol", "metadata", "storage", "replication"]),
     (
         "controller",
@@ -63,6 +70,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "broker",
         &[
+            "memory-budget",
             "server",
             "protocol",
             "security",
@@ -84,6 +92,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "ottla",
         &[
+            "memory-budget",
             "protocol",
             "security",
             "transport",

@@ -6,6 +6,7 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::parent_id;
 use std::process::{ExitCode, exit};
+use std::sync::LazyLock;
 use std::thread;
 use std::time::Duration;
 
@@ -15,14 +16,19 @@ use rustix::time::{ClockId, clock_gettime};
 use schemas::tasks::{LoadedSchema, SchemaTask};
 use schemas::{RegistryErrorCode, SchemaSource};
 
-use crate::OUT_OF_TIME;
 use crate::wire::{self, CommandOutcome, PART_BYTES, WorkerCommand, WorkerRequest, WorkerResponse};
+use crate::{HEAP_VARIABLE, MEMORY_BYTES, OUT_OF_TIME};
 
 const WATCHDOG_INTERVAL: Duration = Duration::from_millis(20);
-/// The cache is emptied before its texts would exceed this size. A parsed schema is some tens of times larger.
-const CACHE_BYTES: usize = 1 << 20;
-/// The range of sizes that a cached schema counts as. A key's and a value's schema always fit together.
-const ENTRY_BYTES: (usize, usize) = (4 << 10, CACHE_BYTES / 2);
+/// The cache of a full heap is emptied before its texts would exceed this size. A parsed schema is some tens of times larger.
+const CACHE_BYTES: u64 = 1 << 20;
+/// The least that a cached schema counts as.
+const MIN_ENTRY_BYTES: usize = 4 << 10;
+
+static HEAP_BYTES: LazyLock<u64> = LazyLock::new(|| {
+    let bytes = std::env::var(HEAP_VARIABLE).ok();
+    bytes.and_then(|bytes| bytes.parse().ok()).unwrap_or(MEMORY_BYTES)
+});
 
 /// The CPU time of the process at which the running command exceeds its limit.
 static CPU_DEADLINE: Mutex<Option<Duration>> = Mutex::new(None);
@@ -60,9 +66,8 @@ fn apply_limits() -> io::Result<()> {
     #[cfg(target_os = "linux")]
     {
         use rustix::process::{DumpableBehavior, set_dumpable_behavior};
-        let factor = std::env::var_os(crate::RAISED_VARIABLE).map_or(1, |_| crate::RAISED_LIMITS);
         // A failed allocation aborts the process.
-        lower_limit(Resource::Data, crate::MEMORY_BYTES * u64::from(factor))?;
+        lower_limit(Resource::Data, *HEAP_BYTES)?;
         lower_limit(Resource::Stack, 8 << 20)?;
         // A sandbox may forbid these two. They make the kernel kill a worker before its broker, and keep an abort from
         // reaching a crash reporter, which ignores `RLIMIT_CORE`.
@@ -86,8 +91,10 @@ impl LoadedSchemas {
     ) -> Result<Vec<u8>, CommandOutcome> {
         match command {
             WorkerCommand::Load(source) => {
-                let bytes = source.bytes().clamp(ENTRY_BYTES.0, ENTRY_BYTES.1);
-                if self.bytes + bytes > CACHE_BYTES {
+                let capacity = (CACHE_BYTES * MEMORY_BYTES.min(*HEAP_BYTES) / MEMORY_BYTES) as usize;
+                // A key's and a value's schema always fit together.
+                let bytes = source.bytes().max(MIN_ENTRY_BYTES).min(capacity / 2);
+                if self.bytes + bytes > capacity {
                     *self = Self::default();
                 }
                 self.by_key.insert(

@@ -6,6 +6,7 @@
 
 mod account;
 mod child;
+mod heaps;
 mod pool;
 mod process;
 mod session;
@@ -21,15 +22,15 @@ pub use pool::{SchemaWorkers, WorkerQueue};
 
 /// The only argument of a worker process.
 const ARGUMENT: &str = "schema-worker";
-/// The heap of a worker, in bytes. With its stack and the broker's buffers, a request stays within 128 MiB.
+/// The full heap of a worker, in bytes. With its stack and the broker's buffers, a request stays within 128 MiB.
 const MEMORY_BYTES: u64 = 112 << 20;
 /// The CPU time for the tasks of one request. An unoptimised build needs ten times as long for the same work.
 const CPU_TIME: Duration = Duration::from_secs(if cfg!(debug_assertions) { 20 } else { 2 });
 /// The factor by which both limits are raised for a stored schema that clients depend on and that does not load otherwise.
 /// Only an earlier release or another registry can have stored one.
 const RAISED_LIMITS: u32 = 4;
-/// The environment variable that tells a worker to apply that factor to its memory.
-const RAISED_VARIABLE: &str = "RAISED_LIMITS";
+/// The environment variable that tells a worker the size of its heap.
+const HEAP_VARIABLE: &str = "HEAP_BYTES";
 /// The exit code of a worker that has used up a request's CPU time.
 const OUT_OF_TIME: i32 = 3;
 

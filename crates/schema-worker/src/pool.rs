@@ -5,12 +5,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use memory_budget::Share;
 use parking_lot::Mutex;
 use schemas::tasks::{InProcessRunner, TaskRunner};
 use schemas::{RegistryError, RegistryErrorCode};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
+use crate::heaps::Heaps;
 use crate::process::WorkerProcess;
 use crate::session::{RejectedSources, WorkerSession, cancelled};
 use crate::{CPU_TIME, CpuAccount, OWN_PROGRAM};
@@ -39,6 +41,8 @@ pub enum WorkerQueue {
 
 /// The most workers of each [`WorkerQueue`], in its order.
 const WORKERS: [usize; 7] = [2, 1, 1, 1, 2, 2, 4];
+/// A smaller share has half as many workers, whose heaps are larger for it.
+const SHARE_FOR_ALL_WORKERS: usize = 320 << 20;
 
 #[derive(Debug)]
 struct QueueState {
@@ -52,19 +56,29 @@ struct QueueState {
 pub struct SchemaWorkers {
     program: Option<PathBuf>,
     cpu_limit: Duration,
+    heaps: Heaps,
     queues: [QueueState; WORKERS.len()],
 }
 
 impl Default for SchemaWorkers {
     fn default() -> Self {
-        Self::new(OWN_PROGRAM.get().cloned(), CPU_TIME)
+        Self::new(OWN_PROGRAM.get().cloned(), CPU_TIME, memory_budget::limit())
     }
 }
 
 impl SchemaWorkers {
     /// Workers of `program` that give each request `cpu_limit`. Without a program, tasks run in this process without limits.
-    pub fn new(program: Option<PathBuf>, cpu_limit: Duration) -> Self {
-        let queues = WORKERS.map(|workers| QueueState {
+    /// `memory_limit` is that of the whole node, in bytes.
+    pub fn new(program: Option<PathBuf>, cpu_limit: Duration, memory_limit: u64) -> Self {
+        let share = Share::SchemaWorkers.bytes_of(memory_limit);
+        let counts = WORKERS.map(|most| {
+            if share < SHARE_FOR_ALL_WORKERS {
+                most.div_ceil(2)
+            } else {
+                most
+            }
+        });
+        let queues = counts.map(|workers| QueueState {
             turns: Arc::new(Semaphore::new(workers)),
             idle: Mutex::default(),
             rejected: RejectedSources::default(),
@@ -72,6 +86,7 @@ impl SchemaWorkers {
         Self {
             program,
             cpu_limit,
+            heaps: Heaps::new(share as u64, counts.iter().sum::<usize>() as u64),
             queues,
         }
     }
@@ -138,6 +153,18 @@ impl SchemaWorkers {
         }
     }
 
+    fn free_scarce_heaps(&self) {
+        for queue in &self.queues {
+            let ended: Vec<_> = queue
+                .idle
+                .lock()
+                .extract_if(.., |process| process.heap.is_scarce())
+                .collect();
+            // Reaping blocks, so the lock is released first.
+            drop(ended);
+        }
+    }
+
     async fn turn(&self, queue: WorkerQueue) -> Result<OwnedSemaphorePermit, RegistryError> {
         let turn = Arc::clone(&self.queues[queue as usize].turns).acquire_owned();
         let turn = tokio::time::timeout(QUEUE_TIMEOUT, turn)
@@ -169,11 +196,17 @@ impl SchemaWorkers {
             cancel,
             cpu_limit: self.cpu_limit,
             account,
+            heaps: &self.heaps,
+            end_idle: &|| self.free_scarce_heaps(),
+            needs_full_heap: Cell::new(false),
             may_raise_limits: matches!(queue, WorkerQueue::Descriptors | WorkerQueue::Validation),
             factor: Cell::new(1),
         };
         let result = work(&session);
         idle.lock().extend(session.process.into_inner());
+        if self.heaps.are_awaited() {
+            self.free_scarce_heaps();
+        }
         result
     }
 }

@@ -13,8 +13,9 @@ use schemas::SchemaSource;
 use schemas::tasks::SchemaTask;
 use tokio_util::sync::CancellationToken;
 
+use crate::heaps::Heap;
 use crate::wire::{self, WorkerRequest, WorkerResponse};
-use crate::{ARGUMENT, CPU_TIME, CpuAccount, OUT_OF_TIME, RAISED_VARIABLE};
+use crate::{ARGUMENT, CPU_TIME, CpuAccount, HEAP_VARIABLE, OUT_OF_TIME};
 
 /// How often a waiting request checks whether its client has left.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -26,6 +27,8 @@ const PANICKED: i32 = 101;
 /// The reason why a worker did not respond.
 #[derive(Debug)]
 pub(crate) enum WorkerFailure {
+    /// It had a small heap, so its end says nothing about the input.
+    NeedsFullHeap,
     OutOfMemory,
     OutOfTime,
     Panicked,
@@ -39,6 +42,7 @@ pub(crate) enum WorkerFailure {
 pub(crate) struct WorkerProcess {
     child: Child,
     socket: UnixStream,
+    pub(crate) heap: Heap,
     /// The CPU time of the process at its last response.
     cpu_time: Duration,
     /// When it last responded.
@@ -46,7 +50,7 @@ pub(crate) struct WorkerProcess {
 }
 
 impl WorkerProcess {
-    pub(crate) fn start(program: &Path, is_raised: bool) -> io::Result<Self> {
+    pub(crate) fn start(program: &Path, heap: Heap) -> io::Result<Self> {
         let (socket, input) = UnixStream::pair()?;
         socket.set_read_timeout(Some(POLL_INTERVAL))?;
         socket.set_write_timeout(Some(POLL_INTERVAL))?;
@@ -54,7 +58,7 @@ impl WorkerProcess {
         let paths = std::env::vars_os().filter(|(name, _)| name == "LD_LIBRARY_PATH" || name == "PATH");
         let mut command = Command::new(program);
         command.arg0("ottla").arg(ARGUMENT).env_clear().envs(paths);
-        command.envs(is_raised.then_some((RAISED_VARIABLE, "1")));
+        command.env(HEAP_VARIABLE, heap.bytes.to_string());
         let child = command
             .stdin(OwnedFd::from(input))
             .stdout(Stdio::null())
@@ -63,6 +67,7 @@ impl WorkerProcess {
         Ok(Self {
             child,
             socket,
+            heap,
             cpu_time: Duration::ZERO,
             last_used: Instant::now(),
         })
@@ -91,15 +96,20 @@ impl WorkerProcess {
             Err(_) => self.cpu_time_from_kernel().unwrap_or(Duration::MAX),
         };
         // The elapsed time is an upper bound, which also leaves out what the watchdog used while the worker was idle.
-        account.charge(cpu_time.saturating_sub(self.cpu_time).min(began.elapsed()));
+        let used = cpu_time.saturating_sub(self.cpu_time).min(began.elapsed());
         self.cpu_time = cpu_time;
-        response.map_err(|error| match error.kind() {
+        let response = response.map_err(|error| match error.kind() {
             _ if cancel.is_cancelled() => WorkerFailure::Cancelled,
             ErrorKind::UnexpectedEof | ErrorKind::BrokenPipe | ErrorKind::ConnectionReset => {
                 self.cause_of_exit()
             }
             _ => WorkerFailure::Unavailable(error.to_string()),
-        })
+        });
+        // Work that is repeated counts only once, so that the verdict on a schema does not depend on the broker's memory.
+        if !matches!(response, Err(WorkerFailure::NeedsFullHeap)) {
+            account.charge(used);
+        }
+        response
     }
 
     /// A dead worker cannot report its time, but Linux shows it until the process is reaped.
@@ -117,6 +127,7 @@ impl WorkerProcess {
         let memory_signals = [Signal::ABORT, Signal::SEGV].map(|signal| Some(signal.as_raw()));
         match self.child.wait() {
             Ok(status) if status.code() == Some(OUT_OF_TIME) => WorkerFailure::OutOfTime,
+            Ok(_) if self.heap.is_small() => WorkerFailure::NeedsFullHeap,
             Ok(status) if status.code() == Some(PANICKED) => WorkerFailure::Panicked,
             Ok(status) if memory_signals.contains(&status.signal()) => WorkerFailure::OutOfMemory,
             Ok(status) => WorkerFailure::Unavailable(format!("it ended with {status}")),

@@ -10,6 +10,7 @@ use schemas::tasks::{SchemaTask, TaskRunner};
 use schemas::{RegistryError, RegistryErrorCode, SchemaSource};
 use tokio_util::sync::CancellationToken;
 
+use crate::heaps::Heaps;
 use crate::process::{WorkerFailure, WorkerProcess};
 use crate::wire::{CommandOutcome, WorkerCommand, WorkerRequest};
 use crate::{CpuAccount, MEMORY_BYTES, RAISED_LIMITS};
@@ -45,6 +46,10 @@ pub(crate) struct WorkerSession<'a> {
     pub(crate) cancel: &'a CancellationToken,
     pub(crate) cpu_limit: Duration,
     pub(crate) account: &'a CpuAccount,
+    pub(crate) heaps: &'a Heaps,
+    /// See [`Heaps::full`].
+    pub(crate) end_idle: &'a dyn Fn(),
+    pub(crate) needs_full_heap: Cell<bool>,
     pub(crate) may_raise_limits: bool,
     /// The factor that applies to the limits: 1, or [`RAISED_LIMITS`].
     pub(crate) factor: Cell<u32>,
@@ -55,6 +60,18 @@ pub(crate) fn cancelled() -> RegistryError {
 }
 
 impl WorkerSession<'_> {
+    fn start_process(&self) -> Result<WorkerProcess, WorkerFailure> {
+        let heap = if self.needs_full_heap.get() || self.factor.get() > 1 {
+            let heap = self.heaps.full(self.factor.get(), self.cancel, self.end_idle);
+            heap.ok_or(WorkerFailure::Cancelled)?
+        } else {
+            self.heaps.initial()
+        };
+        WorkerProcess::start(self.program, heap).map_err(|error| {
+            WorkerFailure::Unavailable(format!("cannot start {}: {error}", self.program.display()))
+        })
+    }
+
     fn call(
         &self,
         command: WorkerCommand<&SchemaSource, &SchemaTask>,
@@ -67,13 +84,7 @@ impl WorkerSession<'_> {
         let cpu_limit = (self.cpu_limit * self.factor.get())
             .checked_sub(account.used())
             .ok_or(WorkerFailure::OutOfTime)?;
-        let process = self
-            .process
-            .take()
-            .map_or_else(|| WorkerProcess::start(self.program, self.factor.get() > 1), Ok);
-        let mut process = process.map_err(|error| {
-            WorkerFailure::Unavailable(format!("cannot start {}: {error}", self.program.display()))
-        })?;
+        let mut process = self.process.take().map_or_else(|| self.start_process(), Ok)?;
         let (response, result) =
             process.call(&WorkerRequest { command, cpu_limit }, data, self.cancel, account)?;
         self.process.replace(Some(process));
@@ -82,7 +93,7 @@ impl WorkerSession<'_> {
 
     fn error(&self, failure: WorkerFailure) -> RegistryError {
         let amount = match failure {
-            WorkerFailure::OutOfMemory => format!(
+            WorkerFailure::NeedsFullHeap | WorkerFailure::OutOfMemory => format!(
                 "{} MiB of memory",
                 (MEMORY_BYTES >> 20) * u64::from(self.factor.get())
             ),
@@ -124,6 +135,11 @@ impl WorkerSession<'_> {
                 Ok((CommandOutcome::Done, result)) if !is_loading => return Ok(result),
                 Ok((CommandOutcome::Done | CommandOutcome::NotLoaded, _)) => {
                     is_loading = !is_loading;
+                    continue;
+                }
+                Err(WorkerFailure::NeedsFullHeap) => {
+                    self.needs_full_heap.set(true);
+                    (is_reused, is_loading) = (false, true);
                     continue;
                 }
                 // Other schemas may have filled the worker's memory, or it was killed while idle. Only a new one can tell.

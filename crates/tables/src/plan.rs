@@ -6,13 +6,12 @@ use std::time::Duration;
 use metadata::configs::RetentionLimits;
 
 use crate::format::{DataFileInfo, FileKind, FileName, ManifestEntry};
+use crate::memory::file_bytes;
 
 /// The size of the records after which a commit is made, whatever the target lag is.
 pub(crate) const COMMIT_BYTES: u64 = 128 << 20;
 /// A file below this size is worth merging.
 const SMALL_FILE_BYTES: i64 = 8 << 20;
-/// The largest input of a merge. It is held in memory.
-const MERGE_BYTES: i64 = 32 << 20;
 /// Files that are this small together are merged whatever their proportions are.
 const CHEAP_MERGE_BYTES: i64 = 1 << 20;
 /// The number of small files at which they are merged.
@@ -59,7 +58,7 @@ pub(crate) fn merge(open: &[ManifestEntry], retention_ms: Option<i64>) -> Option
         let (mut total, mut count) = (0, 0);
         for (index, (_, file)) in files.iter().enumerate() {
             total += file.bytes;
-            if total <= CHEAP_MERGE_BYTES || (2 * file.bytes..=MERGE_BYTES).contains(&total) {
+            if total <= CHEAP_MERGE_BYTES || (2 * file.bytes..=file_bytes() as i64).contains(&total) {
                 count = index + 1;
             }
         }

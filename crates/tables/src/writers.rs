@@ -16,19 +16,12 @@ use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::host::TableHost;
+use crate::memory::concurrent_tables;
 use crate::status::{WriterStatus, topic_offsets};
 use crate::writer::TableWriter;
 
-/// The fewest and the most tables that convert or merge at one time. Each holds up to about 100 MiB.
-const TURNS: (usize, usize) = (2, 4);
 /// The longest that a table has no writer after a panic, which a thread that cannot be started also causes.
 const RESTART_DELAY: Duration = Duration::from_secs(60);
-
-/// The number of tables that convert or merge at one time on this machine.
-pub fn concurrent_tables() -> usize {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    (cores / 2).clamp(TURNS.0, TURNS.1)
-}
 
 /// The writers on one broker.
 #[derive(Debug, Default)]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use futures::future::BoxFuture;
+use memory_budget::Share;
 use metadata::ClusterImage;
 use metadata::configs::{BrokerTierSettings, NodeDefaults};
 use parking_lot::Mutex;
@@ -23,9 +24,6 @@ use crate::ownership::OwnershipState;
 use crate::rate::RateLimiter;
 use crate::reader::RemoteReader;
 use crate::store::{Bucket, PARTS_IN_MEMORY, StoreError};
-
-/// The memory for the buffers of all uploads together.
-const UPLOAD_MEMORY_BYTES: usize = 96 << 20;
 
 /// Why the controller has not confirmed a change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -103,7 +101,9 @@ impl Default for ObjectSizes {
     fn default() -> Self {
         Self {
             segment_bytes: TIERED_SEGMENT_BYTES.into(),
-            part_bytes: 8 << 20,
+            // Two uploads must fit, so that a throttled compaction does not stop all others.
+            part_bytes: ((Share::TierUploads.bytes() / 2 - READ_BYTES) / PARTS_IN_MEMORY)
+                .clamp(5 << 20, 8 << 20),
             block_bytes: 2 << 20,
             page_segments: 256,
         }
@@ -135,7 +135,7 @@ impl RemoteStore {
             reader: RemoteReader::new(Arc::clone(&bucket), cache_bytes, runtime),
             bucket,
             upload_rate: RateLimiter::unlimited(),
-            upload_memory: Semaphore::new(UPLOAD_MEMORY_BYTES),
+            upload_memory: Semaphore::new(Share::TierUploads.bytes()),
             compaction_rate: RateLimiter::unlimited(),
             compactions: Arc::default(),
             verified_id: Mutex::new(Err(UNCHECKED.to_owned())),
@@ -152,6 +152,7 @@ impl RemoteStore {
         max_bytes: u64,
     ) -> Option<SemaphorePermit<'_>> {
         let memory = (2 * max_bytes).min((PARTS_IN_MEMORY * sizes.part_bytes + READ_BYTES) as u64);
+        let memory = memory.min(Share::TierUploads.bytes() as u64);
         self.upload_memory.acquire_many(memory as u32).await.ok()
     }
 }

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
+use memory_budget::Share;
 use metadata::ClusterImage;
 use metadata::configs::{NodeDefaults, node_keys};
 use parking_lot::Mutex;
@@ -158,12 +159,10 @@ impl TieredStorage {
             let directories = parts.logs.directories().into_iter();
             let log_devices = directories.filter_map(|id| parts.logs.device_of(id)).collect();
             let client = StoreClient::new(&settings, log_devices, background.clone());
-            let cache_bytes = parts
-                .node
-                .value_or_default(node_keys::OTTLA_TIER_CACHE_BYTES.name);
+            let cache_bytes = parts.node.value(node_keys::OTTLA_TIER_CACHE_BYTES.name);
             let cache_bytes = cache_bytes
                 .and_then(|bytes| bytes.trim().parse().ok())
-                .unwrap_or(usize::MAX / 2);
+                .unwrap_or_else(|| Share::TierCache.bytes());
             store = Some(RemoteStore::new(
                 Arc::new(client),
                 cache_bytes,

@@ -22,6 +22,7 @@ mod write;
 use std::sync::Arc;
 use std::time::Instant as Began;
 
+use memory_budget::Share;
 use prost::{Message, UnknownEnumValue};
 use protocol::ErrorCode;
 use protocol::batch::Compression;
@@ -66,9 +67,6 @@ const REQUEST_HEADERS: usize = 200_000;
 const MESSAGE_OVERHEAD: usize = 256;
 /// The memory overhead of a record or header, in bytes.
 const ITEM_OVERHEAD: usize = 128;
-/// The maximum bytes of records that gRPC clients have produced and the partition leaders have not acknowledged yet,
-/// across all calls on this broker.
-const UNACKNOWLEDGED_BYTES: usize = 128 << 20;
 
 /// The gRPC `Records` service.
 #[derive(Clone, Debug)]
@@ -96,7 +94,7 @@ impl RecordsService {
             broker,
             listener: Arc::default(),
             partitioner: Arc::default(),
-            unacknowledged: Arc::new(Semaphore::new(UNACKNOWLEDGED_BYTES)),
+            unacknowledged: Arc::new(Semaphore::new(Share::GrpcProduces.bytes())),
             ahead: PrefetchBudget::new(),
             searches: RecordSearchLimits::new(),
             open,
@@ -125,7 +123,7 @@ impl RecordsService {
 
     /// Reserves `bytes` of the budget for unacknowledged records, waiting until `deadline`.
     async fn room(&self, bytes: usize, deadline: Instant) -> Result<OwnedSemaphorePermit, Status> {
-        let permits = bytes.clamp(1, UNACKNOWLEDGED_BYTES) as u32;
+        let permits = bytes.clamp(1, Share::GrpcProduces.bytes()) as u32;
         let room = Arc::clone(&self.unacknowledged).acquire_many_owned(permits);
         match timeout_at(deadline, room).await {
             Ok(Ok(room)) => Ok(room),
@@ -147,14 +145,7 @@ impl RecordsService {
         let deadline = deadline::of_attempt(request.timeout_ms, of_client);
         within_quota(service, request.encoded_len(), deadline).await?;
         let _room = self.room(weight, deadline).await?;
-        let mut producer = None;
-        let records = self
-            .write(service, writing(request, deadline)?, &mut producer)
-            .await?;
-        if let Some(producer) = producer {
-            self.producers.return_to_pool(producer);
-        }
-        Ok(records)
+        self.write(service, writing(request, deadline)?).await
     }
 
     async fn produce_once(&self, request: Request<ProduceRequest>) -> Result<ProduceResponse, Status> {

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use futures::TryFutureExt;
+use memory_budget::Share;
 use prost::Message;
 use protocol::grpc::v1::{
     ProduceManyResponse, ProduceProgress, ProduceRequest, ProducedPartition, ProducedRecord,
@@ -13,12 +14,15 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Request, Status, Streaming};
 
-use super::producers::PooledProducer;
 use super::{RecordsService, check, deadline, status, within_quota, writing};
 use broker::service::CallerScopedBrokerService;
 
 /// The number of bytes of produce requests that a stream buffers before it applies backpressure to the client.
-const ROUND_BYTES: usize = 4 << 20;
+/// It is a small part of the budget, so that a stream whose partition has no leader does not stop the others.
+fn round_bytes() -> usize {
+    Share::GrpcProduces.bytes() / 32
+}
+
 /// How long a broker that is shutting down waits for the acknowledgement of a produce stream's write in progress.
 const SHUTDOWN_ACK_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -37,13 +41,8 @@ struct CoalescedProduceRequests {
 /// it.
 type ReceivedProduceMessage = (ProduceRequest, usize, Result<OwnedSemaphorePermit, Status>);
 
-/// The outcome of writing a set of coalesced produce requests, and the idempotent producer to use for the next set.
-type CoalescedProduceResult = (
-    u64,
-    String,
-    Result<Vec<ProducedRecord>, Status>,
-    Option<PooledProducer>,
-);
+/// The outcome of writing a set of coalesced produce requests.
+type CoalescedProduceResult = (u64, String, Result<Vec<ProducedRecord>, Status>);
 
 /// The results of the writes that a ProduceMany stream has completed so far.
 #[derive(Debug, Default)]
@@ -66,7 +65,6 @@ impl RecordsService {
         let mut in_flight: Option<Pin<Box<dyn Future<Output = CoalescedProduceResult> + Send + '_>>> = None;
         let mut pending_batch: Option<Pin<Box<dyn Future<Output = ReceivedProduceMessage> + Send + '_>>> =
             None;
-        let mut producer = None;
         let mut summary = ProduceStreamProgress::default();
         let mut more = true;
         // The accumulated bytes that are not in flight yet.
@@ -87,14 +85,14 @@ impl RecordsService {
                 match gathered.pop_front() {
                     Some(round) => {
                         waiting -= round.bytes;
-                        let round = self.write_round(&service, round, producer.take(), of_client);
+                        let round = self.write_round(&service, round, of_client);
                         in_flight = Some(Box::pin(round));
                     }
                     None if !more && pending_batch.is_none() => break,
                     None => {}
                 }
             }
-            let takes = more && pending_batch.is_none() && ending.is_none() && waiting < ROUND_BYTES;
+            let takes = more && pending_batch.is_none() && ending.is_none() && waiting < round_bytes();
             let written = async {
                 match &mut in_flight {
                     Some(round) => round.await,
@@ -114,9 +112,8 @@ impl RecordsService {
                 }
             };
             tokio::select! {
-                (count, topic, outcome, borrowed_producer) = written => {
+                (count, topic, outcome) = written => {
                     in_flight = None;
-                    producer = borrowed_producer;
                     summary.take(count, &topic, outcome)?;
                 }
                 (request, bytes, room) = entered => {
@@ -150,9 +147,6 @@ impl RecordsService {
                 () = over => {}
             }
         }
-        if let Some(producer) = producer {
-            self.producers.return_to_pool(producer);
-        }
         Ok(ProduceManyResponse {
             records: summary.progress.records,
             partitions: summary
@@ -167,18 +161,17 @@ impl RecordsService {
         &self,
         service: &CallerScopedBrokerService,
         round: CoalescedProduceRequests,
-        mut producer: Option<PooledProducer>,
         of_client: Option<Instant>,
     ) -> CoalescedProduceResult {
         let deadline = deadline::of_attempt(round.request.timeout_ms, of_client);
         let topic = round.request.topic.clone();
         let outcome = async {
             let writing = writing(round.request, deadline)?;
-            self.write(service, writing, &mut producer).await
+            self.write(service, writing).await
         };
         let outcome = outcome.await;
         drop(round.room);
-        (round.messages, topic, outcome, producer)
+        (round.messages, topic, outcome)
     }
 }
 
@@ -205,7 +198,7 @@ fn gather(
                 request.compression,
                 request.timeout_ms,
             )
-            && round.bytes + bytes <= ROUND_BYTES
+            && round.bytes + bytes <= round_bytes()
             && last.records.len() + request.records.len() <= super::REQUEST_RECORDS
     };
     match rounds.back_mut().filter(same) {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use kafka_client::{BrokerError, FetchLimits, FetchPosition, FetchedRecords, KafkaClient};
+use memory_budget::Share;
 use metadata::mirrors::WriteAccess;
 use mirror::link::copy::{CopyFailure, gap_batch};
 use protocol::grpc::v1::{BeginTruncationChange, StoreCopyStateChange, mirror_change::Change};
@@ -21,8 +22,7 @@ use super::compaction::{CompactionCheck, Fetched};
 use super::link::{CopiedPartition, RunningLink, SourceSession};
 use super::{MirrorManager, deleted_keys, divergence};
 
-/// The bytes that all fetchers of a link request together, and the bounds for one of them.
-const LINK_FETCH_BYTES: usize = 64 << 20;
+/// The bounds for one fetcher's part of [`Share::MirrorLink`].
 const FETCH_BYTES: (usize, usize) = (1 << 20, 8 << 20);
 /// The smallest request under a rate limit. A request asks for a quarter of a second's worth otherwise.
 const MIN_LIMITED_FETCH_BYTES: usize = 16 << 10;
@@ -463,7 +463,8 @@ impl Fetcher {
     }
 
     fn limits(&self, assignment: &FetchAssignment, partitions: usize, is_busy: bool) -> FetchLimits {
-        let mut max_bytes = (LINK_FETCH_BYTES / assignment.fetcher_count).clamp(FETCH_BYTES.0, FETCH_BYTES.1);
+        let mut max_bytes =
+            (Share::MirrorLink.bytes() / assignment.fetcher_count).clamp(FETCH_BYTES.0, FETCH_BYTES.1);
         if let rate @ 1.. = self.link.settings.bytes_per_second {
             let share = usize::try_from(rate / 4).unwrap_or(usize::MAX) / assignment.fetcher_count;
             max_bytes = max_bytes.min(share.max(MIN_LIMITED_FETCH_BYTES));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{
     def::ConfigError,
     node_keys,
-    resolve::{NodeDefaults, node_setting},
+    resolve::{NodeDefaults, is_node_key_set, node_setting},
 };
 use crate::ClusterImage;
 
@@ -21,6 +21,8 @@ pub struct CleanerSettings {
     pub threads: usize,
     /// `log.cleaner.dedupe.buffer.size`, in bytes over all threads.
     pub dedupe_buffer_bytes: u64,
+    /// Whether that size was configured, and is not the built-in default.
+    pub is_dedupe_buffer_set: bool,
     /// `log.cleaner.io.buffer.load.factor`, 0 to 1.
     pub load_factor: f64,
     /// `log.cleaner.io.buffer.size`, in bytes over all threads.
@@ -38,10 +40,25 @@ impl CleanerSettings {
             enabled: node_setting(image, node, node_keys::LOG_CLEANER_ENABLE),
             threads: node_setting(image, node, node_keys::LOG_CLEANER_THREADS),
             dedupe_buffer_bytes: node_setting(image, node, node_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE),
+            is_dedupe_buffer_set: is_node_key_set(
+                image,
+                node,
+                node_keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE.name,
+            ),
             load_factor: node_setting(image, node, node_keys::LOG_CLEANER_IO_BUFFER_LOAD_FACTOR),
             io_buffer_bytes: node_setting(image, node, node_keys::LOG_CLEANER_IO_BUFFER_SIZE),
             max_bytes_per_second: node_setting(image, node, node_keys::LOG_CLEANER_IO_MAX_BYTES_PER_SECOND),
             backoff: Duration::from_millis(node_setting(image, node, node_keys::LOG_CLEANER_BACKOFF_MS)),
+        }
+    }
+
+    /// The size of one thread's offset map. Unless a size is configured, the threads divide `default_bytes`.
+    pub fn map_bytes(&self, default_bytes: usize) -> u64 {
+        let threads = self.threads.max(1) as u64;
+        if self.is_dedupe_buffer_set {
+            self.dedupe_buffer_bytes / threads
+        } else {
+            (default_bytes as u64 / threads).max(DEDUPE_BYTES_PER_THREAD)
         }
     }
 
@@ -66,6 +83,17 @@ mod tests {
     use crate::{ConfigResource, records};
 
     #[test]
+    fn only_the_default_size_of_the_maps_follows_the_memory_limit() {
+        let map_mib = |key: &str, value: &str| {
+            let node = NodeDefaults::new([(key.to_owned(), value.to_owned())].into());
+            CleanerSettings::resolve(&ClusterImage::default(), &node).map_bytes(8 << 20) >> 20
+        };
+        assert_eq!(map_mib("log.cleaner.threads", "2"), 4);
+        assert_eq!(map_mib("log.cleaner.threads", "100"), 1);
+        assert_eq!(map_mib("log.cleaner.dedupe.buffer.size", "134217728"), 128);
+    }
+
+    #[test]
     fn defaults_match_kafka_and_dynamic_values_take_precedence() {
         let node = NodeDefaults::new([("log.cleaner.threads".to_owned(), "3".to_owned())].into());
         let settings = CleanerSettings::resolve(&ClusterImage::default(), &node);
@@ -73,6 +101,7 @@ mod tests {
             enabled: true,
             threads: 3,
             dedupe_buffer_bytes: 128 << 20,
+            is_dedupe_buffer_set: false,
             load_factor: 0.9,
             io_buffer_bytes: 512 << 10,
             max_bytes_per_second: f64::MAX,

@@ -186,6 +186,11 @@ pub(crate) fn node_values<'a>(
     })
 }
 
+/// Whether a broker or controller configuration key has a static or a dynamic value.
+pub(super) fn is_node_key_set(image: &ClusterImage, node: &NodeDefaults, key: &'static str) -> bool {
+    node_values(image, BrokerSynonym::of(key), node).next().is_some()
+}
+
 /// The effective value of a broker or controller configuration key: the valid value with the highest precedence, or its
 /// built-in default.
 pub fn node_setting<T: FromStr>(image: &ClusterImage, node: &NodeDefaults, key: NodeKey<T>) -> T {

@@ -8,7 +8,10 @@ mod descriptor_table;
 mod quorum_watch;
 mod started_line;
 
-use std::{process::ExitCode, sync::LazyLock};
+use std::{
+    process::ExitCode,
+    sync::{LazyLock, OnceLock},
+};
 
 use anyhow::Context;
 use broker_lifecycle::Broker;
@@ -18,6 +21,9 @@ use tokio_util::sync::CancellationToken;
 use transport::ProcessSecret;
 
 use crate::config::NodeConfig;
+
+/// What a node does before it starts its roles, if it owns the process. An embedded node does not.
+pub(crate) static PROCESS_SETUP: OnceLock<fn()> = OnceLock::new();
 
 /// Runs the node until it stops. The exit code is 0 after a clean shutdown.
 ///
@@ -49,6 +55,9 @@ pub(crate) fn run(
         tracing::warn!("{warning}");
     }
     descriptor_table::reserve(descriptors);
+    if let Some(set_up) = PROCESS_SETUP.get() {
+        set_up();
+    }
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     // tokio reads the variable itself.
     if node.broker.is_some() && std::env::var_os("TOKIO_WORKER_THREADS").is_none() {

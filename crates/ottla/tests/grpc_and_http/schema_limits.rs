@@ -16,9 +16,12 @@ use super::cluster::{Cluster, TIMEOUT, run, to};
 use super::console::call;
 use super::schemas::{request, succeeded};
 
+/// It leaves room for only one worker with the full heap.
+const MEMORY_LIMIT: u64 = 512 << 20;
+
 fn workers(cpu_limit: Duration) -> Arc<SchemaWorkers> {
     let program = ottla::<&str>(&[]).get_program().into();
-    Arc::new(SchemaWorkers::new(Some(program), cpu_limit))
+    Arc::new(SchemaWorkers::new(Some(program), cpu_limit, MEMORY_LIMIT))
 }
 
 /// A file that publicly imports `files` others, each of which imports those before it. The compiler's work
@@ -117,10 +120,48 @@ fn endless_work_blocks_no_other_queue_and_ends_when_its_caller_leaves() {
 }
 
 #[test]
+fn large_work_takes_turns_at_the_full_heap_and_usual_work_does_not_wait_for_it() {
+    fn large_task(runner: &dyn TaskRunner) -> Result<(), RegistryError> {
+        // The request alone exceeds a small heap.
+        let payload = vec![0; 16 << 20];
+        let task = serde_json::from_value(json!({"Fingerprint": {"normalize": false}})).unwrap();
+        runner.run(&with_imports(2), &task, &payload).map(drop)
+    }
+    run(async {
+        let workers = workers(TIMEOUT);
+        let ((holds, is_held), (release, released)) = (oneshot::channel(), oneshot::channel());
+        let first = workers.run(WorkerQueue::Changes, |runner| {
+            large_task(runner)?;
+            holds.send(()).unwrap();
+            released.blocking_recv().unwrap();
+            Ok(())
+        });
+        let second = async {
+            is_held.await.unwrap();
+            let mut large = std::pin::pin!(workers.run(WorkerQueue::Decoding, large_task));
+            let usual = workers.run(WorkerQueue::Validation, |runner| decode_with_imports(2, runner));
+            tokio::select! {
+                result = &mut large => panic!("a second full heap: {result:?}"),
+                result = usual => assert_eq!(result, Ok(())),
+            }
+            release.send(()).unwrap();
+            large.await
+        };
+        assert_eq!(tokio::join!(first, second), (Ok(()), Ok(())));
+        // An idle worker gives the heap up.
+        assert_eq!(workers.run(WorkerQueue::Encoding, large_task).await, Ok(()));
+    });
+}
+
+#[test]
 fn a_worker_that_cannot_start_is_no_verdict_on_the_schema() {
     run(async {
         let folder = tempfile::tempdir().unwrap();
-        let workers = Arc::new(SchemaWorkers::new(Some(folder.path().join("missing")), TIMEOUT));
+        let workers = Arc::new(SchemaWorkers::new(
+            Some(folder.path().join("missing")),
+            TIMEOUT,
+            MEMORY_LIMIT,
+        ));
         let error = workers
             .run(WorkerQueue::Changes, |runner| decode_with_imports(2, runner))
             .await

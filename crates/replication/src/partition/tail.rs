@@ -11,12 +11,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Bytes, BytesMut};
+use memory_budget::Share;
 use protocol::batch::{BatchHeader, placed_prefix};
 use protocol::{LeaderEpoch, Offset};
 use smallvec::SmallVec;
 
-/// The maximum total size of a broker's tail caches, which hold each led partition's newest batches.
-const BROKER_BYTES_MAX: usize = 32 << 20;
 /// The maximum size of one partition's tail cache. Followers that keep up lag by less than this.
 const PARTITION_BYTES_MAX: usize = 4 << 20;
 /// The memory that one cached append uses in addition to its batches, in bytes.
@@ -51,7 +50,9 @@ impl TailCacheMemoryBudget {
     fn take(&self, bytes: usize) -> bool {
         self.taken
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |taken| {
-                taken.checked_add(bytes).filter(|&sum| sum <= BROKER_BYTES_MAX)
+                taken
+                    .checked_add(bytes)
+                    .filter(|&sum| sum <= Share::ReplicationTails.bytes())
             })
             .is_ok()
     }
@@ -316,7 +317,7 @@ mod tests {
                 assert!(tail.taken <= PARTITION_BYTES_MAX);
             }
         }
-        assert!(budget.taken.load(Ordering::Relaxed) <= BROKER_BYTES_MAX);
+        assert!(budget.taken.load(Ordering::Relaxed) <= Share::ReplicationTails.bytes());
         assert!(
             tails[0].find(Offset(27), usize::MAX).is_some(),
             "the newest stays"

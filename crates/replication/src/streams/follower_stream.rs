@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use memory_budget::Share;
 use protocol::grpc::v1::{FollowerMessage, LeaderMessage, ReplicationHello};
 use protocol::{Backoff, BrokerEpoch, LeaderEpoch, TopicPartition};
 use tokio::sync::mpsc;
@@ -26,11 +27,6 @@ use super::wire::{PartitionUpdate, partition_to_wire};
 use super::{HEARTBEAT, IDLE_TIMEOUT};
 use crate::{MonotonicTime, merge_hand_offs};
 
-/// The maximum bytes of batches that a follower buffers for the replication stream of its in-sync replicas. One batch
-/// may exceed it. This limit and that of the catch-up stream each fit in a stream's HTTP/2 window, and together fit in
-/// the connection's window.
-const IN_SYNC_WINDOW_BYTES: u64 = 8 << 20;
-const CATCHING_UP_WINDOW_BYTES: u64 = 4 << 20;
 /// The capacity of the message channel between the task and the connection.
 const CHANNEL_MESSAGES: usize = 4;
 const RECONNECT_MIN: Duration = Duration::from_millis(20);
@@ -133,9 +129,12 @@ pub(super) struct FollowerStreamTask {
 
 impl FollowerStreamTask {
     pub(super) fn new(context: FollowerStreamContext) -> Self {
+        // The window limits the bytes that are received and not appended yet; one batch may exceed it. Each fits in a
+        // stream's HTTP/2 window, and both together fit in the connection's.
+        let third = Share::ReplicationConnection.bytes() as u64 / 3;
         let window = match context.lane {
-            ReplicationStreamKind::InSync => IN_SYNC_WINDOW_BYTES,
-            ReplicationStreamKind::CatchingUp => CATCHING_UP_WINDOW_BYTES,
+            ReplicationStreamKind::InSync => 2 * third,
+            ReplicationStreamKind::CatchingUp => third,
         };
         let began = Instant::now();
         let moved = Arc::<ChangedPartitions>::default();

@@ -18,6 +18,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use memory_budget::Share;
 use metadata::configs::CleanerSettings;
 use parking_lot::Mutex;
 use protocol::TopicPartition;
@@ -338,7 +339,7 @@ impl LogManager {
         let config = self.cleaners.config.load();
         let share = |bytes: u64| bytes / config.threads.max(1) as u64;
         let resources = CompactionRunOptions {
-            map_bytes: share(config.dedupe_buffer_bytes),
+            map_bytes: config.map_bytes(Share::Cleaner.bytes()),
             load_factor: config.load_factor,
             // Half of it for reading.
             io_buffer: (share(config.io_buffer_bytes) / 2).max(BUFFER_MIN),

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::BufMut;
+use memory_budget::Share;
 use parking_lot::Mutex;
 
 use super::Segment;
@@ -20,13 +21,9 @@ use crate::error::StorageError;
 use crate::format::FileKind;
 use crate::fs::disk;
 
-/// The limit on the memory of one log directory's buffers.
-const BUDGET_BYTES: usize = 32 << 20;
 /// The number of bytes from which a buffer is written while few logs are busy. The page cache stores a large write in a
 /// few large folios, which halves the cost of writing and syncing it.
 const LARGE_WRITE_BYTES: usize = 256 << 10;
-/// The memory up to which buffers wait for [`LARGE_WRITE_BYTES`].
-const LARGE_WRITES_BUDGET: usize = 4 << 20;
 /// The number of bytes from which a buffer is written while memory is plentiful.
 const WRITE_BYTES: usize = 56 << 10;
 /// The largest chunk that several appends share.
@@ -38,7 +35,7 @@ pub(crate) struct WriteBufferBudget(AtomicUsize);
 
 impl WriteBufferBudget {
     fn reserve(&self, bytes: usize) -> bool {
-        let add = |used: usize| Some(used + bytes).filter(|&sum| sum <= BUDGET_BYTES);
+        let add = |used: usize| Some(used + bytes).filter(|&sum| sum <= Share::WriteBuffers.bytes());
         self.0
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
             .is_ok()
@@ -51,11 +48,12 @@ impl WriteBufferBudget {
     /// The number of unwritten bytes from which a buffer should be written. It falls to zero at three quarters of the
     /// budget, so that the rest remains for the appends that wait for a group commit.
     pub(crate) fn write_threshold(&self) -> usize {
-        if self.used_bytes() < LARGE_WRITES_BUDGET {
+        let budget = Share::WriteBuffers.bytes();
+        if self.used_bytes() < budget / 8 {
             return LARGE_WRITE_BYTES;
         }
-        let left = (BUDGET_BYTES / 4 * 3).saturating_sub(self.used_bytes());
-        WRITE_BYTES.min(left / (BUDGET_BYTES / 2 / WRITE_BYTES))
+        let left = (budget / 4 * 3).saturating_sub(self.used_bytes());
+        WRITE_BYTES.min(left / (budget / 2 / WRITE_BYTES))
     }
 }
 

@@ -6,15 +6,15 @@ use schemas::rows::{Row, RowField, max_row_bytes};
 use schemas::tasks::TaskRunner;
 
 use super::conversion::misfit;
-use super::file::{FileWriter, ROW_GROUP_BYTES};
+use super::file::FileWriter;
 use super::leaf::Levels;
 use super::parquet_schema::parquet_schema;
 use super::readings::{History, Readings};
 use super::schema::KAFKA_LEAVES;
 use super::shred::{KafkaColumns, Plan};
 use super::{DataError, DataFile, MAX_HEADERS, SchemaLookup, SourceRecord, TableSchema, ValueFormat};
+use crate::memory::{file_bytes, row_group_bytes};
 
-const FILE_BYTES: usize = 32 << 20;
 /// A file ends when it has less room than this for another row group.
 const MIN_ROW_GROUP_BYTES: usize = 4 << 20;
 /// The most source types whose plans are kept.
@@ -175,9 +175,9 @@ impl FileBuilder {
     fn end_row(&mut self) -> Result<(), DataError> {
         let file = open(&mut self.file, &self.schema)?;
         file.buffered.rows += 1;
-        if file.buffered.bytes() >= ROW_GROUP_BYTES.min(FILE_BYTES.saturating_sub(file.written_bytes())) {
+        if file.buffered.bytes() >= row_group_bytes().min(file_bytes().saturating_sub(file.written_bytes())) {
             file.end_row_group()?;
-            if file.written_bytes() + MIN_ROW_GROUP_BYTES > FILE_BYTES {
+            if file.written_bytes() + MIN_ROW_GROUP_BYTES > file_bytes() {
                 self.end_file()?;
             }
         }

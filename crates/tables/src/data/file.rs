@@ -12,8 +12,6 @@ use super::DataFile;
 use super::bounds::Bounds;
 use super::leaf::Leaf;
 
-/// The buffered values and levels at which a row group ends.
-pub(super) const ROW_GROUP_BYTES: usize = 16 << 20;
 /// The most columns with statistics in a manifest, as in Iceberg's own writer.
 const STATS_COLUMNS: usize = 100;
 /// A column whose distinct values exceed this continues without a dictionary, which is faster and compresses as well.

@@ -5,8 +5,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use bytes::Bytes;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 
-use super::file::{FileWriter, ROW_GROUP_BYTES, RowGroup};
+use super::file::{FileWriter, RowGroup};
 use super::{DataError, DataFile};
+use crate::memory::row_group_bytes;
 
 /// Rewrites files of one schema id as one, with the same rows in the same order and with large row groups.
 ///
@@ -50,7 +51,7 @@ fn copy_file(file: &Bytes, merged: &mut Option<FileWriter>) -> Result<(), DataEr
                 return Err(DataError("its columns have different numbers of rows".to_owned()));
             }
         }
-        if merged.buffered.bytes() + group.bytes() > ROW_GROUP_BYTES {
+        if merged.buffered.bytes() + group.bytes() > row_group_bytes() {
             merged.end_row_group()?;
         }
         merged.buffered.rows += group.rows;

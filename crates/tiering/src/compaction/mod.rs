@@ -10,6 +10,7 @@ mod segments;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use memory_budget::Share;
 use metadata::ClusterImage;
 use metadata::configs::{BrokerTierSettings, CleanerSettings, TopicCompaction, TopicTierSettings};
 use protocol::grpc::v1::{ManifestSummary, RemoteSegment};
@@ -264,7 +265,7 @@ impl RemoteCompactor {
         let Some(permit) = PassPermit::acquire(&store.compactions, cleaner.threads) else {
             return Ok(CompactionStep::Idle);
         };
-        let map_bytes = cleaner.dedupe_buffer_bytes / cleaner.threads as u64;
+        let map_bytes = cleaner.map_bytes(Share::Cleaner.bytes());
         let retained = dirty
             .first()
             .map_or(until, |first| Offset(first.base_offset).min(until));

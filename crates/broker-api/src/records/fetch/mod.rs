@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use memory_budget::Share;
 use metadata::Topic;
 use protocol::grpc::v1::offset_query::At;
 use protocol::grpc::v1::{
@@ -75,7 +76,8 @@ impl RecordsService {
             new_partitions: request.partitions.is_empty() && !request.stop_at_end,
             stop_at_end: request.stop_at_end,
             isolation,
-            max_bytes: max_bytes as usize,
+            // A slow client keeps this much of the budget for each leader.
+            max_bytes: (max_bytes as usize).min(Share::GrpcFetches.bytes() / 32),
             cut_to: request.cut_to_bytes.map(|bytes| bytes as usize),
             selection,
             ahead: self.ahead.clone(),

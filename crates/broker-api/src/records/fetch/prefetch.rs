@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
+use memory_budget::Share;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use record_validation::BatchValidator;
-
-/// The maximum bytes of batches that are being read or waiting to be sent, across all streams.
-const MAX_PREFETCH_BYTES: usize = 256 << 20;
 
 /// The broker-wide memory budget for records that gRPC fetch streams have read but not sent yet. Clones share the
 /// budget.
@@ -34,7 +32,7 @@ pub(super) struct PrefetchReservation {
 
 impl PrefetchBudget {
     pub(in crate::records) fn new() -> Self {
-        Self::of(MAX_PREFETCH_BYTES)
+        Self::of(Share::GrpcFetches.bytes())
     }
 
     fn of(bytes: usize) -> Self {
@@ -45,19 +43,36 @@ impl PrefetchBudget {
         }
     }
 
+    /// Whether a stream may keep its reservation while it waits for new records, without delaying other streams.
+    pub(super) fn is_plentiful(&self) -> bool {
+        self.bytes.available_permits() >= Share::GrpcFetches.bytes() / 2
+    }
+
     /// Reserves `bytes`, capped at the whole budget. Waiters are served in FIFO order.
     pub(super) async fn take(&self, bytes: usize) -> PrefetchReservation {
-        let permits = bytes.clamp(1, MAX_PREFETCH_BYTES) as u32;
-        if let Ok(permit) = Arc::clone(&self.bytes).try_acquire_many_owned(permits) {
-            return PrefetchReservation {
-                permit: Some(permit),
-                waited: false,
-            };
+        if let Some(reserved) = self.try_take(bytes) {
+            return reserved;
         }
         PrefetchReservation {
-            permit: Arc::clone(&self.bytes).acquire_many_owned(permits).await.ok(),
+            permit: Arc::clone(&self.bytes)
+                .acquire_many_owned(Self::permits(bytes))
+                .await
+                .ok(),
             waited: true,
         }
+    }
+
+    /// Like [`Self::take`], if the memory is free now.
+    pub(super) fn try_take(&self, bytes: usize) -> Option<PrefetchReservation> {
+        let permit = Arc::clone(&self.bytes).try_acquire_many_owned(Self::permits(bytes));
+        Some(PrefetchReservation {
+            permit: Some(permit.ok()?),
+            waited: false,
+        })
+    }
+
+    fn permits(bytes: usize) -> u32 {
+        bytes.clamp(1, Share::GrpcFetches.bytes()) as u32
     }
 }
 

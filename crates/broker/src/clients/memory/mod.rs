@@ -3,8 +3,6 @@
 //! Anything smaller than a [`PAGE`] is not counted, so healthy clients with small records never wait for clients that
 //! hold a lot of memory.
 
-mod available;
-
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,8 +10,6 @@ use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{interval, timeout};
 use tokio_util::sync::CancellationToken;
-
-pub use available::usual;
 
 use crate::metric_names;
 

@@ -31,7 +31,7 @@ config_keys! {
 
     /// The total memory for the offset maps of all cleaner threads. Each key takes 24 bytes, and each thread needs more
     /// than 1 MiB. The memory is allocated only while a log is being compacted, and only as much as that log's records
-    /// need.
+    /// need. Unless this is set, a node with less than 5 GiB of memory uses less than the default.
     LOG_CLEANER_DEDUPE_BUFFER_SIZE: u64 = long("log.cleaner.dedupe.buffer.size")
         .default("134217728")
         .valid(AtLeast((1 << 20) + 1))

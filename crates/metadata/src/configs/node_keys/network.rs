@@ -58,7 +58,7 @@ config_keys! {
     /// The memory limit for client requests that are being received or handled, and for responses that clients have not
     /// read yet. Those under 64 KiB are not counted. Fetch responses shrink as this memory runs low, and large requests
     /// and responses wait when it is exhausted. -1 means 512 MiB or a quarter of the memory available to the process,
-    /// whichever is less.
+    /// whichever is less. A broker with an object store and less than 5 GiB of memory uses less.
     OTTLA_CLIENT_MEMORY_BYTES: i64 =
         long("ottla.client.memory.bytes").default("-1").valid(DefaultOr(16 << 20, i64::MAX));
 

@@ -38,7 +38,8 @@ config_keys! {
     /// A PEM file with certificate authorities that are trusted for the object store, in addition to the system's.
     OTTLA_TIER_CA_FILE: NoDefault = string("ottla.tier.ca.file").valid(NonEmpty);
 
-    /// The memory for records, indexes and manifests that the broker downloads from the object store.
+    /// The memory for records, indexes and manifests that the broker downloads from the object store. Unless this is
+    /// set, a node with less than 5 GiB of memory uses less than the default.
     OTTLA_TIER_CACHE_BYTES: i64 =
         long("ottla.tier.cache.bytes").default("268435456").valid(AtLeast(16_777_216));
 

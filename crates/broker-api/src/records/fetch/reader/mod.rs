@@ -42,8 +42,6 @@ use broker::service::{AuthorizationGrant, CallerScopedBrokerService};
 const WAIT: Duration = Duration::from_secs(1);
 /// The delay before retrying a partition after an error from its leader.
 const PAUSE: Duration = Duration::from_millis(50);
-/// The delay before polling an empty partition again while other streams wait for read-ahead memory.
-const IDLE_POLL_DELAY: Duration = Duration::from_millis(250);
 /// The maximum number of concurrent fetches that one stream sends to a leader. It is above one so that a partition that
 /// is ready for its next fetch need not wait for a running long poll.
 const POLLS_PER_LEADER: usize = 2;
@@ -91,7 +89,7 @@ struct LeaderFetchResult {
     partitions: Vec<PartitionIndex>,
     found: Vec<Result<FetchedRecords, ErrorCode>>,
     /// The memory reservation for the records, held until they are sent.
-    held: PrefetchReservation,
+    _held: PrefetchReservation,
     /// The size of the records in bytes.
     bytes: usize,
 }
@@ -306,10 +304,29 @@ impl FetchStreamReader {
         let poll = async move {
             service.wait_for_quota(QuotaKey::ConsumerByteRate).await;
             let mut held = ahead.take(at_most).await;
-            // Do not long-poll while other streams wait for read-ahead memory.
-            limits.wait_until = (!held.waited).then(|| Instant::now() + WAIT);
+            let wait_until = Some(Instant::now() + WAIT);
+            limits.wait_until = wait_until.filter(|_| !held.waited && ahead.is_plentiful());
+            let read = async {
+                let found = service.read_at(grant, leader, &reads, limits).await;
+                let is_idle = found
+                    .iter()
+                    .all(|found| found.as_ref().is_ok_and(|found| found.records.is_empty()));
+                if is_idle && limits.wait_until.is_none() {
+                    // Memory is short, so wait without any. If the new records do not fit, the next poll reads them again.
+                    held.shrink_to(0);
+                    let arrived = service
+                        .read_at(grant, leader, &reads, FetchLimits { wait_until, ..limits })
+                        .await;
+                    let bytes = arrived.iter().flatten().map(|found| found.records.len()).sum();
+                    if let Some(reserved) = ahead.try_take(bytes) {
+                        held = reserved;
+                        return arrived;
+                    }
+                }
+                found
+            };
             let found = tokio::select! {
-                found = service.read_at(grant, leader, &reads, limits) => found,
+                found = read => found,
                 // The read may hang on a former leader.
                 () = replaced(images, topic, &partitions) => {
                     vec![Err(ErrorCode::NotLeaderOrFollower); reads.len()]
@@ -321,7 +338,7 @@ impl FetchStreamReader {
                 leader,
                 partitions: partitions.into_iter().map(|(partition, _)| partition).collect(),
                 found,
-                held,
+                _held: held,
                 bytes,
             }
         };
@@ -344,8 +361,7 @@ impl FetchStreamReader {
             let mut taken = true;
             match found {
                 Ok(found) => {
-                    let nothing = found.records.is_empty() && polled.held.waited;
-                    cursor.not_before = nothing.then(|| Instant::now() + IDLE_POLL_DELAY);
+                    cursor.not_before = None;
                     cursor.damaged_since = None;
                     taken = self.send(partition, &mut cursor, found).await?;
                 }

@@ -6,17 +6,7 @@ use std::path::Path;
 /// The assumed memory size if the machine's cannot be read.
 const UNKNOWN: u64 = 2 << 30;
 
-/// The upper limit of the default memory budget for client requests and responses. A larger budget gains little,
-/// because reading records for stalled clients slows down the other clients.
-const MAX_DEFAULT_BUDGET: u64 = 512 << 20;
-
-/// The default memory budget for client requests and responses, in bytes: a quarter of the available memory, but at
-/// most `MAX_DEFAULT_BUDGET`.
-pub fn usual() -> usize {
-    (usable() / 4).min(MAX_DEFAULT_BUDGET) as usize
-}
-
-fn usable() -> u64 {
+pub(crate) fn usable() -> u64 {
     let machine = fs::read_to_string("/proc/meminfo").ok();
     let machine = machine.and_then(|text| memory_total(&text)).unwrap_or(UNKNOWN);
     let group = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
@@ -38,11 +28,17 @@ fn memory_total(meminfo: &str) -> Option<u64> {
 /// be the host's, so the list begins with the root files, which are the container's.
 fn group_files(cgroup: &str) -> Vec<String> {
     let mut files = vec!["memory.max".to_owned(), "memory/memory.limit_in_bytes".to_owned()];
-    let path = cgroup.lines().find_map(|line| line.strip_prefix("0::/"));
-    let mut path = path.map_or("", str::trim);
-    while !path.is_empty() {
-        files.push(format!("{path}/memory.max"));
-        path = path.rsplit_once('/').map_or("", |(above, _)| above);
+    for line in cgroup.lines() {
+        let (root, file, path) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            [_, "", path] => ("", "memory.max", path),
+            [_, "memory", path] => ("memory/", "memory.limit_in_bytes", path),
+            _ => continue,
+        };
+        let mut path = path.trim_start_matches('/');
+        while !path.is_empty() {
+            files.push(format!("{root}{path}/{file}"));
+            path = path.rsplit_once('/').map_or("", |(above, _)| above);
+        }
     }
     files
 }
@@ -72,7 +68,14 @@ mod tests {
     }
 
     #[test]
-    fn the_default_budget_is_positive() {
-        assert!(usual() > 1 << 20);
+    fn a_service_under_cgroup_v1_finds_its_limit() {
+        let files = group_files("5:cpu:/other\n4:memory:/a/b\n0::/\n");
+        assert_eq!(
+            files[2..],
+            [
+                "memory/a/b/memory.limit_in_bytes",
+                "memory/a/memory.limit_in_bytes"
+            ]
+        );
     }
 }
