@@ -193,11 +193,13 @@ fn copy(
         .filter(|_| is_at_range)
         .map(|range| (current.epochs_between(from, range.end), range));
     let read = current.read(ReadRequest::new(from..read_until, CHUNK));
+    let append_times = current.append_times();
     if current.generation() != generation {
         // The log was truncated, so the batches may not continue the future log's history.
         return Ok(FutureLogCopyProgress::Truncated);
     }
     let read = read?;
+    future.adopt_append_times(&append_times);
     let whole_chunk = read.next_offset < upper && !read.bytes.is_empty();
     let bytes = read.bytes.len() as u64;
     if let Some((epochs, range)) = skipped {

@@ -12,6 +12,7 @@
 //! All integers are big-endian; the twenty digits are the base offset: that of the first record, or,
 //! after compaction, the one the segment was rolled at.
 
+mod append_times;
 pub(crate) mod checked_copy;
 pub mod checkpoint;
 pub mod clean_shutdown;

@@ -1,25 +1,34 @@
-//! A segment's sparse offset and time indexes. They are in memory while the segment is active, and in files once it is
-//! sealed.
+//! A segment's sparse offset and time indexes. They are searched in their files. An active segment also keeps its newest
+//! entries in memory, so that appends and readers near the log end need no file.
 //!
 //! Indexes are only hints. Readers verify each lookup against the batch they find, and a missing or incorrect index is
 //! rebuilt from the batches.
 
-use std::{io, path::Path};
+pub(crate) mod aborted;
+pub(crate) mod file;
+pub(crate) mod table;
+
+use std::path::Path;
 
 use protocol::{Offset, batch::BatchHeader};
 
+use self::table::IndexTable;
 use crate::error::StorageError;
-use crate::format::{MAX_RELATIVE, OffsetIndexEntry, TimeIndexEntry};
+use crate::format::{OffsetIndexEntry, TimeIndexEntry};
 use crate::fs::disk;
-use crate::fs::read::read_verifiable;
 
-/// The indexes of one segment, in memory.
+/// The number of entries of an index that stay in memory after they were written to its file.
+pub(crate) const ENTRIES_KEPT: usize = 64;
+/// The number of entries in memory from which an index is written to its file.
+pub(crate) const ENTRIES_TO_STORE: usize = 512;
+
+/// The indexes of one segment. Its lookups cover only the entries in memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentIndexes {
     base: Offset,
     interval: u64,
-    offsets: Vec<OffsetIndexEntry>,
-    times: Vec<TimeIndexEntry>,
+    offsets: IndexTable<OffsetIndexEntry>,
+    times: IndexTable<TimeIndexEntry>,
     newest: Option<(i64, Offset)>,
     bytes_since_entry: u64,
 }
@@ -27,50 +36,40 @@ pub(crate) struct SegmentIndexes {
 impl SegmentIndexes {
     /// Indexes of an empty segment, with one entry for about `interval` bytes.
     pub(crate) fn new(base: Offset, interval: u32) -> Self {
+        Self::resume(base, interval, IndexTable::new(), IndexTable::new())
+    }
+
+    /// Continues these tables. The caller must add the batches from the last offset index entry onwards again.
+    pub(crate) fn resume(
+        base: Offset,
+        interval: u32,
+        offsets: IndexTable<OffsetIndexEntry>,
+        times: IndexTable<TimeIndexEntry>,
+    ) -> Self {
         Self {
             base,
             interval: u64::from(interval),
-            offsets: Vec::new(),
-            times: Vec::new(),
-            newest: None,
+            newest: times.recent.last().map(|e| (e.timestamp, at(base, e.relative))),
+            offsets,
+            times,
             bytes_since_entry: 0,
         }
     }
 
-    /// Reads both index files. Returns `None` if one is missing or is invalid for a segment of `size` bytes. The caller
-    /// must add the batches from [`Self::resume_position`] onwards again.
-    pub(crate) fn load(
-        base: Offset,
-        interval: u32,
-        size: u64,
-        offset_index: &Path,
-        time_index: &Path,
-    ) -> io::Result<Option<Self>> {
-        let (Some(offsets), Some(times)) = (read_verifiable(offset_index)?, read_verifiable(time_index)?)
-        else {
-            return Ok(None);
-        };
-        let Some(offsets) = entries(&offsets, OffsetIndexEntry::LEN, OffsetIndexEntry::from_bytes) else {
-            return Ok(None);
-        };
-        let Some(times) = entries(&times, TimeIndexEntry::LEN, TimeIndexEntry::from_bytes) else {
-            return Ok(None);
-        };
-        let sane = offsets.is_sorted_by(|a, b| a.relative < b.relative && a.position < b.position)
-            && times.is_sorted_by(|a, b| a.timestamp < b.timestamp && a.relative < b.relative)
-            && offsets
-                .last()
-                .is_none_or(|e| u64::from(e.position) < size && u64::from(e.relative) <= MAX_RELATIVE)
-            && times.last().is_none_or(|e| u64::from(e.relative) <= MAX_RELATIVE);
-        let newest = times.last().map(|e| (e.timestamp, at(base, e.relative)));
-        Ok(sane.then_some(Self {
-            base,
-            interval: u64::from(interval),
-            offsets,
-            times,
-            newest,
-            bytes_since_entry: 0,
-        }))
+    /// Whether all entries are in memory.
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.offsets.evicted() == 0 && self.times.evicted() == 0
+    }
+
+    /// The number of entries in memory of the index that has more.
+    pub(crate) fn entries_in_memory(&self) -> usize {
+        self.offsets.recent.len().max(self.times.recent.len())
+    }
+
+    /// Replaces the entries of an active segment's damaged files with `rebuilt` ones.
+    pub(crate) fn restore(&mut self, rebuilt: &Self) {
+        self.offsets.restore(&rebuilt.offsets);
+        self.times.restore(&rebuilt.times);
     }
 
     /// Adds the batch at `position` to the indexes. A batch that the last index entry already covers gets no entry, but
@@ -87,9 +86,9 @@ impl SegmentIndexes {
             self.newest = Some((header.max_timestamp, last));
         }
         let relative = (last.0 - self.base.0) as u32;
-        let covered = self.offsets.last().is_some_and(|e| e.relative >= relative);
+        let covered = self.offsets.recent.last().is_some_and(|e| e.relative >= relative);
         if self.bytes_since_entry > self.interval && !covered {
-            self.offsets.push(OffsetIndexEntry {
+            self.offsets.recent.push(OffsetIndexEntry {
                 relative,
                 position: position as u32,
             });
@@ -113,44 +112,19 @@ impl SegmentIndexes {
         let Some((timestamp, offset)) = self.newest else {
             return;
         };
-        if self.times.last().is_none_or(|e| e.timestamp < timestamp) {
+        if self.times.recent.last().is_none_or(|e| e.timestamp < timestamp) {
             let relative = (offset.0 - self.base.0) as u32;
-            self.times.push(TimeIndexEntry { timestamp, relative });
+            self.times.recent.push(TimeIndexEntry { timestamp, relative });
         }
-    }
-
-    /// Removes the entries at and after `end`.
-    pub(crate) fn cut(&mut self, end: Offset) {
-        let kept = |relative: u32| at(self.base, relative) < end;
-        let offsets = self.offsets.partition_point(|e| kept(e.relative));
-        let times = self.times.partition_point(|e| kept(e.relative));
-        self.offsets.truncate(offsets);
-        self.times.truncate(times);
-        self.newest = self
-            .times
-            .last()
-            .map(|e| (e.timestamp, at(self.base, e.relative)));
-        self.bytes_since_entry = 0;
-    }
-
-    /// The byte position in the segment from which batches must be added to the indexes again after [`Self::load`] or
-    /// [`Self::cut`].
-    pub(crate) fn resume_position(&self) -> u64 {
-        self.offsets.last().map_or(0, |e| u64::from(e.position))
-    }
-
-    /// A position at or before the batch that holds `target`.
-    pub(crate) fn position_for(&self, target: Offset) -> u64 {
-        self.entry_for(target).map_or(0, |(_, position)| position)
     }
 
     /// The last offset and the position of the last indexed batch that ends at or before `target`.
     pub(crate) fn entry_for(&self, target: Offset) -> Option<(Offset, u64)> {
-        let after = self
+        let entry = self
             .offsets
-            .partition_point(|e| at(self.base, e.relative) <= target);
-        let entry = self.offsets[after.checked_sub(1)?];
-        Some((at(self.base, entry.relative), u64::from(entry.position)))
+            .search(|e| at(self.base, e.relative) <= target)?
+            .last?;
+        Some(locate(self.base, entry))
     }
 
     /// Whether the entries for the offsets from `previous` to the end of the batch at `position` describe that batch.
@@ -158,11 +132,17 @@ impl SegmentIndexes {
         let last = header.last_offset();
         let next_time = self
             .times
+            .recent
             .partition_point(|e| at(self.base, e.relative) < previous);
-        let time_agrees = match self.times.get(next_time) {
+        let time_agrees = match self.times.recent.get(next_time) {
             Some(e) if at(self.base, e.relative) <= last => e.timestamp == header.max_timestamp,
             _ if header.record_count == 0 => true,
-            later => header.max_timestamp <= later.or_else(|| self.times.last()).map_or(-1, |e| e.timestamp),
+            later => {
+                header.max_timestamp
+                    <= later
+                        .or_else(|| self.times.recent.last())
+                        .map_or(-1, |e| e.timestamp)
+            }
         };
         time_agrees
             && self
@@ -174,9 +154,10 @@ impl SegmentIndexes {
     pub(crate) fn ends_below(&self, end: Offset) -> bool {
         let last = self
             .offsets
+            .recent
             .last()
             .map(|e| e.relative)
-            .max(self.times.last().map(|e| e.relative));
+            .max(self.times.recent.last().map(|e| e.relative));
         last.is_none_or(|last| at(self.base, last) < end)
     }
 
@@ -187,46 +168,31 @@ impl SegmentIndexes {
         // Every batch that ends before `upper` lies before any that does not.
         let reached = self
             .offsets
+            .recent
             .partition_point(|e| at(self.base, e.relative) < upper);
         let useful = self
             .offsets
+            .recent
             .get(reached)
             .map_or(limit, |e| limit.min(u64::from(e.position)));
         let end = if useful < size {
             // End at the last indexed batch that starts at or before `useful`, because it would not be read completely.
-            let begun = self.offsets.partition_point(|e| u64::from(e.position) <= useful);
+            let begun = self
+                .offsets
+                .recent
+                .partition_point(|e| u64::from(e.position) <= useful);
             begun
                 .checked_sub(1)
-                .map_or(useful, |i| u64::from(self.offsets[i].position))
+                .map_or(useful, |i| u64::from(self.offsets.recent[i].position))
         } else {
             useful
         };
         if end > position { end } else { limit }
     }
 
-    /// Returns the offset at which to start searching for `timestamp`. No batch before the one that ends at this offset
-    /// has that timestamp or a later one.
-    pub(crate) fn offset_before_time(&self, timestamp: i64) -> Offset {
-        let after = self.times.partition_point(|e| e.timestamp <= timestamp);
-        after
-            .checked_sub(1)
-            .map_or(self.base, |i| at(self.base, self.times[i].relative))
-    }
-
-    /// The timestamp of the entry that [`Self::offset_before_time`] uses, if it uses one.
-    pub(crate) fn time_before(&self, timestamp: i64) -> Option<i64> {
-        let after = self.times.partition_point(|e| e.timestamp <= timestamp);
-        Some(self.times[after.checked_sub(1)?].timestamp)
-    }
-
     /// The largest timestamp (ms since 1970) and the last offset of the first batch that has it.
     pub(crate) fn newest(&self) -> Option<(i64, Offset)> {
         self.newest
-    }
-
-    /// Bytes of the larger of the two index files.
-    pub(crate) fn file_size(&self) -> u64 {
-        (self.offsets.len() * OffsetIndexEntry::LEN).max(self.times.len() * TimeIndexEntry::LEN) as u64
     }
 
     /// Whether one more entry would make an index file larger than `limit` bytes.
@@ -236,33 +202,27 @@ impl SegmentIndexes {
             || (self.times.len() + 1) * TimeIndexEntry::LEN > limit
     }
 
-    /// Replaces both index files. The caller is responsible for syncing them.
-    pub(crate) fn write(&self, offset_index: &Path, time_index: &Path) -> Result<(), StorageError> {
-        disk::replace(offset_index, &self.offset_bytes())?;
-        disk::replace(time_index, &self.time_bytes())
+    /// Brings both index files up to date, and frees the older entries. The caller is responsible for syncing the files.
+    pub(crate) fn write(&mut self, offset_index: &Path, time_index: &Path) -> Result<(), StorageError> {
+        self.offsets.store(offset_index, ENTRIES_KEPT)?;
+        self.times.store(time_index, ENTRIES_KEPT)
     }
 
-    /// Replaces both index files durably, because a truncated index would look complete.
+    /// Replaces both index files durably, because a truncated index would look complete. All entries must be in memory.
     pub(crate) fn write_durably(&self, offset_index: &Path, time_index: &Path) -> Result<(), StorageError> {
-        disk::replace_durably(offset_index, &self.offset_bytes())?;
-        disk::replace_durably(time_index, &self.time_bytes())
-    }
-
-    fn offset_bytes(&self) -> Vec<u8> {
-        self.offsets.iter().flat_map(|e| e.to_bytes()).collect()
-    }
-
-    fn time_bytes(&self) -> Vec<u8> {
-        self.times.iter().flat_map(|e| e.to_bytes()).collect()
+        disk::replace_durably(offset_index, &self.offsets.bytes_from(0))?;
+        disk::replace_durably(time_index, &self.times.bytes_from(0))
     }
 }
 
-fn at(base: Offset, relative: u32) -> Offset {
+/// The offset that an entry of the segment at `base` names.
+pub(crate) fn at(base: Offset, relative: u32) -> Offset {
     Offset(base.0 + i64::from(relative))
 }
 
-fn entries<T>(bytes: &[u8], len: usize, read: fn(&[u8]) -> Option<T>) -> Option<Vec<T>> {
-    bytes.chunks(len).map(read).collect()
+/// The last offset and the position of an entry's batch.
+pub(crate) fn locate(base: Offset, entry: OffsetIndexEntry) -> (Offset, u64) {
+    (at(base, entry.relative), u64::from(entry.position))
 }
 
 #[cfg(test)]

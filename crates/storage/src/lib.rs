@@ -47,6 +47,7 @@
 //! only pure state machine here. It validates the appends of idempotent and transactional producers, and tracks open
 //! transactions.
 
+mod append_times;
 mod compaction;
 mod damaged_ranges;
 pub mod dump;
@@ -70,6 +71,7 @@ mod segment;
 mod space;
 mod verify;
 
+pub use append_times::AppendTimes;
 pub use compaction::{
     BatchCircumstances, BatchCompactor, CompactionProgress, DirtyKeyScanner, DirtyStats, FilterError,
     IoThrottler, NewestOffsets, TombstoneRemovalBounds,

@@ -9,6 +9,7 @@
 //! segments and a few atomic offsets, and check afterwards that no truncation crossed their path (the
 //! *generation*). fdatasync runs outside the lock.
 
+mod ages;
 mod append;
 mod cached_read;
 mod checkpoint_override;
@@ -34,6 +35,7 @@ mod repair;
 mod retention;
 mod roll;
 mod scrub;
+mod segment_checkpoint;
 mod status;
 mod summary;
 mod sync;
@@ -55,6 +57,7 @@ use arc_swap::{ArcSwap, Guard};
 use parking_lot::{Mutex, RwLock};
 use protocol::{LeaderEpoch, Offset, ProducerId};
 
+pub(crate) use ages::AgeCheck;
 pub use append::{AppendError, AppendInfo, AppendMode, AppendOutcome, LeaderAppend};
 pub use cached_read::{PreparedLogRead, TransferMode};
 pub(crate) use checkpoint_override::raise_recovery_point;
@@ -64,6 +67,7 @@ pub(crate) use journaled::AddToGroupCommitResult;
 pub use open::OpenOptions;
 pub use read::{ReadOutcome, ReadRequest};
 pub use scrub::ScrubProgress;
+pub(crate) use segment_checkpoint::{CheckpointBacklog, CheckpointPosition};
 pub use tiered::SegmentSpan;
 pub use timestamps::TimestampedOffset;
 pub use transactions::{AbortedTransaction, ReadCommittedResult};
@@ -115,6 +119,8 @@ pub struct Log {
     removals: compact::TombstoneRemovalCheckpoint,
 
     // Parts that guard their own state.
+    /// Locked before `epochs` and `producers`, and never during disk I/O.
+    ages: Mutex<ages::LogAges>,
     status: status::LogStatus,
     own_checkpoint: LogOffsetsCheckpoint,
     journal: journaled::LogJournalState,
@@ -160,7 +166,7 @@ struct LogWriterState {
     unflushed_since_ms: Option<i64>,
     /// Timestamp of the active segment's first batch, where it has one.
     first_timestamp: Option<i64>,
-    /// When the active segment was created, ms since 1970.
+    /// When this process created or opened the active segment, ms since 1970.
     created_ms: i64,
     /// The latest time passed in by a caller, in ms since 1970.
     now_ms: i64,
@@ -168,6 +174,7 @@ struct LogWriterState {
     reserved: u64,
     /// Whether the last preallocation succeeded, so that a write below `reserved` needs no more disk space.
     is_preallocated: bool,
+    checkpoints: segment_checkpoint::SegmentCheckpoints,
 }
 
 impl Log {
@@ -220,6 +227,7 @@ impl Log {
         if !config.syncs_before_ack() && self.write_buffered() {
             self.offsets.mark_durable(self.log_end_offset());
         }
+        self.active().set_index_interval(config.index_interval_bytes);
         self.config.store(Arc::new(config));
         self.note_pending_work();
     }
@@ -276,10 +284,9 @@ impl Log {
         self.producers.lock().get(producer_id).cloned()
     }
 
-    /// Removes the state of producers that have been idle for `after`, and returns their number. `now_ms` is as for
-    /// [`ProducerState::expire`].
-    pub fn expire_producers(&self, now_ms: i64, after: std::time::Duration) -> usize {
-        self.producers.lock().expire(now_ms, after)
+    /// The number of producers that have state in this log. Not blocking.
+    pub fn producer_count(&self) -> usize {
+        self.producers.lock().len()
     }
 
     /// Returns a segment's file for writing. The file cache may have closed it, so an open can be the first operation

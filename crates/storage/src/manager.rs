@@ -29,6 +29,7 @@ use crate::log::Log;
 use crate::log_config::LogConfig;
 
 mod background;
+mod checkpointer;
 mod cleaner;
 mod create;
 mod delete;
@@ -171,8 +172,9 @@ pub struct LogManager {
     names: PartitionNameLocks,
     preferred_dirs: log_dir_move::PreferredLogDirs,
     remover: remover::DirectoryRemover,
+    checkpointer: checkpointer::Checkpointer,
     producer_expiry: Mutex<producer_expiry::ProducerExpiry>,
-    aside: Mutex<Vec<StrayLog>>,
+    aside: Mutex<strays::StrayList>,
     retries: retry::LogOpenRetryQueue,
     flusher: Flusher,
     background: BackgroundThread,
@@ -365,6 +367,7 @@ impl LogManager {
         }
         self.cleaners.stop();
         self.background.stop();
+        self.checkpointer.thread.stop();
         self.remover.thread.stop();
         self.flusher.shutdown();
         std::thread::scope(|scope| {

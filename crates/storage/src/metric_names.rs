@@ -20,6 +20,8 @@ pub const JOURNAL_CHECKPOINT_SECONDS: &str = "ottla_log_journal_checkpoint_secon
 pub const JOURNAL_SIZE_BYTES: &str = "ottla_log_journal_size_bytes";
 /// Gauge for each log directory of the journal bytes that a restart would replay.
 pub const JOURNAL_USED_BYTES: &str = "ottla_log_journal_used_bytes";
+/// Gauge of the producers whose state this broker keeps. Each counts once for every replica that it has written to.
+pub const PRODUCERS: &str = "ottla_log_producers";
 /// Gauge of the segment files that are open.
 pub const OPEN_SEGMENT_FILES: &str = "ottla_log_open_files";
 /// Segment files that were closed to stay within the limit on open files.
@@ -77,6 +79,10 @@ pub(crate) fn describe() {
     );
     metrics::describe_gauge!(JOURNAL_SIZE_BYTES, "Size of the log directory's journal files");
     metrics::describe_gauge!(JOURNAL_USED_BYTES, "Journal bytes that a restart would replay");
+    metrics::describe_gauge!(
+        PRODUCERS,
+        "Producers whose state this broker keeps, counted once for each replica"
+    );
     metrics::describe_gauge!(OPEN_SEGMENT_FILES, "Open segment files");
     metrics::describe_counter!(
         SEGMENT_FILE_EVICTIONS_TOTAL,

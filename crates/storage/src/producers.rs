@@ -6,9 +6,13 @@
 //! followers and replay update the state afterwards.
 
 mod admission;
+mod expiry;
 mod undecided;
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Duration,
+};
 
 use protocol::{
     CoordinatorEpoch, Offset, ProducerEpoch, ProducerId,
@@ -20,6 +24,7 @@ pub use admission::{
     VerificationGuard,
 };
 
+pub(crate) use self::expiry::ExpiredPrefix;
 use self::undecided::UnstableTransactions;
 use crate::format::TransactionIndexEntry;
 
@@ -193,11 +198,6 @@ impl ProducerEntry {
 #[derive(Clone, Debug)]
 struct TrackedProducer {
     entry: ProducerEntry,
-    /// When an expiration check first found the producer idle. Each new batch resets it to `None`.
-    idle_since_ms: Option<i64>,
-    /// When an expiration check first found the producer's transaction open. `None` until a check has seen the current
-    /// transaction.
-    open_since_ms: Option<i64>,
     /// The offset of the marker that last ended a transaction in this producer epoch. A transaction verification with
     /// the coordinator that began at or below this offset is invalid, because it may have confirmed the transaction
     /// that has now ended.
@@ -210,8 +210,6 @@ impl TrackedProducer {
     fn new(epoch: ProducerEpoch) -> Self {
         Self {
             entry: ProducerEntry::new(epoch),
-            idle_since_ms: None,
-            open_since_ms: None,
             guards_void_at: None,
             last_marker: None,
         }
@@ -229,20 +227,22 @@ pub struct OpenTransaction {
     pub first_offset: Offset,
     /// The timestamp of the transaction's last batch by the client's clock, in ms since 1970, or −1 if it has none.
     pub last_timestamp: i64,
-    /// A lower bound on how long the transaction has been open, by this broker's clock. It is zero until two expiration
-    /// checks ([`ProducerState::expire`]) have seen it.
+    /// A lower bound on how long the transaction has been open, as of the last check for expired producers. Only
+    /// [`crate::Log::open_transactions`] knows it. Otherwise it is zero.
     pub open_for: Duration,
 }
 
 /// The producers of one partition, as of some offset of its log.
 #[derive(Clone, Debug, Default)]
 pub struct ProducerState {
-    producers: HashMap<ProducerId, TrackedProducer>,
+    /// Unlike a hash table, a tree frees memory as producers expire, and can be visited in steps.
+    producers: BTreeMap<ProducerId, TrackedProducer>,
     undecided: UnstableTransactions,
     /// The offset after the last batch that was applied.
     end: Offset,
-    /// The time of the last check for expired producers.
-    swept_ms: i64,
+    expired: ExpiredPrefix,
+    /// The log end offset at the first check for expired producers. All entries from a snapshot are older.
+    loaded_below: Option<Offset>,
     /// The offset of the latest transaction marker of any expired producer. For an unknown producer, a transaction
     /// verification with the coordinator that began at or below this offset is invalid, because that marker may have
     /// ended the verified transaction.
@@ -250,7 +250,7 @@ pub struct ProducerState {
 }
 
 impl PartialEq for ProducerState {
-    /// Two states are equal if they validate every batch the same way. Idle times are ignored.
+    /// Two states are equal if they validate every batch the same way.
     fn eq(&self, other: &Self) -> bool {
         self.producers.len() == other.producers.len()
             && self.entries().all(|(id, entry)| other.get(id) == Some(entry))
@@ -321,13 +321,24 @@ impl ProducerState {
         header: &BatchHeader,
         marker: Option<EndMarker>,
     ) -> Option<TransactionIndexEntry> {
+        let aborted = self.update_producer(header, marker);
+        if self.end <= self.expired.end {
+            self.expire_batch(header);
+        }
+        aborted
+    }
+
+    fn update_producer(
+        &mut self,
+        header: &BatchHeader,
+        marker: Option<EndMarker>,
+    ) -> Option<TransactionIndexEntry> {
         self.end = header.next_offset();
         let producer_id = header.producer_id?;
         let producer = self
             .producers
             .entry(producer_id)
             .or_insert_with(|| TrackedProducer::new(header.producer_epoch));
-        producer.idle_since_ms = None;
         let entry = &mut producer.entry;
         if entry.epoch != header.producer_epoch {
             entry.epoch = header.producer_epoch;
@@ -350,7 +361,6 @@ impl ProducerState {
         }
         if header.is_transactional() && entry.transaction_start.is_none() {
             entry.transaction_start = Some(header.base_offset);
-            producer.open_since_ms = None;
             self.undecided.begin(header.base_offset);
         }
         if header.base_sequence >= 0 {
@@ -364,42 +374,21 @@ impl ProducerState {
         None
     }
 
-    /// Removes the producers that have been idle for `after`, and returns how many. A producer with an open transaction
-    /// is kept. `now_ms` may come from any steady clock, ideally a monotonic one. A producer counts as idle from the
-    /// first call that finds no new batch from it. Kafka uses the batches' timestamps instead, so a client whose clock
-    /// is behind loses duplicate detection immediately.
-    pub fn expire(&mut self, now_ms: i64, after: Duration) -> usize {
-        let after_ms = i64::try_from(after.as_millis()).unwrap_or(i64::MAX);
-        let before = self.producers.len();
-        self.swept_ms = now_ms;
-        self.producers.retain(|_, producer| {
-            let idle_since = *producer.idle_since_ms.get_or_insert(now_ms);
-            if producer.entry.transaction_start.is_some() {
-                producer.open_since_ms.get_or_insert(now_ms);
-                return true;
-            }
-            let stays = now_ms.saturating_sub(idle_since) < after_ms;
-            if !stays {
-                self.expired_marker = self.expired_marker.max(producer.last_marker);
-            }
-            stays
-        });
-        before - self.producers.len()
-    }
-
     /// The transactions that have not ended, in no order.
     pub fn open_transactions(&self) -> impl Iterator<Item = OpenTransaction> {
-        self.producers.iter().filter_map(|(&producer_id, producer)| {
-            let open_since = producer.open_since_ms.unwrap_or(self.swept_ms);
-            let open_for = u64::try_from(self.swept_ms.saturating_sub(open_since)).unwrap_or(0);
-            Some(OpenTransaction {
-                producer_id,
-                epoch: producer.entry.epoch,
-                first_offset: producer.entry.transaction_start?,
-                last_timestamp: producer.entry.last_timestamp(),
-                open_for: Duration::from_millis(open_for),
+        let candidates = self.undecided.first_open().map(|_| &self.producers);
+        candidates
+            .into_iter()
+            .flatten()
+            .filter_map(|(&producer_id, producer)| {
+                Some(OpenTransaction {
+                    producer_id,
+                    epoch: producer.entry.epoch,
+                    first_offset: producer.entry.transaction_start?,
+                    last_timestamp: producer.entry.last_timestamp(),
+                    open_for: Duration::ZERO,
+                })
             })
-        })
     }
 
     /// An offset, at most `limit`, from which on there is no transaction marker below `limit`. It is 0 if no producer has had one.
@@ -435,7 +424,7 @@ impl ProducerState {
         self.producers.get(&producer_id).map(|producer| &producer.entry)
     }
 
-    /// Every producer, in no order.
+    /// Every producer, ordered by id.
     pub fn entries(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
         self.producers.iter().map(|(&id, producer)| (id, &producer.entry))
     }

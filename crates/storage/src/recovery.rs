@@ -6,6 +6,8 @@
 //! keep the next. Damage whose extent is unknown, because no batch follows it, is truncated and reported as a loss.
 //! Bytes that the disk cannot read are never truncated: they become a damaged range, or the log does not open.
 //!
+//! The scan begins at the active segment's [`checkpoint`], if it has one that can be verified.
+//!
 //! Readable bytes may not be on disk. After a failed fsync, Linux still serves them from the page cache, and the next
 //! process's fsync has nothing to write. So everything above the recovery point is rewritten before it counts as
 //! durable.
@@ -15,6 +17,7 @@
 //! can be repeated after a crash.
 
 mod apply;
+mod checkpoint;
 mod plan;
 mod scan;
 mod survey;

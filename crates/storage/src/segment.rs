@@ -1,10 +1,10 @@
 //! One segment: its files, its size, its indexes.
 //!
-//! The active segment keeps its indexes in memory, and a sealed one has them on disk only. A log keeps open the files
-//! of its active segment, of its unsynced segments and of the two sealed segments read last. The
+//! A log keeps open the files of its active segment, of its unsynced segments and of the two sealed segments read last. The
 //! [file cache](crate::fs::file_cache) may close any of them, and the segment then opens it again on demand.
 
 mod aborted;
+mod indexes;
 mod max_timestamp;
 mod replay;
 mod restore;
@@ -28,14 +28,12 @@ use std::{
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::{Mutex, RwLock};
-use protocol::{Offset, batch::BatchHeader};
+use protocol::Offset;
 
-use self::aborted::AbortedTransactionIndex;
 use self::max_timestamp::CachedMaxTimestamp;
 pub(crate) use self::replay::close_compacted_transactions;
 pub(crate) use self::scanning::LOOKUP_BYTES;
-use self::summary::SegmentSummary;
-pub(crate) use self::summary::summary_base;
+pub(crate) use self::summary::{SegmentSummary, summary_base};
 pub(crate) use self::sync::SegmentSyncPoint;
 use self::sync::SyncProgress;
 use self::truncation::ZeroCopySendTruncationLock;
@@ -43,10 +41,10 @@ use self::write_buffer::WriteBuffer;
 pub(crate) use self::write_buffer::{FileWrite, WriteBufferBudget};
 use crate::damaged_ranges::DamageRegistry;
 use crate::error::{CorruptionKind, StorageError};
-use crate::format::{FileKind, TransactionIndexEntry, meta_properties};
+use crate::format::{FileKind, meta_properties};
 use crate::fs::disk;
 use crate::fs::file_cache::{CachedFile, FileCache};
-use crate::index::SegmentIndexes;
+use crate::index::{SegmentIndexes, aborted::AbortedIndex};
 use crate::scan::ScanError;
 use crate::verify::UNBOUNDED;
 
@@ -193,12 +191,14 @@ pub(crate) struct Segment {
     /// Bytes of whole batches that readers may see.
     size: AtomicU64,
     write_buffer: WriteBuffer,
-    /// The offset and time indexes, which are kept in memory while the segment is active.
+    /// The offset and time indexes, while the segment is active. Until it is sealed, only the log's writer holds this lock or
+    /// the next during disk I/O, so a non-blocking append never waits for the disk.
     indexes: RwLock<Option<SegmentIndexes>>,
-    aborted: RwLock<AbortedTransactionIndex>,
+    /// `None` until a sealed segment's transaction index has been verified.
+    aborted: RwLock<Option<AbortedIndex>>,
     /// The last stable offset when the segment began, once its producer snapshot was read.
     stable_at_base: Mutex<Option<Offset>>,
-    /// Held while the indexes of a sealed segment are rebuilt.
+    /// Held while the indexes are rebuilt.
     rebuilding: Mutex<()>,
     /// Whether the segment's files are removed or about to be. Their names may then belong to another segment.
     gone: AtomicBool,
@@ -258,7 +258,7 @@ impl Segment {
             write_buffer: WriteBuffer::new(size),
             sent: ZeroCopySendTruncationLock::new(size),
             indexes: RwLock::new(None),
-            aborted: RwLock::new(AbortedTransactionIndex::InFile),
+            aborted: RwLock::new(None),
             stable_at_base: Mutex::default(),
             rebuilding: Mutex::new(()),
             gone: AtomicBool::new(false),
@@ -344,7 +344,7 @@ impl Segment {
     /// Pins a sealed segment's file and indexes before a replacement takes its file names. Existing readers continue
     /// undisturbed, and the file is freed when the last one finishes.
     pub(crate) fn pin(&self) -> Result<(), StorageError> {
-        let aborted = self.with_aborted(<[_]>::to_vec)?;
+        let aborted = self.all_aborted()?;
         self.set_aborted(aborted);
         self.pin_file()
     }
@@ -425,132 +425,6 @@ impl Segment {
         Ok(i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX))
     }
 
-    /// Adds the batch that was just written or read back at `position` to the indexes.
-    pub(crate) fn add_to_indexes(&self, header: &BatchHeader, position: u64) {
-        if let Some(indexes) = &mut *self.indexes.write() {
-            indexes.add(header, position);
-        }
-    }
-
-    /// Replaces the segment's indexes.
-    pub(crate) fn set_indexes(&self, indexes: SegmentIndexes) {
-        self.rewritten.fetch_add(1, Ordering::AcqRel);
-        *self.indexes.write() = Some(indexes);
-    }
-
-    /// Whether an index file would grow past `limit` bytes.
-    pub(crate) fn indexes_full(&self, limit: u32) -> bool {
-        let aborted = self.aborted_bytes();
-        if aborted > 0 && aborted + TransactionIndexEntry::LEN > limit as usize {
-            return true;
-        }
-        self.indexes
-            .read()
-            .as_ref()
-            .is_some_and(|indexes| indexes.is_full(limit))
-    }
-
-    /// Completes the indexes and writes them to their files; they stay in memory.
-    pub(crate) fn write_indexes(&self) -> Result<(), StorageError> {
-        let aborted = self.write_aborted()?;
-        let _files = self.files.index_files.lock();
-        if let Some(indexes) = &mut *self.indexes.write() {
-            indexes.seal();
-            let (offsets, times) = (self.path(FileKind::OffsetIndex), self.path(FileKind::TimeIndex));
-            indexes.write(&offsets, &times)?;
-            if let Some(aborted) = aborted {
-                self.write_summary(SegmentSummary::new(self.size(), indexes.newest(), &aborted));
-            }
-        }
-        Ok(())
-    }
-
-    /// Makes the contents of the offset and time index files durable.
-    pub(crate) fn sync_indexes(&self) -> Result<(), StorageError> {
-        disk::sync_if_present(&self.path(FileKind::OffsetIndex))?;
-        disk::sync_if_present(&self.path(FileKind::TimeIndex))
-    }
-
-    /// Frees the memory of indexes that are in their files.
-    pub(crate) fn drop_indexes(&self) {
-        *self.indexes.write() = None;
-        self.drop_aborted();
-    }
-
-    /// Looks something up in the indexes, from memory or from the files, which are rebuilt if need be.
-    pub(crate) fn with_indexes<T>(&self, look: impl FnOnce(&SegmentIndexes) -> T) -> Result<T, StorageError> {
-        if let Some(indexes) = &*self.indexes.read() {
-            return Ok(look(indexes));
-        }
-        if let Some(pinned) = self.pinned.load_full() {
-            return Ok(look(&pinned.indexes));
-        }
-        let loaded = self.load_indexes();
-        // The loaded data may belong to the segment that replaced this one.
-        match self.pinned.load_full() {
-            Some(pinned) => Ok(look(&pinned.indexes)),
-            None => Ok(look(&loaded?)),
-        }
-    }
-
-    /// Like [`Self::with_indexes`], but only if no file has to be read. It does not wait for the index lock, which is held
-    /// while indexes are written.
-    pub(crate) fn with_indexes_in_memory<T>(&self, look: impl FnOnce(&SegmentIndexes) -> T) -> Option<T> {
-        self.indexes.try_read()?.as_ref().map(look)
-    }
-
-    /// Returns [`SegmentIndexes::read_end`] if the indexes are in memory, and otherwise `limit`. Not blocking.
-    pub(crate) fn read_end(&self, position: u64, limit: u64, size: u64, upper: Offset) -> u64 {
-        let Some(indexes) = self.indexes.try_read() else {
-            return limit;
-        };
-        let end = indexes
-            .as_ref()
-            .map(|indexes| indexes.read_end(position, limit, size, upper));
-        end.unwrap_or(limit)
-    }
-
-    /// Loads a sealed segment's indexes from their files, rebuilding them if necessary.
-    pub(crate) fn load_indexes(&self) -> Result<SegmentIndexes, StorageError> {
-        if let Some(indexes) = self.stored_indexes(0)? {
-            return Ok(indexes);
-        }
-        self.rebuild_indexes()
-    }
-
-    /// Reads the index files. Returns `None` if they are missing or invalid.
-    pub(crate) fn stored_indexes(&self, interval: u32) -> Result<Option<SegmentIndexes>, StorageError> {
-        let (offsets, times) = (self.path(FileKind::OffsetIndex), self.path(FileKind::TimeIndex));
-        SegmentIndexes::load(self.base, interval, self.size(), &offsets, &times)
-            .map_err(StorageError::io("read", &offsets))
-    }
-
-    /// Rebuilds a sealed segment's indexes from its batches and replaces their files. The files are not written if the
-    /// segment was truncated or removed meanwhile.
-    pub(crate) fn rebuild_indexes(&self) -> Result<SegmentIndexes, StorageError> {
-        let _turn = self.rebuilding.lock();
-        let rewritten = self.rewritten.load(Ordering::Acquire);
-        if let Some(pinned) = self.pinned.load_full() {
-            return Ok(pinned.indexes.clone());
-        }
-        let file = self.file()?;
-        let mut indexes = SegmentIndexes::new(self.base, crate::LogConfig::default().index_interval_bytes);
-        let mut scanner = self.scanner_at(&file, self.base)?;
-        while let Some((header, position)) = self.next_applied(&mut scanner, UNBOUNDED)? {
-            indexes.add(&header, position);
-        }
-        indexes.seal();
-        let _files = self.files.index_files.lock();
-        let stale = rewritten != self.rewritten.load(Ordering::Acquire);
-        if stale || self.gone.load(Ordering::Acquire) || self.indexes.read().is_some() {
-            return Ok(indexes);
-        }
-        let (offsets, times) = (self.path(FileKind::OffsetIndex), self.path(FileKind::TimeIndex));
-        indexes.write_durably(&offsets, &times)?;
-        tracing::info!(segment = %self.path(FileKind::Log).display(), "segment indexes rebuilt");
-        Ok(indexes)
-    }
-
     /// Converts a scan error to a storage error for this segment.
     pub(crate) fn scan_error(&self, error: ScanError, position: u64) -> StorageError {
         match error {
@@ -585,60 +459,5 @@ impl Segment {
         hold.is_held = false;
         self.file.close();
         self.files.forget_sealed(self.id);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::os::unix::fs::FileExt;
-
-    use protocol::batch::BatchBuilder;
-
-    use super::*;
-
-    /// A sealed segment of one batch, without index files.
-    fn sealed(dir: &tempfile::TempDir) -> Segment {
-        let files = Arc::new(LogFiles::new(dir.path().to_owned()));
-        let segment = Segment::create(&files, Offset(7), 4096).expect("create");
-        let builder = BatchBuilder {
-            base_offset: Offset(7),
-            ..BatchBuilder::default()
-        };
-        let batch = builder.build_records(&[(None, Some(b"value"))]);
-        let file = segment.hold_for_write().expect("held");
-        file.write_all_at(&batch, 0).expect("write");
-        segment.set_size(batch.len() as u64);
-        segment.drop_indexes();
-        segment
-    }
-
-    #[test]
-    fn missing_index_files_are_rebuilt() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let segment = sealed(&dir);
-        segment.rebuild_indexes().expect("rebuilt");
-        assert!(segment.path(FileKind::OffsetIndex).exists());
-    }
-
-    /// A reader may hold on to a segment that was truncated away, while a new one of its name is written.
-    #[test]
-    fn indexes_of_a_removed_segment_are_never_written() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let segment = sealed(&dir);
-        segment.close();
-        segment.rebuild_indexes().expect("for the reader itself");
-        assert!(!segment.path(FileKind::OffsetIndex).exists());
-        assert!(!segment.path(FileKind::TimeIndex).exists());
-    }
-
-    #[test]
-    fn only_the_writer_writes_the_indexes_of_an_active_segment() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let segment = sealed(&dir);
-        segment.set_indexes(SegmentIndexes::new(Offset(7), 4096));
-        segment.rebuild_indexes().expect("for the reader itself");
-        assert!(!segment.path(FileKind::OffsetIndex).exists());
-        segment.write_indexes().expect("by the writer");
-        assert!(segment.path(FileKind::OffsetIndex).exists());
     }
 }

@@ -1,7 +1,7 @@
 //! Retention and compaction, as far as they depend on the other replicas.
 
 use protocol::{BrokerId, LeaderEpoch, Offset};
-use storage::{CleanupBounds, CompactionProgress, TombstoneRemovalBounds};
+use storage::{AppendTimes, CleanupBounds, CompactionProgress, TombstoneRemovalBounds};
 
 use super::Partition;
 use crate::{LeaderState, PartitionEffects, Role};
@@ -55,6 +55,21 @@ impl Partition {
         let mut core = self.core.lock();
         if core.state.check_follows(epoch).is_ok() {
             core.state.on_leader_removal_bounds(bounds);
+        }
+    }
+
+    /// The log's append times, if this replica leads in `epoch`.
+    pub(crate) fn append_times(&self, epoch: LeaderEpoch) -> Option<AppendTimes> {
+        let core = self.core.lock();
+        core.state.check_append(Some(epoch)).ok()?;
+        Some(self.log.load().append_times())
+    }
+
+    /// Adopts the append times of the leader of `epoch`, which has found this log to be a prefix of its own.
+    pub(crate) fn on_leader_append_times(&self, epoch: LeaderEpoch, times: &AppendTimes) {
+        let core = self.core.lock();
+        if core.state.check_follows(epoch).is_ok() {
+            self.log.load().adopt_append_times(times);
         }
     }
 

@@ -460,7 +460,9 @@ pub(crate) fn append_following(
         return log.append_as_follower_in(mode, batches);
     }
     mode.check_may_block()?;
+    let times = log.append_times();
     log.truncate_fully_and_start_at(first.base_offset)?;
+    log.adopt_append_times(&times);
     let info = log.append_as_follower_in(mode, batches)?;
     log.advance_log_start(previous)?;
     // `previous` was already reported as durable, and the durable offset never decreases without a truncation.

@@ -229,6 +229,19 @@ impl LeaderPartitionLookup for FollowerPartitionView {
         self.partitions.positions(partition)
     }
 
+    fn append_times(&self, partition: TopicPartition, leader_epoch: LeaderEpoch) -> Option<bytes::Bytes> {
+        // An in-sync follower has appended the records at about the same times.
+        if !self.follower.catching_up {
+            return None;
+        }
+        Some(
+            self.partitions
+                .append_times(partition, leader_epoch)?
+                .to_bytes()
+                .into(),
+        )
+    }
+
     fn throttled_for(&self, partition: TopicPartition) -> Duration {
         if self.follower.catching_up {
             self.partitions.throttled_for(self.follower.id, partition)

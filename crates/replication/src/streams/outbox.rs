@@ -69,6 +69,7 @@ impl FollowerOutbox {
             0 => 0,
             bytes => bytes.max(MIN_CHARGED_BYTES),
         };
+        let bytes = bytes + update.append_times.as_deref().map_or(0, <[u8]>::len);
         self.bytes += bytes;
         self.update_count += 1;
         match self.messages.back_mut() {
@@ -120,6 +121,7 @@ mod tests {
             high_watermark: Offset::ZERO,
             log_start: Offset::ZERO,
             removal: storage::TombstoneRemovalBounds::default(),
+            append_times: None,
             content,
         }
     }

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use metadata::ClusterImage;
 use protocol::grpc::v1::InternalHello;
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
-use storage::CompactionProgress;
+use storage::{AppendTimes, CompactionProgress};
 use tonic::Status;
 use transport::Dialer;
 
@@ -77,6 +77,11 @@ pub trait LeaderPartitions: Send + Sync {
 
     /// Returns the leader's offsets, all from the same leader epoch.
     fn positions(&self, partition: TopicPartition) -> Result<LeaderOffsets, ErrorCode>;
+
+    /// Returns the log's append times, if this broker leads in `leader_epoch`.
+    fn append_times(&self, _partition: TopicPartition, _leader_epoch: LeaderEpoch) -> Option<AppendTimes> {
+        None
+    }
 
     /// Returns how long the throttle delays the partition's records for a follower that is catching up. Zero means no
     /// delay.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use metadata::ClusterImage;
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
-use storage::CompactionProgress;
+use storage::{AppendTimes, CompactionProgress};
 
 use super::AppendCompletion;
 use super::ports::{FollowerPartitions, LeaderPartitions, SubscriptionGuard};
@@ -68,6 +68,10 @@ impl LeaderPartitions for ReplicaManager {
 
     fn positions(&self, partition: TopicPartition) -> Result<LeaderOffsets, ErrorCode> {
         self.partition(partition)?.leading().map_err(RoleError::code)
+    }
+
+    fn append_times(&self, partition: TopicPartition, leader_epoch: LeaderEpoch) -> Option<AppendTimes> {
+        self.partition(partition).ok()?.append_times(leader_epoch)
     }
 
     fn throttled_for(&self, follower: BrokerId, partition: TopicPartition) -> Duration {
@@ -133,6 +137,9 @@ impl FollowerPartitions for ReplicaManager {
         };
         if let Some(bounds) = append.removal {
             replica.on_leader_removal_bounds(append.leader_epoch, bounds);
+        }
+        if let Some(times) = append.append_times.as_deref().and_then(AppendTimes::from_bytes) {
+            replica.on_leader_append_times(append.leader_epoch, &times);
         }
         replica.received(append.batches.len() as u64);
         replica.append_replicated_then(

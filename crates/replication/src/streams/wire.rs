@@ -45,6 +45,8 @@ pub struct PartitionUpdate {
     pub log_start: Offset,
     /// The offsets below which the follower's compaction may remove transaction markers and tombstones.
     pub removal: TombstoneRemovalBounds,
+    /// The leader's encoded [`storage::AppendTimes`], at most once per generation.
+    pub append_times: Option<Bytes>,
     /// The update's body.
     pub content: PartitionUpdateBody,
 }
@@ -233,6 +235,7 @@ impl PartitionUpdate {
                 removed_below: offset_from("removed_below", message.removed_below)?,
                 wanted: offset_from("wanted_compacted_offset", message.wanted_compacted_offset)?,
             },
+            append_times: message.append_times,
             content,
         })
     }
@@ -249,6 +252,7 @@ impl PartitionUpdate {
             removable_below: self.removal.removable_below.get(),
             removed_below: self.removal.removed_below.get(),
             wanted_compacted_offset: self.removal.wanted.get(),
+            append_times: self.append_times,
             ..Default::default()
         };
         match self.content {
@@ -349,6 +353,7 @@ mod tests {
             };
             let update = PartitionUpdate {
                 partition, content,
+                append_times: Some(Bytes::from_static(b"times")),
                 removal: TombstoneRemovalBounds { removable_below, removed_below, wanted },
                 generation: StreamGeneration(generation),
                 leader_epoch: LeaderEpoch(epoch),

@@ -163,10 +163,8 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<SnapshotEntry>, SnapshotError> {
 impl ProducerState {
     /// The state as the bytes of a `.snapshot` file, ordered by producer id.
     pub fn snapshot_bytes(&self) -> Vec<u8> {
-        let mut producers: Vec<_> = self.entries().collect();
-        producers.sort_unstable_by_key(|&(id, _)| id);
         let mut out = vec![0; ENTRIES_AT];
-        for (producer_id, entry) in producers {
+        for (producer_id, entry) in self.entries() {
             write_producer(&mut out, producer_id, entry);
         }
         let count = (out.len() - ENTRIES_AT) / ENTRY_LEN;

@@ -9,12 +9,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use protocol::batch::BatchHeader;
+use protocol::{Offset, batch::BatchHeader};
 
 use super::replay::JournalEntryWithPosition;
 use crate::error::StorageError;
-use crate::format::FileKind;
+use crate::format::{FileKind, OffsetIndexEntry};
 use crate::fs::{disk, read};
+use crate::index::{self, file::Extent};
 use crate::scan::BatchScanner;
 
 /// The size from which adjacent entries are no longer merged into one write.
@@ -36,7 +37,12 @@ pub(super) fn replay_segment(
         Err(error) if error.is_not_found() => return Ok(FileKind::Log.list(log)?.last() > Some(&base)),
         opened => opened?,
     };
-    let segment = ReplayedSegment { file, path, max_hole };
+    let segment = ReplayedSegment {
+        base,
+        file,
+        path,
+        max_hole,
+    };
     let fits = segment.write(journal, entries)?;
     if sync {
         disk::sync_data(&segment.file, &segment.path)?;
@@ -45,6 +51,7 @@ pub(super) fn replay_segment(
 }
 
 struct ReplayedSegment {
+    base: Offset,
     file: File,
     path: PathBuf,
     max_hole: u64,
@@ -137,6 +144,9 @@ impl ReplayedSegment {
 
     /// Whether `batch` can follow the batches between `from` and `position`. Damaged ones prove nothing.
     fn continues(&self, from: u64, position: u64, len: u64, batch: &BatchHeader) -> bool {
+        let from = self
+            .indexed_before(position, len)
+            .map_or(from, |indexed| indexed.max(from));
         let mut scanner = BatchScanner::new(&self.file, from, len);
         let mut last = None;
         while scanner.position() < position {
@@ -152,8 +162,20 @@ impl ReplayedSegment {
         })
     }
 
+    /// The position of the last indexed batch before `position`, if that batch confirms its index entry.
+    fn indexed_before(&self, position: u64, len: u64) -> Option<u64> {
+        let path = self.path.with_extension(FileKind::OffsetIndex.extension());
+        let is_before = |entry: &OffsetIndexEntry| u64::from(entry.position) < position.min(len);
+        let entry = index::file::search(&path, Extent::AfterCrash, is_before)
+            .ok()??
+            .last?;
+        let (last, indexed) = index::locate(self.base, entry);
+        (self.valid_batch(indexed, len)?.last_offset() == last).then_some(indexed)
+    }
+
     fn valid_batch(&self, position: u64, len: u64) -> Option<BatchHeader> {
         let (header, _) = BatchScanner::new(&self.file, position, len)
+            .reading(0)
             .next_verified()
             .ok()??;
         Some(header)

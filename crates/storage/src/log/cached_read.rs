@@ -21,6 +21,7 @@ use super::{
     window::{BatchSelection, BatchSelectionLimits, FirstBatch},
 };
 use crate::format::epochs::EpochCache;
+use crate::index;
 use crate::segment::Segment;
 
 /// The maximum bytes that are copied and verified on the caller's thread. It matches the default
@@ -98,7 +99,8 @@ impl Log {
         let (first, position) = match hint.or_else(|| (request.from == segment.base()).then_some(0)) {
             Some(position) => (FirstBatch::Follows(request.from), position),
             None => {
-                let entry = segment.with_indexes_in_memory(|indexes| indexes.entry_for(request.from))?;
+                let entry = segment.search_in_memory(request.from)?.last;
+                let entry = entry.map(|entry| index::locate(segment.base(), entry));
                 self.read_start(&segment, request.from, entry)
             }
         };

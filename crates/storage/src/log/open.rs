@@ -14,6 +14,7 @@ use protocol::Offset;
 
 use super::checkpoint_override::LogOffsetsCheckpoint;
 use super::roll::release_reserved;
+use super::segment_checkpoint::SegmentCheckpoints;
 use super::sync_failure::SyncFailure;
 use super::{Log, LogWriterState, compact, journaled, loss, offsets, pending, retention, status};
 use crate::error::StorageError;
@@ -77,6 +78,13 @@ impl Log {
             .segments
             .split_last()
             .map(|(_, sealed)| sealed.iter().filter(|s| s.is_held()).cloned().collect());
+        let checkpoint = opened.checkpoint.map(|checkpoint| checkpoint.offset);
+        let inner = opened.segments[opened.segments.len() - 1].base().next()..checkpoint.unwrap_or(end);
+        let previous = plan
+            .snapshots
+            .iter()
+            .copied()
+            .rfind(|offset| inner.contains(offset));
         let writer = LogWriterState {
             unsynced: unsynced.unwrap_or_default(),
             unsynced_snapshots: opened.unsynced_snapshots,
@@ -88,6 +96,7 @@ impl Log {
             created_ms: options.now_ms,
             now_ms: options.now_ms,
             reserved: opened.segments.last().map_or(0, |active| active.size()),
+            checkpoints: SegmentCheckpoints::new(opened.checkpoint, previous),
             ..LogWriterState::default()
         };
         let log = Self {
@@ -104,6 +113,7 @@ impl Log {
             summary: Mutex::new(recovered.summary),
             producers: Mutex::new(opened.producers),
             active_placed_bytes: AtomicU64::new(0),
+            ages: Mutex::new(super::ages::LogAges::load(dir)),
             status: status::LogStatus::default(),
             journal: journaled::LogJournalState::default(),
             deleted: retention::DeletedSegments::default(),
@@ -115,6 +125,7 @@ impl Log {
             structure: Mutex::new(()),
             writer: Mutex::new(writer),
         };
+        log.truncate_ages(end);
         if opened.unsynced {
             // A process that was killed leaves batches in the page cache only.
             log.flush()?;
@@ -143,6 +154,17 @@ impl Log {
             log.load_placement();
             log.check_segments(&plan.orphans, recovered.has_lost_ranges, is_from_kafka)?;
         }
+        let in_use = [previous, checkpoint, Some(end)];
+        log.remove_unused_snapshots(
+            plan.snapshots
+                .into_iter()
+                .filter(|&offset| !in_use.contains(&Some(offset))),
+        )?;
+        match log.store_index_entries() {
+            // The entries stay in memory until the disk has room.
+            Err(error) if error.is_exhaustion() => {}
+            stored => stored?,
+        }
         Ok((log, opened.report))
     }
 
@@ -161,10 +183,12 @@ impl Log {
         let structure = self.structure.lock();
         if clean {
             self.locate_holes(&structure)?;
+            self.write_append_times();
             let mut writer = self.writer.lock();
             self.check_usable(&writer)?;
             let active = self.active();
             active.write_buffered()?;
+            writer.checkpoints.clear();
             active.write_indexes()?;
             self.write_snapshot(&mut writer, self.log_end_offset())?;
             release_reserved(&mut writer, &active);

@@ -217,7 +217,7 @@ impl Log {
         let ((mut first, mut position), slack) = match hint {
             Some(position) => ((FirstBatch::Follows(request.from), position), 0),
             None => {
-                let entry = segment.with_indexes(|indexes| indexes.entry_for(request.from))?;
+                let entry = segment.entry_for(request.from)?;
                 (self.read_start(segment, request.from, entry), INDEX_SLACK)
             }
         };
@@ -293,9 +293,7 @@ impl Log {
                     // The index or the batch is wrong. Reading from an earlier batch shows which.
                     tracing::warn!(segment = %segment.path(FileKind::Log).display(), position,
                         "segment index does not match its batches");
-                    if segment.listed_end().is_some()
-                        && self.files.damage.first_in(segment.base()..end).is_none()
-                    {
+                    if self.files.damage.first_in(segment.base()..end).is_none() {
                         // This read does not need the index, and reports any damage that it meets itself.
                         let _ = segment.rebuild_indexes();
                     }

@@ -28,7 +28,7 @@ use protocol::Offset;
 
 use super::{Log, LogWriterState, SegmentList};
 use crate::error::StorageError;
-use crate::format::{DELETED_SUFFIX, FileKind, producer_snapshot};
+use crate::format::{DELETED_SUFFIX, FileKind};
 use crate::fs::disk;
 use crate::gradual_removal;
 use crate::scan::BatchScanner;
@@ -201,7 +201,7 @@ impl Log {
                 // The search skips records without a timestamp. Those expire with their segment's file.
                 if segment.base() < end
                     && segment.newest()?.is_none()
-                    && now_ms.saturating_sub(segment.modified_ms()?) <= retention_ms
+                    && now_ms.saturating_sub(self.last_append_ms(segment)?) <= retention_ms
                 {
                     end = segment.base();
                 }
@@ -300,7 +300,7 @@ impl Log {
             let newest = match segment.newest()? {
                 Some((timestamp, _)) if follows_damage => timestamp.max(segment.modified_ms()?),
                 Some((timestamp, _)) => timestamp,
-                None => segment.modified_ms()?,
+                None => self.last_append_ms(segment)?,
             };
             if now_ms.saturating_sub(newest) <= retention_ms {
                 break;
@@ -366,9 +366,10 @@ impl Log {
         }
         while let Some(segment) = unlisted.front() {
             self.delete_files(segment)?;
+            disk::remove(&segment.path(FileKind::ProducerSnapshot))?;
             unlisted.pop_front();
         }
-        producer_snapshot::remove_snapshots(&dir, |offset| offset < first)
+        Ok(())
     }
 
     fn delete_files(&self, segment: &Arc<Segment>) -> Result<(), StorageError> {
@@ -412,8 +413,8 @@ fn bytes_from(segments: &SegmentList, offset: Offset) -> Result<u64, StorageErro
         .saturating_sub(1);
     let holder = &segments[at];
     let later: u64 = segments[at + 1..].iter().map(|segment| segment.size()).sum();
-    let indexed = holder.with_indexes(|indexes| indexes.position_for(offset))?;
     let (file, size) = (holder.file()?, holder.stored_size()?);
+    let indexed = holder.scanner_at(&file, offset)?.position();
     let mut scanner = BatchScanner::new(&file, indexed.min(size), size);
     loop {
         match scanner.next_header() {

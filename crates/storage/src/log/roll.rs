@@ -35,7 +35,7 @@ impl Log {
         let mut writer = self.writer.lock();
         self.check_usable(&writer)?;
         writer.now_ms = writer.now_ms.max(now_ms);
-        let age = now_ms.saturating_sub(writer.created_ms);
+        let age = now_ms.saturating_sub(self.appended_by(self.active().base(), writer.created_ms));
         let due = self.active().size() > 0 && self.is_too_old(&self.config.load(), age);
         if due {
             self.roll_locked(&mut writer)?;
@@ -109,8 +109,10 @@ impl Log {
     pub(super) fn roll_to(&self, writer: &mut LogWriterState, base: Offset) -> Result<(), StorageError> {
         let active = self.active();
         active.write_buffered()?;
+        self.discard_checkpoints(writer)?;
         active.write_indexes()?;
         self.write_snapshot(writer, base)?;
+        self.sync_before_roll(writer, &active)?;
         self.checkpoint_before_roll(&active, base)?;
         let next = Segment::create(&self.files, base, self.config.load().index_interval_bytes)?;
         release_reserved(writer, &active);
@@ -124,6 +126,24 @@ impl Log {
         writer.directory_dirty = true;
         self.begin_active(writer);
         Ok(())
+    }
+
+    /// Syncs the active segment before the next one exists, if the log syncs before it acknowledges. Otherwise a power loss
+    /// could leave a gap before the next segment's batches, which recovery must report as a loss.
+    fn sync_before_roll(&self, writer: &LogWriterState, active: &Arc<Segment>) -> Result<(), StorageError> {
+        let synced = self.recovery_point();
+        if self.is_alone || !self.config.load().syncs_before_ack() || synced == self.log_end_offset() {
+            return Ok(());
+        }
+        if writer.directory_dirty || synced <= active.base() {
+            disk::sync_dir(&self.files.dir()).inspect_err(|error| self.note_error(error))?;
+        }
+        // Each descriptor reports a write-back error once, so this one cannot hide an error from a concurrent flush.
+        let _open = self.open_for_write(active)?;
+        disk::sync_if_present(&active.path(FileKind::Log)).map_err(|error| match error {
+            StorageError::TooManyOpenFiles { .. } => error,
+            _ => self.fail(&error),
+        })
     }
 
     /// Ensures that the log has a checkpointed recovery point before it gets a second segment. Recovery can then tell
@@ -155,6 +175,7 @@ impl Log {
         writer.first_timestamp = None;
         writer.created_ms = writer.now_ms;
         writer.reserved = 0;
+        writer.checkpoints.clear();
         let config = self.config.load();
         if config.preallocate
             && let Ok(file) = self.active().hold_for_write()

@@ -39,8 +39,8 @@ struct ScrubCursor {
     /// The segment, the log's rewrite count and the next offset.
     at: (SegmentId, u64, Offset),
     position: u64,
-    /// The stored indexes of a sealed segment.
-    indexes: Option<SegmentIndexes>,
+    /// The indexes, and the segment's end offset before they were loaded.
+    indexes: Option<(SegmentIndexes, Offset)>,
     layout: CompactedLayoutChecker,
     has_gaps: bool,
 }
@@ -93,9 +93,7 @@ impl Log {
                 if scanner.position() == 0 {
                     layout = segment.compacted_layout();
                 }
-                is_sealed
-                    .then(|| segment.with_indexes(Clone::clone))
-                    .transpose()?
+                Some((segment.load_indexes()?, end))
             }
         };
         let (began, mut is_surprising) = (scanner.position(), false);
@@ -112,7 +110,9 @@ impl Log {
                     }
                     is_surprising |= stored.iter().any(|range| range.start == header.base_offset);
                     if indexes
-                        .take_if(|indexes| !indexes.agrees_with(previous, &header, position))
+                        .take_if(|(indexes, end)| {
+                            previous < *end && !indexes.agrees_with(previous, &header, position)
+                        })
                         .is_some()
                     {
                         segment.rebuild_indexes()?;
@@ -141,7 +141,7 @@ impl Log {
                 has_gaps,
             }));
         } else {
-            if indexes.is_some_and(|indexes| !indexes.ends_below(end)) {
+            if is_sealed && indexes.is_some_and(|(indexes, _)| !indexes.ends_below(end)) {
                 segment.rebuild_indexes()?;
             }
             self.scrub_derived_files(&segment)?;
@@ -164,7 +164,9 @@ impl Log {
 
     /// Rebuilds a segment's transaction index, summary and producer snapshot if they are damaged.
     fn scrub_derived_files(&self, segment: &Segment) -> Result<(), StorageError> {
-        segment.with_aborted(|_| ())?;
+        segment.all_aborted()?;
+        // Indexes that were rebuilt in memory have to be stored.
+        self.note_pending_work();
         segment.newest()?;
         let _structure = self.structure.lock();
         self.check_open()?;

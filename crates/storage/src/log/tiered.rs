@@ -60,7 +60,7 @@ impl Log {
                 };
                 match segment.newest()? {
                     Some((timestamp, _)) => Ok((span, timestamp)),
-                    None => Ok((span, segment.modified_ms()?)),
+                    None => Ok((span, self.last_append_ms(segment)?)),
                 }
             });
             spans.collect()
@@ -97,7 +97,7 @@ impl Log {
                 if segment.base() >= until && segment.stable_at_base() >= Some(until) {
                     return Ok(true);
                 }
-                segment.with_aborted(look)
+                segment.search_aborted(from, look)
             })?;
             self.first_undecided(from..until)?
                 .map_or(Ok(aborted), |(_, error)| Err(error))

@@ -9,7 +9,7 @@ use protocol::{
 use super::Log;
 use crate::{
     error::StorageError,
-    segment::Segment,
+    segment::{LOOKUP_BYTES, Segment},
     verify::{ScanItem, VerifyingScanner},
 };
 
@@ -105,15 +105,12 @@ impl Log {
         timestamp: i64,
     ) -> Result<Option<TimestampedOffset>, StorageError> {
         let file = segment.file()?;
-        let (indexed, mut indexed_time) = segment.with_indexes(|indexes| {
-            (
-                indexes.offset_before_time(timestamp),
-                indexes.time_before(timestamp),
-            )
-        })?;
-        indexed_time = indexed_time.filter(|_| indexed > log_start);
-        let mut from = indexed.max(log_start);
-        let mut scanner = segment.scanner_at(&file, from)?;
+        let indexed = segment
+            .time_entry_for(timestamp)?
+            .filter(|&(_, offset)| offset > log_start);
+        let mut indexed_time = indexed.map(|(time, _)| time);
+        let mut from = indexed.map_or(log_start, |(_, offset)| offset);
+        let mut scanner = segment.scanner_at(&file, from)?.reading(LOOKUP_BYTES);
         loop {
             let header = next_with_records(segment, &mut scanner, from)?;
             if indexed_time

@@ -59,6 +59,9 @@ impl Log {
     /// The transactions that have not ended, by their first offsets.
     pub fn open_transactions(&self) -> Vec<OpenTransaction> {
         let mut open: Vec<_> = self.producers.lock().open_transactions().collect();
+        for transaction in &mut open {
+            transaction.open_for = self.age_of(transaction.first_offset);
+        }
         open.sort_unstable_by_key(|transaction| transaction.first_offset);
         open
     }
@@ -66,13 +69,10 @@ impl Log {
     /// The state of all producers, ordered by id.
     pub fn producers(&self) -> Vec<(ProducerId, ProducerEntry)> {
         let producers = self.producers.lock();
-        let mut all: Vec<_> = producers
+        producers
             .entries()
             .map(|(id, entry)| (id, entry.clone()))
-            .collect();
-        drop(producers);
-        all.sort_unstable_by_key(|&(id, _)| id);
-        all
+            .collect()
     }
 
     /// Like [`Log::read`], but also returns the aborted transactions. `request.upper` must not exceed the last stable
@@ -85,15 +85,11 @@ impl Log {
             let segments = self.segments.load_full();
             let read = self.read_once(&request, generation)?;
             let mut aborted = aborted_within(&segments, request.from, read.next_offset, |segment, look| {
-                if let Some(is_decided) = segment.with_aborted_in_memory(&mut *look) {
-                    return Ok(is_decided);
+                // Rebuilding scans the segment, and a log from an older release would be scanned to its end.
+                if !segment.verify_aborted()? && is_decided_before(segment, &read) {
+                    return Ok(true);
                 }
-                match segment.stored_aborted()? {
-                    Some(entries) => Ok(look(&entries)),
-                    // Rebuilding scans the segment, and a log from an older release would be scanned to its end.
-                    None if is_decided_before(segment, &read) => Ok(true),
-                    None => segment.with_aborted(look),
-                }
+                segment.search_aborted(request.from, look)
             })?;
             if self.may_hide_markers_above(request.from)
                 && !has_no_transactions(&read.bytes)
@@ -122,6 +118,7 @@ impl Log {
     pub fn adopt_producers(&self, current: &Self) {
         let producers = current.producers.lock().clone();
         *self.producers.lock() = producers;
+        self.adopt_append_times(&current.append_times());
     }
 }
 
@@ -150,7 +147,7 @@ pub(super) fn aborted_in_memory(
 ) -> Option<Vec<AbortedTransaction>> {
     aborted_within(segments, from, until, |segment, look| {
         let is_decided = segment.stable_at_base_in_memory() >= Some(until);
-        let looked = segment.with_aborted_in_memory(look);
+        let looked = segment.search_aborted_in_memory(from, look);
         looked.or_else(|| is_decided.then_some(true)).ok_or(())
     })
     .ok()
@@ -186,8 +183,7 @@ pub(super) fn aborted_entries_within<E>(
     let first = segments.partition_point(|segment| segment.base() <= from);
     for segment in &segments[first.saturating_sub(1)..] {
         let all_decided = with_aborted(segment, &mut |entries| {
-            let begin = entries.partition_point(|entry| entry.last_offset < from);
-            for entry in &entries[begin..] {
+            for entry in entries {
                 if entry.first_offset < until {
                     aborted.push(*entry);
                 }

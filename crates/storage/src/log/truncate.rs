@@ -13,6 +13,7 @@ use crate::format::{
     producer_snapshot::{load_latest_snapshot, remove_snapshots},
 };
 use crate::fs::disk;
+use crate::index::SegmentIndexes;
 use crate::producers::ProducerState;
 use crate::scan::BatchScanner;
 use crate::segment::{Segment, close_compacted_transactions};
@@ -78,10 +79,15 @@ impl Log {
         self.forget_above(&mut writer, end)?;
         target.set_size(cut.position);
         target.set_indexes(cut.indexes);
-        target.set_aborted(aborted);
+        target.set_aborted_index(aborted);
+        if !writer.checkpoints.truncate(end) {
+            target.remove_summary();
+        }
+        self.note_pending_work();
         self.segments.store(Arc::new(segments[..=at].to_vec()));
         self.load_placement();
         *self.producers.lock() = producers;
+        self.truncate_ages(end);
         writer.unsynced.retain(|segment| segment.base() < target.base());
         writer.unsynced_snapshots.retain(|&snapshot| snapshot <= end);
         writer.active_dirty = false;
@@ -97,8 +103,7 @@ impl Log {
             .and_then(|()| disk::sync_open_dir(&directory, &self.files.dir()))
             .and_then(|()| shortening.apply())
             .and_then(|()| target.sync_data())
-            // An active segment keeps its aborted transactions in memory.
-            .and_then(|()| disk::remove(&target.path(FileKind::TransactionIndex)));
+            .and_then(|()| target.remove_empty_aborted());
         shortened.map_err(|error| self.fail(&error))
     }
 
@@ -136,6 +141,7 @@ impl Log {
         writer.epochs_dirty = true;
         let snapshot = (!producers.is_empty()).then(|| producers.snapshot_bytes());
         *self.producers.lock() = producers;
+        self.truncate_ages(Offset::ZERO);
         writer.unsynced.clear();
         writer.unsynced_snapshots.clear();
         writer.active_dirty = false;
@@ -208,6 +214,7 @@ impl Log {
         let first = segments.first().map_or(end, |segment| segment.base());
         let snapshot = load_latest_snapshot(&dir, first, end)?;
         let (from, mut state) = snapshot.unwrap_or_else(|| (first, ProducerState::new()));
+        state.set_expired(self.expired_prefix());
         let begin = Self::segment_index(&segments, from).unwrap_or_default();
         if Self::segment_index(&segments, end) > Some(begin) {
             close_compacted_transactions(&mut state, from, &segments)?;
@@ -233,15 +240,13 @@ struct TruncationPoint {
     position: u64,
     /// The offset after the last batch kept; the segment's base offset when none is.
     end: Offset,
-    indexes: crate::index::SegmentIndexes,
+    indexes: SegmentIndexes,
     first_timestamp: Option<i64>,
 }
 
 fn find_cut(segment: &Segment, offset: Offset, interval: u32) -> Result<TruncationPoint, StorageError> {
     let file = segment.file()?;
-    let mut indexes = segment.with_indexes(Clone::clone)?;
-    indexes.cut(offset);
-    indexes.set_interval(interval);
+    let mut indexes = segment.indexes_below(offset, interval)?;
     let read_error = |error| segment.read_error(error);
     let first = BatchScanner::new(&file, 0, segment.stored_size()?)
         .header_at(0)
@@ -251,7 +256,7 @@ fn find_cut(segment: &Segment, offset: Offset, interval: u32) -> Result<Truncati
         scanner.seek_indexed(entry).map_err(read_error)?;
     }
     if scanner.position() == 0 {
-        indexes.cut(segment.base());
+        indexes = SegmentIndexes::new(segment.base(), interval);
     }
     let mut cut = TruncationPoint {
         position: scanner.position(),
@@ -276,7 +281,7 @@ fn find_cut(segment: &Segment, offset: Offset, interval: u32) -> Result<Truncati
         cut.position = scanner.position();
     }
     if !cut.indexes.ends_below(cut.end) {
-        cut.indexes.cut(cut.end);
+        cut.indexes = segment.indexes_below(cut.end, interval)?;
     }
     if cut.position == 0 {
         cut.first_timestamp = None;

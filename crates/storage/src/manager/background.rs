@@ -11,7 +11,7 @@ use std::{
 use parking_lot::{Condvar, Mutex};
 use protocol::{Offset, TopicPartition, wall_ms};
 
-use super::{LogManager, directory::DataDirectory, remover};
+use super::{LogManager, checkpointer, directory::DataDirectory, remover};
 use crate::{
     compaction::TombstoneRemovalBounds, error::StorageError, flush::NoopFlushListener, flush::join_all,
     log::Log,
@@ -140,13 +140,11 @@ pub(super) type CleanupBoundsLookup = dyn Fn(TopicPartition) -> Option<CleanupBo
 struct MaintenanceTask {
     manager: Weak<LogManager>,
     bounds: Arc<CleanupBoundsLookup>,
-    started: Instant,
-    producers_checked: Instant,
     schedule: MaintenanceSchedule,
 }
 
 impl LogManager {
-    /// Starts the maintenance, remover and cleaner threads, which stop on [`LogManager::close`] or when the manager is
+    /// Starts the maintenance, remover, checkpoint and cleaner threads, which stop on [`LogManager::close`] or when the manager is
     /// dropped. Retention and compaction stay within a partition's `bounds`, and skip a partition without any. A second
     /// call does nothing. Fails if a thread cannot be spawned.
     pub fn background(
@@ -158,8 +156,6 @@ impl LogManager {
         let maintenance = MaintenanceTask {
             manager: Arc::downgrade(self),
             bounds: Arc::clone(&bounds),
-            started: now,
-            producers_checked: now,
             schedule: MaintenanceSchedule {
                 probe: now,
                 settling: now + SETTLING_INTERVAL,
@@ -174,6 +170,12 @@ impl LogManager {
         self.remover
             .thread
             .start("ottla-log-remover", move |signal| remover::run(&manager, signal))?;
+        let changed = Arc::clone(&self.checkpointer.changed);
+        self.checkpointer
+            .thread
+            .start("ottla-log-checkpoint", move |signal| {
+                checkpointer::run(&changed, signal);
+            })?;
         self.start_cleaners(bounds)
     }
 
@@ -188,10 +190,10 @@ impl LogManager {
         log.delete_if_expired(self.config.deletion_clock.now_ms(), offset)
     }
 
-    /// Applies retention and expires idle producers. `even_ms` is the time on a monotonic clock.
-    pub(super) fn expire(&self, even_ms: i64, bounds: &CleanupBoundsLookup) {
+    /// Applies retention and expires idle producers.
+    pub(super) fn expire(&self, bounds: &CleanupBoundsLookup) {
         let now_ms = self.config.deletion_clock.now_ms();
-        self.expire_producers(even_ms);
+        self.expire_producers(bounds);
         for (partition, log) in self.logs() {
             if let Some(now_ms) = now_ms
                 && let Err(error) = log.roll_if_due(now_ms)
@@ -227,11 +229,15 @@ impl LogManager {
         let logs = replicas.hosted.values().map(|hosted| &hosted.log);
         let pending: Vec<_> = logs.filter(|log| log.has_pending_work()).cloned().collect();
         // Future logs are few, and the code that copies into them flushes them.
-        let futures = replicas.futures.values();
+        let futures = replicas
+            .futures
+            .values()
+            .inspect(|future| self.checkpointer.watch(&future.log));
         let mut deleting: Vec<_> = futures.map(|future| Arc::downgrade(&future.log)).collect();
         drop(replicas);
         for log in pending {
             let work = log.pending_work(now_ms);
+            self.checkpointer.watch(&log);
             if work.has_deleted_segments {
                 deleting.push(Arc::downgrade(&log));
             }
@@ -269,15 +275,12 @@ impl MaintenanceTask {
             }
             self.schedule.probe = next_round(now, PROBE_INTERVAL);
         }
-        let even_ms = i64::try_from(now.duration_since(self.started).as_millis()).unwrap_or(i64::MAX);
-        let check_interval = manager.producer_expiry.lock().check_interval;
-        if now.duration_since(self.producers_checked) >= check_interval {
-            manager.expire_producers(even_ms);
-            self.producers_checked = now;
-        }
         if self.schedule.retention <= now {
-            manager.expire(even_ms, &*self.bounds);
+            manager.expire(&*self.bounds);
             self.schedule.retention = next_round(now, manager.config.retention_interval);
+        }
+        if manager.producer_expiry.lock().is_due(now) {
+            manager.expire_producers(&*self.bounds);
         }
         if self.schedule.settling <= now {
             manager.settle(wall_ms());
@@ -286,6 +289,7 @@ impl MaintenanceTask {
         }
         if self.schedule.sizes <= now {
             manager.report_sizes();
+            manager.report_producers();
             self.schedule.sizes = next_round(now, SIZES_INTERVAL);
         }
         if self.schedule.checkpoint <= now {

@@ -172,6 +172,7 @@ impl LogManager {
             names: PartitionNameLocks::default(),
             preferred_dirs: log_dir_move::PreferredLogDirs::default(),
             remover: super::remover::DirectoryRemover::default(),
+            checkpointer: super::checkpointer::Checkpointer::default(),
             producer_expiry: parking_lot::Mutex::default(),
             aside: parking_lot::Mutex::default(),
             retries: LogOpenRetryQueue::default(),

@@ -77,14 +77,12 @@ impl LogManager {
                 expected_end,
                 stray.expires_ms,
             )?;
-            if let Some(listed) = self
-                .aside
-                .lock()
-                .iter_mut()
-                .find(|listed| listed.path == stray.path)
-            {
+            let mut aside = self.aside.lock();
+            if let Some(mut listed) = aside.remove(stray) {
                 (listed.offsets, listed.log_end) = (offsets, expected_end);
+                aside.push(listed);
             }
+            drop(aside);
             log.forget_loss()?;
         }
         log.close(false)?;

@@ -6,8 +6,10 @@
 //! assigns the replica again, the directory is renamed back. Otherwise [`LogManager::aside`] lists it until
 //! [`LogManager::topic_deleted`] or [`LogManager::remove_stray`] removes it.
 
+mod list;
 mod read;
 
+pub(super) use list::StrayList;
 pub use read::StrayBatches;
 
 use std::time::Instant;
@@ -371,27 +373,52 @@ impl LogManager {
     /// this broker. At most `limit` are returned, the largest first. Not blocking.
     pub fn reusable_strays(&self, directory: DirectoryId, limit: usize) -> Vec<(TopicPartition, u64)> {
         let aside = self.aside.lock();
-        let mut strays: Vec<_> = aside
-            .iter()
+        aside
+            .largest_first()
             .filter(|log| log.directory == directory && log.was_the_replica())
             .filter_map(|log| Some((TopicPartition::new(log.topic_id?, log.partition?), log.bytes)))
-            .collect();
-        drop(aside);
-        strays.sort_unstable_by_key(|&(_, bytes)| std::cmp::Reverse(bytes));
-        strays.truncate(limit);
-        strays
+            .take(limit)
+            .collect()
     }
 
     /// Lists the stray replicas that match a filter. It avoids building the full list of [`LogManager::aside`], because
     /// there may be as many strays as replicas.
     pub fn strays_where(&self, is_wanted: impl Fn(&StrayLog) -> bool) -> Vec<StrayLog> {
-        let online = self.online_directories();
-        let aside = self.aside.lock();
-        let wanted = aside
+        let wanted = self
+            .aside
+            .lock()
             .iter()
-            .filter(|log| is_wanted(log) && online.contains(&log.directory));
-        let mut wanted: Vec<StrayLog> = wanted.cloned().collect();
+            .filter(|log| is_wanted(log))
+            .cloned()
+            .collect();
+        self.online_oldest_first(wanted)
+    }
+
+    /// Like [`LogManager::aside`], but visits only the strays with these topic ids.
+    pub fn strays_of(&self, topics: impl IntoIterator<Item = Option<TopicId>>) -> Vec<StrayLog> {
+        let aside = self.aside.lock();
+        let wanted = topics
+            .into_iter()
+            .flat_map(|id| aside.of_topic(id))
+            .cloned()
+            .collect();
         drop(aside);
+        self.online_oldest_first(wanted)
+    }
+
+    /// Whether a stray has this topic id, even in an offline log directory.
+    pub fn has_strays(&self, topic: Option<TopicId>) -> bool {
+        self.aside.lock().of_topic(topic).next().is_some()
+    }
+
+    /// The topic ids of the strays that are new since the last call with this `cursor`, which starts at zero.
+    pub fn new_stray_topics(&self, cursor: &mut u64) -> Vec<Option<TopicId>> {
+        self.aside.lock().topics_added_since(cursor)
+    }
+
+    fn online_oldest_first(&self, mut wanted: Vec<StrayLog>) -> Vec<StrayLog> {
+        let online = self.online_directories();
+        wanted.retain(|log| online.contains(&log.directory));
         wanted.sort_by(|a, b| (a.since_ms, &a.name).cmp(&(b.since_ms, &b.name)));
         wanted
     }
@@ -409,7 +436,7 @@ impl LogManager {
 
     /// Removes the strays of a topic that the metadata has deleted. Blocking.
     pub fn topic_deleted(&self, topic_id: TopicId) -> Result<(), StorageError> {
-        let of_topic = self.strays_where(|log| log.topic_id == Some(topic_id));
+        let of_topic = self.strays_of([Some(topic_id)]);
         of_topic
             .iter()
             .map(|log| self.discard_strays(log, true))
@@ -449,7 +476,7 @@ impl LogManager {
                 self.schedule_removal(to, Instant::now());
             }
         }
-        self.aside.lock().retain(|other| other.path != log.path);
+        self.aside.lock().remove(log);
         Ok(())
     }
 
@@ -472,7 +499,14 @@ impl LogManager {
                         | StrayReason::Uploaded
                 )
         };
-        let mut candidates = self.strays_where(may_return);
+        let candidates = self
+            .aside
+            .lock()
+            .named(name.0.clone())
+            .filter(|log| may_return(log))
+            .cloned()
+            .collect();
+        let mut candidates = self.online_oldest_first(candidates);
         let named = candidates.iter().rposition(|log| Some(log.directory) == home);
         let Some(at) = named.or_else(|| candidates.iter().rposition(StrayLog::was_the_replica)) else {
             return Ok(None);
@@ -494,12 +528,12 @@ impl LogManager {
         let dir = home.partition_dir(name);
         match disk::rename_dir(&log.path, &dir) {
             Err(error) if error.is_not_found() => {
-                self.aside.lock().retain(|other| other.path != log.path);
+                self.aside.lock().remove(&log);
                 return Ok(None);
             }
             renamed => renamed.inspect_err(|error| home.health().note(error))?,
         }
-        self.aside.lock().retain(|other| other.path != log.path);
+        self.aside.lock().remove(&log);
         forget_reason(&dir);
         tracing::warn!(%partition, dir = %dir.display(), from = %log.path.display(),
             "the metadata assigns the replica again; restoring it from its stray directory");

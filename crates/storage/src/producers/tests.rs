@@ -147,19 +147,14 @@ fn a_marker_ends_the_transaction_and_may_raise_the_epoch() {
 }
 
 #[test]
-fn idle_producers_expire_by_the_monotonic_clock_not_their_timestamps() {
-    let hour = Duration::from_secs(3600);
-    let mut state = with(&[batch(1, 0, 0, 1, 0), batch(2, 0, 0, 1, 1)]);
-    assert_eq!(state.expire(5_000_000, hour), 0);
-    state.apply_batch(&batch(2, 0, 1, 1, 2), None);
-    assert_eq!(state.expire(5_000_000 + 3_600_000, hour), 1);
-    assert!(state.get(ProducerId(1)).is_none() && state.get(ProducerId(2)).is_some());
-
-    let mut open = batch(3, 0, 0, 1, 3);
-    open.attributes = 0x10;
-    let mut state = with(&[open]);
-    state.expire(0, hour);
-    assert_eq!(state.expire(i64::MAX, hour), 0);
+fn a_loaded_producer_without_data_expires_by_the_time_of_its_marker() {
+    let mut marker = batch(1, 1, -1, 1, 50);
+    marker.attributes = 0x30;
+    let mut state = ProducerState::from_snapshot(&with(&[marker]).snapshot_bytes()).unwrap();
+    for (idle_since_ms, left) in [(49, 1), (50, 0)] {
+        state.remove_expired(ProducerId(0), Offset(99), idle_since_ms);
+        assert_eq!(state.len(), left);
+    }
 }
 
 /// Every appended batch, in order. The state's last five batches must give the same results.

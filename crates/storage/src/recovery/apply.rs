@@ -5,13 +5,14 @@ use std::{fs::DirEntry, path::Path, sync::Arc};
 use protocol::Offset;
 
 use super::RecoveryReport;
+use super::checkpoint::SegmentPrefix;
 use super::plan::{FilePlan, LastRun};
 use super::scan::{ActiveSegmentState, LogRecovery};
-use super::survey::{DirectorySurvey, batches_confirm_epochs, clean_tail};
+use super::survey::{DirectorySurvey, batches_confirm_epochs};
 use crate::error::StorageError;
 use crate::format::{FileKind, epochs::EpochCache, log_summary::LogSummary, producer_snapshot};
 use crate::fs::disk;
-use crate::log::{OpenOptions, loss};
+use crate::log::{CheckpointPosition, OpenOptions, loss};
 use crate::log_config::LogConfig;
 use crate::producers::ProducerState;
 use crate::segment::{LogFiles, Segment, close_compacted_transactions};
@@ -98,6 +99,8 @@ pub(crate) fn recover(
 pub(crate) struct RecoveredLogState {
     pub(crate) segments: Vec<Arc<Segment>>,
     pub(crate) tail: ActiveSegmentState,
+    /// The active segment's checkpoint, if recovery has used one.
+    pub(crate) checkpoint: Option<CheckpointPosition>,
     pub(crate) producers: ProducerState,
     pub(crate) epochs: EpochCache,
     pub(crate) report: RecoveryReport,
@@ -169,29 +172,50 @@ fn open_segments(
         let offsets = (first.max(options.log_start_offset), end);
         Ok(found.epochs.summary.is_some() || batches_confirm_epochs(&found.segments, epochs, offsets)?)
     };
+    let active = &found.segments[found.segments.len() - 1];
+    let mut checkpoint = match &epochs {
+        Some(epochs) => load_checkpoint(dir, active, config, epochs)?,
+        None => None,
+    };
+    let is_at_end = |(known, _): &mut (SegmentPrefix, ProducerState)| {
+        known.size == active.size() && !last_run.is_synced(known.tail.end)
+    };
     if options.clean_shutdown
         && let Some(epochs) = epochs.clone()
-        && let Some(tail) = clean_tail(&segments[segments.len() - 1], config, &epochs)?
-        && let Some((at, producers)) = producer_snapshot::load_latest_snapshot(dir, first, tail.end)?
-        && at == tail.end
-        && !last_run.is_synced(tail.end)
-        && are_right(&epochs, tail.end)?
+        && let Some((known, producers)) = checkpoint.take_if(is_at_end)
     {
-        return Ok(RecoveredLogState {
-            segments,
-            tail,
-            producers,
-            epochs,
-            ..RecoveredLogState::default()
-        });
+        let checkpoint = position_of(&known);
+        active.hold_for_write()?;
+        active.set_indexes(known.indexes);
+        active.set_aborted_index(known.aborted);
+        if are_right(&epochs, known.tail.end)? {
+            return Ok(RecoveredLogState {
+                segments,
+                tail: known.tail,
+                checkpoint,
+                producers,
+                epochs,
+                ..RecoveredLogState::default()
+            });
+        }
     }
+    // Only a scan rebuilds unverified epochs, and the state that an interrupted repair was changing.
+    let is_intact =
+        found.epochs.summary.is_some() && !found.has_lost_ranges && files.damage.unreadable().is_empty();
+    let (checkpoint, producers) = checkpoint
+        .filter(|(known, _)| is_intact && known.size > 0 && options.recovery_point >= Some(known.tail.end))
+        .unzip();
+    let resumed = checkpoint.as_ref().and_then(position_of);
 
     // The snapshot at the first segment holds the producer state from deleted segments.
     let synced = options.recovery_point.unwrap_or(first).max(first);
-    // A segment that may have grown since is replayed in full, because only that finds its aborted transactions.
+    // Without a checkpoint, the segment is replayed in full, because only that finds its aborted transactions.
     let holder = segments.partition_point(|segment| segment.base() <= synced);
     let changed = segments[holder.saturating_sub(1)].base();
-    let snapshot = producer_snapshot::load_latest_snapshot(dir, first, changed)?;
+    let snapshot = match resumed.zip(producers) {
+        Some((resumed, producers)) => Some((resumed.offset, producers)),
+        None => producer_snapshot::load_latest_snapshot(dir, first, changed)?,
+    };
     let (replay_from, mut producers) = snapshot.unwrap_or_else(|| (first, ProducerState::new()));
     if replay_from < changed {
         close_compacted_transactions(&mut producers, replay_from, &segments)?;
@@ -209,9 +233,11 @@ fn open_segments(
     let begin = segments
         .partition_point(|segment| segment.base() <= walk_from)
         .saturating_sub(1);
+    producers.set_expired(crate::AppendTimes::load(dir).expired);
     let mut recovery = LogRecovery {
         last_run,
         replay_from,
+        checkpoint,
         producers,
         snapshots: Vec::new(),
         unproven: Vec::new(),
@@ -238,6 +264,10 @@ fn open_segments(
         return Ok(state);
     };
     recovery.prove()?;
+    if let Some(active) = segments.last().filter(|_| resumed.is_none()) {
+        // The summary may describe lost batches, whose positions will be reused.
+        active.remove_summary();
+    }
     let active_synced = recovery.unproven.last().is_some_and(|(proven, _)| {
         let active = segments.last();
         active.is_some_and(|active| Arc::ptr_eq(active, proven))
@@ -259,6 +289,7 @@ fn open_segments(
     Ok(RecoveredLogState {
         segments,
         tail,
+        checkpoint: resumed,
         producers: recovery.producers,
         epochs_changed: epochs.as_ref() != Some(&recovery.epochs),
         epochs: recovery.epochs,
@@ -268,6 +299,29 @@ fn open_segments(
         // Files that were removed now, or at an earlier start without a later flush, must not reappear.
         directory_unsynced: true,
         unsynced_snapshots,
+    })
+}
+
+/// The state at the active segment's last checkpoint or clean close, if all of its files can be verified.
+fn load_checkpoint(
+    dir: &Path,
+    active: &Segment,
+    config: &LogConfig,
+    epochs: &EpochCache,
+) -> Result<Option<(SegmentPrefix, ProducerState)>, StorageError> {
+    let known = match active.size() {
+        0 => Some(SegmentPrefix::empty(active, config.index_interval_bytes)),
+        _ => SegmentPrefix::verify(active, config.index_interval_bytes, epochs)?,
+    };
+    let Some(known) = known else { return Ok(None) };
+    let snapshot = producer_snapshot::load_latest_snapshot(dir, known.tail.end, known.tail.end)?;
+    Ok(snapshot.map(|(_, producers)| (known, producers)))
+}
+
+fn position_of(known: &SegmentPrefix) -> Option<CheckpointPosition> {
+    (known.size > 0).then_some(CheckpointPosition {
+        offset: known.tail.end,
+        size: known.size,
     })
 }
 
@@ -286,13 +340,18 @@ fn forget_unsynced_snapshots(
     Ok(snapshots)
 }
 
-/// Removes the index files of the segment that ends at the recovery point, unless recovery scans that segment. It may
+/// Removes the index files of the segment that ends at the recovery point, unless they can be verified. It may
 /// have been sealed after the last flush, so a power loss may have left its indexes in any state. They are rebuilt on
 /// demand.
 fn forget_unsynced_indexes(below: &[Arc<Segment>], end: Offset, synced: Offset) -> Result<(), StorageError> {
     let Some(last) = below.last().filter(|_| end == synced) else {
         return Ok(());
     };
+    if SegmentPrefix::verify(last, u32::MAX, &EpochCache::default())?
+        .is_some_and(|known| known.size == last.size())
+    {
+        return Ok(());
+    }
     [FileKind::OffsetIndex, FileKind::TimeIndex]
         .into_iter()
         .try_for_each(|kind| disk::remove(&last.path(kind)))

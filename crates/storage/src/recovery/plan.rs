@@ -20,6 +20,8 @@ pub(crate) struct FilePlan {
     pub(super) obsolete: Vec<String>,
     /// The base offsets of the index files without a segment, in order.
     pub(crate) orphans: Vec<Offset>,
+    /// The offsets of the producer snapshots.
+    pub(crate) snapshots: Vec<Offset>,
     /// The base offset of the last segment that was deleted and awaited its removal.
     pub(super) last_deleted: Option<Offset>,
     /// The tokens to remove once the log is synced.
@@ -42,7 +44,11 @@ impl FilePlan {
         let mut plan = Self::default();
         for name in names {
             let described = match FileKind::parse(&name) {
-                Some((_, FileKind::Log | FileKind::ProducerSnapshot)) => None,
+                Some((_, FileKind::Log)) => None,
+                Some((offset, FileKind::ProducerSnapshot)) => {
+                    plan.snapshots.push(offset);
+                    None
+                }
                 Some((base, _)) => Some(base),
                 None => summary_base(&name),
             };

@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use protocol::{LeaderEpoch, Offset};
 
+use super::checkpoint::SegmentPrefix;
 use super::plan::{Damage, DamageVerdict, LastRun, Tail, TailVerdict};
 use super::{RecoveryReport, survey};
 use crate::damaged_ranges::DamageEntry;
 use crate::error::{CorruptionKind, StorageError};
 use crate::format::epochs::EpochCache;
-use crate::format::{DAMAGED_EXTENSION, FileKind, TransactionIndexEntry};
+use crate::format::{DAMAGED_EXTENSION, FileKind};
 use crate::fs::disk;
-use crate::index::SegmentIndexes;
+use crate::index::{SegmentIndexes, aborted::AbortedIndex};
 use crate::log::loss;
 use crate::producers::ProducerState;
 use crate::segment::{LogFiles, Segment};
@@ -25,6 +26,8 @@ pub(super) struct LogRecovery {
     pub(super) last_run: LastRun,
     /// The offset from which batches are replayed to rebuild the producer state.
     pub(super) replay_from: Offset,
+    /// The checkpoint in the first scanned segment, at which the scan begins.
+    pub(super) checkpoint: Option<SegmentPrefix>,
     pub(super) producers: ProducerState,
     pub(super) epochs: EpochCache,
     /// The stored epochs, if their checksum confirms them.
@@ -70,8 +73,8 @@ struct SegmentScan {
     synced: u64,
     next: Offset,
     indexes: SegmentIndexes,
-    /// The transactions that were aborted in the replayed part of the segment.
-    aborted: Vec<TransactionIndexEntry>,
+    /// The aborted transactions. `None` if the replay begins inside or after the scanned part.
+    aborted: Option<AbortedIndex>,
     /// The damage that the scan has passed.
     ranges: Vec<DamageEntry>,
     first_timestamp: Option<i64>,
@@ -79,7 +82,7 @@ struct SegmentScan {
 
 impl LogRecovery {
     /// Scans the segments from `begin` on and truncates torn writes. Afterwards `segments` holds the remaining
-    /// segments. The last one has its indexes in memory, and the others in files. Returns `None`, before anything is
+    /// segments. All but the last have their indexes in files. Returns `None`, before anything is
     /// truncated, if the scan must be repeated without the stored epochs.
     pub(super) fn run(
         &mut self,
@@ -118,7 +121,7 @@ impl LogRecovery {
                 self.unproven.push((Arc::clone(&segment), walk.synced));
             }
             segment.set_indexes(walk.indexes);
-            self.set_replayed_aborted(segments, at, walk.aborted)?;
+            Self::set_replayed_aborted(segments, at, walk.aborted)?;
             if !is_last && !cut {
                 segment.write_indexes()?;
                 segment.drop_indexes();
@@ -133,24 +136,17 @@ impl LogRecovery {
     /// Sets the aborted transactions of segment `at` to those found during replay. A sealed segment that begins before
     /// the replayed range keeps its existing transaction index.
     fn set_replayed_aborted(
-        &self,
         segments: &[Arc<Segment>],
         at: usize,
-        replayed: Vec<TransactionIndexEntry>,
+        replayed: Option<AbortedIndex>,
     ) -> Result<(), StorageError> {
         let segment = &segments[at];
-        let aborted = if segment.base() >= self.replay_from {
-            replayed
-        } else if at + 1 == segments.len() {
-            segment.rebuild_aborted(segments)?
-        } else {
-            return Ok(());
-        };
-        if aborted.is_empty() {
-            disk::remove(&segment.path(FileKind::TransactionIndex))?;
+        match replayed {
+            Some(replayed) => segment.set_aborted_index(replayed),
+            None if at + 1 == segments.len() => segment.set_aborted(segment.rebuild_aborted(segments)?),
+            None => return Ok(()),
         }
-        segment.set_aborted(aborted);
-        Ok(())
+        segment.remove_empty_aborted()
     }
 
     /// Writes the data above the recovery point again and syncs it, because it may have been only in the page cache.
@@ -279,16 +275,22 @@ impl LogRecovery {
             synced_below: self.last_run.options.recovery_point.unwrap_or(Offset::ZERO),
             ..segment.expectations()
         };
+        let known = self
+            .checkpoint
+            .take()
+            .unwrap_or_else(|| SegmentPrefix::empty(segment, self.index_interval));
+        *latest = known.last_epoch.or(*latest);
         let mut scanner = VerifyingScanner::new(&file, segment.size(), expected).after_epoch(*latest);
+        scanner.seek(known.tail.end, known.size);
         let mut walk = SegmentScan {
             end: SegmentScanOutcome::Whole,
-            valid: 0,
-            synced: 0,
-            next: segment.base(),
-            indexes: SegmentIndexes::new(segment.base(), self.index_interval),
-            aborted: Vec::new(),
+            valid: known.size,
+            synced: known.size,
+            next: known.tail.end,
+            indexes: known.indexes,
+            aborted: (known.tail.end >= self.replay_from).then_some(known.aborted),
             ranges: Vec::new(),
-            first_timestamp: None,
+            first_timestamp: known.tail.first_timestamp,
         };
         while matches!(walk.end, SegmentScanOutcome::Whole) {
             let synced = self.last_run.is_synced(walk.next);
@@ -318,7 +320,10 @@ impl LogRecovery {
                 .assign_if_newer(header.leader_epoch, header.base_offset);
             if header.base_offset >= self.replay_from {
                 let marker = scanner.marker(&header);
-                walk.aborted.extend(self.producers.apply_batch(&header, marker));
+                let aborted = self.producers.apply_batch(&header, marker);
+                if let Some(index) = &mut walk.aborted {
+                    index.recent.extend(aborted);
+                }
                 if header.is_control() {
                     // Drop decided transactions now, so that millions do not accumulate. A repeated marker cannot
                     // change them.

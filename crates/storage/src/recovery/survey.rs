@@ -7,12 +7,10 @@ use protocol::{
     batch::{BatchError, BatchHeader, HEADER_LEN, LENGTH_OVERHEAD, MAGIC, verify_crc},
 };
 
-use super::scan::ActiveSegmentState;
 use crate::error::{CorruptionKind, StorageError};
 use crate::format::{FileKind, MAX_RELATIVE, epochs::EpochCache, log_summary::StoredEpochs};
 use crate::fs::{disk, read};
 use crate::log::OpenOptions;
-use crate::log_config::LogConfig;
 use crate::scan::BatchScanner;
 use crate::segment::{LOOKUP_BYTES, LogFiles, Segment};
 use crate::verify::{ScanItem, SegmentDamage, UNBOUNDED, read_span};
@@ -56,48 +54,6 @@ impl DirectorySurvey {
             has_lost_ranges: !files.damage.load(&dir)?,
         })
     }
-}
-
-/// Finds the end of a cleanly closed log from its last segment's indexes and the few batches after them. Returns `None`
-/// if they are inconsistent. Otherwise the segment keeps its indexes in memory.
-pub(super) fn clean_tail(
-    active: &Segment,
-    config: &LogConfig,
-    epochs: &EpochCache,
-) -> Result<Option<ActiveSegmentState>, StorageError> {
-    let Some(mut indexes) = active.stored_indexes(config.index_interval_bytes)? else {
-        return Ok(None);
-    };
-    let file = active.hold_for_write()?;
-    let first = BatchScanner::new(&file, 0, active.size()).next_header();
-    let Ok(first) = first else { return Ok(None) };
-    let mut scanner = active.scanner(&file, None, epochs.clone())?.reading(LOOKUP_BYTES);
-    let read_error = |error| active.read_error(error);
-    if let Some(entry) = indexes.entry_for(UNBOUNDED) {
-        scanner.seek_indexed(entry).map_err(read_error)?;
-    }
-    if scanner.position() != indexes.resume_position() {
-        return Ok(None);
-    }
-    while let Some(item) = scanner.next_item().map_err(read_error)? {
-        let ScanItem::Batch(header, position) = item else {
-            return Ok(None);
-        };
-        indexes.add(&header, position);
-    }
-    let end = scanner.next_offset();
-    if !active.confirms_newest(indexes.newest())? {
-        return Ok(None);
-    }
-    let Some(aborted) = active.stored_aborted()? else {
-        return Ok(None);
-    };
-    active.set_indexes(indexes);
-    active.set_aborted(aborted);
-    Ok(Some(ActiveSegmentState {
-        end,
-        first_timestamp: first.map(|(header, _)| header.max_timestamp).filter(|&t| t >= 0),
-    }))
 }
 
 /// The log end offset without reading a batch. A clean close leaves the recovery point and the last producer snapshot there.

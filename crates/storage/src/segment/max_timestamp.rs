@@ -9,7 +9,6 @@ use super::Segment;
 use crate::error::StorageError;
 use crate::format::{FileKind, MAX_RELATIVE, TimeIndexEntry};
 use crate::fs::disk;
-use crate::index::SegmentIndexes;
 use crate::scan::BatchScanner;
 
 /// The largest timestamp (ms since 1970) and the last offset of the first batch that has it; `None` where no record has
@@ -40,7 +39,7 @@ impl Segment {
             // The data that was read may belong to the segment that replaced this one.
             (_, Some(pinned)) => pinned.indexes.newest(),
             (Some(entry), None) => Some((entry.timestamp, Offset(self.base.0 + i64::from(entry.relative)))),
-            (None, None) => self.with_indexes(SegmentIndexes::newest)?,
+            (None, None) => self.time_entry_for(i64::MAX)?,
         };
         // A time index that was truncated at an entry boundary looks valid.
         let newest = match self.summary()? {
@@ -70,7 +69,9 @@ impl Segment {
     /// up to its offset, so only later ones are read: usually the last few kilobytes.
     fn has_nothing_newer(&self, indexed: MaxTimestamp) -> bool {
         let (timestamp, offset) = indexed.unwrap_or((-1, self.base));
-        let position = self.with_indexes(|indexes| indexes.position_for(offset));
+        let position = self
+            .entry_for(offset)
+            .map(|entry| entry.map_or(0, |(_, position)| position));
         // Do not keep the file open, because retention checks every partition, including idle ones.
         let (Ok(position), Ok(file)) = (position, disk::open(&self.path(FileKind::Log))) else {
             return false;
@@ -106,6 +107,7 @@ mod tests {
 
     use super::super::LogFiles;
     use super::*;
+    use crate::index::SegmentIndexes;
 
     /// An active segment with a record of each of these times.
     fn segment(dir: &tempfile::TempDir, times: &[i64]) -> Segment {

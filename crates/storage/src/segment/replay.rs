@@ -12,7 +12,7 @@ use super::max_timestamp::MaxTimestamp;
 use crate::error::StorageError;
 use crate::format::{TransactionIndexEntry, producer_snapshot};
 use crate::index::SegmentIndexes;
-use crate::producers::ProducerState;
+use crate::producers::{ExpiredPrefix, ProducerState};
 use crate::verify::UNBOUNDED;
 
 impl Segment {
@@ -60,6 +60,7 @@ impl Segment {
         );
         let snapshot = producer_snapshot::load_latest_snapshot(&dir, first, self.base)?;
         let (from, mut producers) = snapshot.unwrap_or_else(|| (first, ProducerState::new()));
+        producers.set_expired(ExpiredPrefix::EVERYTHING);
         if from < self.base {
             for segment in from_offset(earlier, from) {
                 segment.replay(&mut producers, from, drop)?;

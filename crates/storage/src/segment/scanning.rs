@@ -77,7 +77,7 @@ impl Segment {
         if offset <= self.base {
             return Ok(());
         }
-        match self.with_indexes(|indexes| indexes.entry_for(offset)) {
+        match self.entry_for(offset) {
             Ok(Some(entry)) => scanner
                 .seek_indexed(entry)
                 .map_err(|error| self.read_error(error)),

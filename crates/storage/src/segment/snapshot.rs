@@ -25,7 +25,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Removes the snapshots that clean shutdowns have left between the base offset and `end`.
+    /// Removes the snapshots that checkpoints and clean shutdowns have left between the base offset and `end`.
     pub(crate) fn remove_inner_snapshots(&self, end: Offset) -> Result<(), StorageError> {
         producer_snapshot::remove_snapshots(&self.files.dir(), |offset| self.base < offset && offset < end)
     }

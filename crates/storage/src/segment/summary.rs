@@ -1,22 +1,24 @@
 //! `.summary` files, which record the expected contents of a segment's transaction index and time index.
 //!
 //! Kafka's formats cannot show that an index was removed or cut at an entry's end, and either changes what consumers
-//! read. The summary can. It is never synced, and a failed write is ignored: without a valid one the batches are scanned.
+//! read. The summary can. A failed write is ignored: without a valid summary the batches are scanned.
+//!
+//! An active segment's summary describes the files up to its last checkpoint. Only a checkpoint syncs it.
 //!
 //! ```text
 //! segment bytes u64 | largest timestamp i64 (−1: none) | .txnindex bytes u64 | .txnindex crc32c u32 | crc32c u32
 //! ```
 
-use std::path::PathBuf;
+use std::{fs::File, io::Write, path::PathBuf};
 
 use protocol::Offset;
-use protocol::checksum::crc32c;
 
 use super::Segment;
 use super::max_timestamp::MaxTimestamp;
 use crate::error::StorageError;
 use crate::format::{COMPACTED_EXTENSION, FileKind, framing::Framing};
 use crate::fs::{disk, durable_file::read_if_present};
+use crate::index::aborted::AbortedDigest;
 use crate::verify::{compacted::CompactedLayoutChecker, offline};
 
 const EXTENSION: &str = "summary";
@@ -24,29 +26,22 @@ const EXTENSION: &str = "summary";
 /// The contents of a `.summary` file: a segment's size, its largest timestamp, and the length and checksum of its
 /// transaction index. It is used to detect missing or truncated index files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct SegmentSummary {
-    size: u64,
+pub(crate) struct SegmentSummary {
+    pub(crate) size: u64,
     largest_timestamp: i64,
-    aborted_len: u64,
-    aborted_crc: u32,
+    pub(crate) aborted: AbortedDigest,
 }
 
 impl SegmentSummary {
-    /// Creates a segment's summary. `aborted` is the content of its transaction index, or empty if it has none.
-    pub(super) fn new(size: u64, newest: MaxTimestamp, aborted: &[u8]) -> Self {
+    pub(super) fn new(size: u64, newest: MaxTimestamp, aborted: AbortedDigest) -> Self {
         Self {
             size,
             largest_timestamp: largest_timestamp(newest),
-            aborted_len: aborted.len() as u64,
-            aborted_crc: crc32c(aborted),
+            aborted,
         }
     }
 
-    pub(super) fn matches_aborted(&self, aborted: &[u8]) -> bool {
-        (self.aborted_len, self.aborted_crc) == (aborted.len() as u64, crc32c(aborted))
-    }
-
-    pub(super) fn matches_newest(&self, newest: MaxTimestamp) -> bool {
+    pub(crate) fn matches_newest(&self, newest: MaxTimestamp) -> bool {
         self.largest_timestamp == largest_timestamp(newest)
     }
 
@@ -54,8 +49,8 @@ impl SegmentSummary {
         let mut bytes = Vec::new();
         bytes.extend(self.size.to_be_bytes());
         bytes.extend(self.largest_timestamp.to_be_bytes());
-        bytes.extend(self.aborted_len.to_be_bytes());
-        bytes.extend(self.aborted_crc.to_be_bytes());
+        bytes.extend(self.aborted.len.to_be_bytes());
+        bytes.extend(self.aborted.crc.to_be_bytes());
         Framing::Binary.encode(bytes)
     }
 
@@ -66,8 +61,10 @@ impl SegmentSummary {
         Some(Self {
             size: u64::from_be_bytes(*size),
             largest_timestamp: i64::from_be_bytes(*largest_timestamp),
-            aborted_len: u64::from_be_bytes(*aborted_len),
-            aborted_crc: u32::from_be_bytes(rest.try_into().ok()?),
+            aborted: AbortedDigest {
+                len: u64::from_be_bytes(*aborted_len),
+                crc: u32::from_be_bytes(rest.try_into().ok()?),
+            },
         })
     }
 }
@@ -113,7 +110,7 @@ impl Segment {
         }
     }
 
-    fn summary_path(&self) -> PathBuf {
+    pub(crate) fn summary_path(&self) -> PathBuf {
         self.path(FileKind::Log).with_extension(EXTENSION)
     }
 
@@ -121,7 +118,7 @@ impl Segment {
     /// damaged, or from when the segment had another size.
     pub(super) fn summary(&self) -> Result<Option<SegmentSummary>, StorageError> {
         if self.size() == 0 {
-            return Ok(Some(SegmentSummary::new(0, None, &[])));
+            return Ok(Some(SegmentSummary::new(0, None, AbortedDigest::default())));
         }
         Ok(self
             .stored_summary()?
@@ -133,29 +130,45 @@ impl Segment {
         Ok(self.stored_summary()?.map(|summary| summary.size))
     }
 
-    /// Writes a sealed segment's summary again if it was lost while the aborted transactions were in memory.
+    /// Writes a sealed segment's summary again if it was lost after the transaction index was verified.
     pub(crate) fn restore_summary(&self) -> Result<(), StorageError> {
         if self.summary()?.is_none()
             && let Some(aborted) = self.write_aborted()?
         {
-            self.write_summary(SegmentSummary::new(self.size(), self.newest()?, &aborted));
+            self.write_summary(SegmentSummary::new(self.size(), self.newest()?, aborted));
         }
         Ok(())
     }
 
-    fn stored_summary(&self) -> Result<Option<SegmentSummary>, StorageError> {
+    /// Reads the `.summary` file, which may describe only the beginning of the segment.
+    pub(crate) fn stored_summary(&self) -> Result<Option<SegmentSummary>, StorageError> {
         let path = self.summary_path();
         let bytes = crate::read_verifiable(&path).map_err(StorageError::io("read", &path))?;
         Ok(bytes.as_deref().and_then(SegmentSummary::from_bytes))
     }
 
     /// Writes the segment's `.summary` file, and returns whether that succeeded. An empty segment needs no file.
-    pub(super) fn write_summary(&self, summary: SegmentSummary) -> bool {
+    pub(crate) fn write_summary(&self, summary: SegmentSummary) -> bool {
         if summary.size == 0 {
             return true;
         }
         let path = self.summary_path();
-        let written = std::fs::write(&path, summary.to_bytes());
+        // A truncation before the write could leave neither the previous checkpoint nor this one.
+        let (file, bytes) = (
+            File::options()
+                .write(true)
+                .create(true)
+                .truncate(false)
+                .open(&path),
+            summary.to_bytes(),
+        );
+        let written = file
+            .and_then(|mut file| {
+                file.write_all(&bytes)
+                    .and_then(|()| file.set_len(bytes.len() as u64))
+            })
+            // That fails if the old block is unreadable.
+            .or_else(|_| std::fs::write(&path, &bytes));
         if let Err(error) = &written {
             tracing::debug!(path = %path.display(), %error, "cannot write the segment's summary file, which speeds up the next start");
         }
@@ -164,7 +177,7 @@ impl Segment {
 
     /// Removes the segment's `.summary` file. Errors are ignored, because a leftover file is removed when the log is
     /// opened.
-    pub(super) fn remove_summary(&self) {
+    pub(crate) fn remove_summary(&self) {
         let _ = std::fs::remove_file(self.summary_path());
     }
 
@@ -175,15 +188,8 @@ impl Segment {
             self.write_summary(SegmentSummary::new(
                 self.size(),
                 newest,
-                &aborted.unwrap_or_default(),
+                AbortedDigest::of(&aborted.unwrap_or_default()),
             ));
         }
-    }
-
-    /// Whether the segment has a valid `.summary` file whose largest timestamp matches the one from the indexes.
-    pub(crate) fn confirms_newest(&self, newest: MaxTimestamp) -> Result<bool, StorageError> {
-        Ok(self
-            .summary()?
-            .is_some_and(|summary| summary.matches_newest(newest)))
     }
 }

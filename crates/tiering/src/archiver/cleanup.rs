@@ -156,6 +156,11 @@ impl PartitionArchiver {
         let spread = || {
             f64::from(crc32c(format!("{}{}", step.directory(), step.epoch).as_bytes())) / f64::from(u32::MAX)
         };
+        if self.next_sweep.is_none() {
+            // If each leader began at the log start, frequent elections would leave the later segments unchecked.
+            let start = step.pointer.log_start.get();
+            self.scrubbed = start + ((summary.end_offset - start) as f64 * spread()) as i64;
+        }
         let next_sweep = self
             .next_sweep
             .unwrap_or_else(|| now + interval.mul_f64(spread()))

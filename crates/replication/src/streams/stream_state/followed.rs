@@ -227,6 +227,7 @@ mod tests {
             high_watermark: Offset(high_watermark),
             log_start: Offset::ZERO,
             removal: TombstoneRemovalBounds::default(),
+            append_times: None,
             content,
         })
     }

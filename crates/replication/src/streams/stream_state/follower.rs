@@ -242,6 +242,7 @@ impl FollowerStream {
             high_watermark: update.high_watermark,
             log_start: update.log_start,
             removal: followed.take_removal(),
+            append_times: update.append_times,
         };
         self.begin(append);
     }
@@ -297,6 +298,7 @@ impl FollowerStream {
                         high_watermark,
                         log_start,
                         removal: followed.take_removal(),
+                        append_times: None,
                     };
                     self.begin(append);
                 }

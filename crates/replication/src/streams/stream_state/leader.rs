@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
+use bytes::Bytes;
 use protocol::{ErrorCode, LeaderEpoch, Offset, StreamGeneration, TopicPartition};
 use storage::{CompactionProgress, TombstoneRemovalBounds};
 
@@ -43,6 +44,11 @@ pub trait LeaderPartitionLookup {
 
     /// Returns the leader's offsets, all from the same leader epoch.
     fn positions(&self, partition: TopicPartition) -> Result<LeaderOffsets, ErrorCode>;
+
+    /// Returns the log's encoded append times, if this follower needs them.
+    fn append_times(&self, _partition: TopicPartition, _leader_epoch: LeaderEpoch) -> Option<Bytes> {
+        None
+    }
 
     /// Returns how long the throttle delays the partition's records for this follower. Zero means no delay.
     fn throttled_for(&self, _partition: TopicPartition) -> Duration {
@@ -112,6 +118,15 @@ struct LeaderFetchSession {
     throttled: bool,
     /// The high watermark and log start offset that were last sent to the follower.
     last_sent: Option<(Offset, Offset)>,
+    /// Whether no update has been sent yet.
+    is_new: bool,
+}
+
+impl LeaderFetchSession {
+    /// The append times for the next update. Only the first one has them.
+    fn append_times(&mut self, partition: TopicPartition, view: &dyn LeaderPartitionLookup) -> Option<Bytes> {
+        std::mem::take(&mut self.is_new).then(|| view.append_times(partition, self.acked.leader_epoch))?
+    }
 }
 
 /// The leader's state machine for one stream.
@@ -314,6 +329,7 @@ impl LeaderStream {
                 starved: false,
                 throttled: false,
                 last_sent: None,
+                is_new: true,
             };
             self.sessions.insert(partition, session);
             self.ordered.insert(partition);
@@ -420,6 +436,7 @@ impl LeaderStream {
                     high_watermark: positions.high_watermark,
                     log_start: positions.log_start,
                     removal: positions.removal,
+                    append_times: session.append_times(partition, view),
                     content: PartitionUpdateBody::Positions,
                 }));
             }
@@ -463,6 +480,7 @@ impl LeaderStream {
             session.queued = true;
             self.ready.push_back(order.partition);
         }
+        let append_times = session.append_times(order.partition, view);
         self.set_credit(self.credit + promised - sent);
         has_changes.then_some(PartitionUpdate {
             partition: order.partition,
@@ -471,6 +489,7 @@ impl LeaderStream {
             high_watermark: read.high_watermark,
             log_start: read.log_start,
             removal,
+            append_times,
             content: if sent > 0 {
                 PartitionUpdateBody::Batches {
                     previous: order.from,
@@ -500,6 +519,7 @@ fn build_update(
         high_watermark: positions.map_or(Offset::ZERO, |at| at.high_watermark),
         log_start: positions.map_or(Offset::ZERO, |at| at.log_start),
         removal: positions.map(|at| at.removal).unwrap_or_default(),
+        append_times: None,
         content,
     }
 }

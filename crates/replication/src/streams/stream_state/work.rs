@@ -118,6 +118,8 @@ pub struct FollowerAppendJob {
     pub log_start: Offset,
     /// The leader's offset limits for removing tombstones, if they have changed. They are applied before the batches are appended.
     pub removal: Option<TombstoneRemovalBounds>,
+    /// The leader's encoded append times, if it has sent them. They are also applied first.
+    pub append_times: Option<Bytes>,
 }
 
 /// A message from a follower to its leader.

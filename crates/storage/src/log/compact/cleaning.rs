@@ -30,7 +30,6 @@ use crate::compaction::{DirtyStats, plan};
 use crate::error::StorageError;
 use crate::format::{FileKind, TransactionIndexEntry};
 use crate::gradual_removal::GraduallyRemovedFile;
-use crate::index::SegmentIndexes;
 use crate::log::Log;
 use crate::segment::Segment;
 use crate::verify::{ScanItem, compacted::CompactedLayoutChecker};
@@ -96,7 +95,7 @@ pub(super) fn run(
     // A transaction's records are aborted even if its marker is beyond the cleaned range.
     let mut aborted = Vec::new();
     for segment in all.iter() {
-        segment.with_aborted(|entries| aborted.extend_from_slice(entries))?;
+        aborted.extend(segment.all_aborted()?);
     }
     let mut segments: Vec<_> = all
         .windows(2)
@@ -333,7 +332,7 @@ impl CompactionRun<'_> {
         let mut facts = Vec::with_capacity(segments.len());
         for SealedSegment { segment, .. } in &segments {
             facts.push(SegmentInfo {
-                index_size: segment.with_indexes(SegmentIndexes::file_size)?,
+                index_size: segment.index_bytes()?,
                 ..unread(segment)
             });
         }

@@ -98,7 +98,7 @@ impl Log {
         }
         let segments = self.segments.load_full();
         let aborted = aborted_entries_within(&segments, part.start, part.end, |segment, look| {
-            segment.with_aborted(look)
+            segment.search_aborted(part.start, look)
         })?;
         let still_open = self.open_transactions();
         let mut unknown = Vec::new();

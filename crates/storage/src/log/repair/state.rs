@@ -5,7 +5,7 @@ use std::{fs::File, ops::Range};
 use protocol::Offset;
 
 use crate::error::StorageError;
-use crate::format::{FileKind, TransactionIndexEntry, epochs::EpochCache};
+use crate::format::{TransactionIndexEntry, epochs::EpochCache};
 use crate::fs::disk;
 use crate::index::SegmentIndexes;
 use crate::log::{Log, damage::StructureGuard};
@@ -60,24 +60,24 @@ impl Log {
                 position: 0,
             };
             replay.advance((&segment, &file), end, &mut producers)?;
-            let writer = self.writer.lock();
+            let mut writer = self.writer.lock();
             let end = self.segment_at(base).1;
             replay.advance((&segment, &file), end, &mut producers)?;
-            let has_aborted = !replay.aborted.is_empty();
             segment.set_indexes(replay.indexes);
             segment.set_aborted(replay.aborted);
             let is_active = segment.listed_end().is_none();
             if is_active {
+                writer.checkpoints.clear();
+                segment.remove_summary();
+                self.note_pending_work();
                 let mut current = self.producers.lock();
                 if !has_applied(&current, &producers, &changed) {
                     current.clone_from(&producers);
                 }
             }
-            if !has_aborted {
-                disk::remove(&segment.path(FileKind::TransactionIndex))?;
-            }
-            drop(writer);
+            segment.remove_empty_aborted()?;
             segment.remove_inner_snapshots(if is_active { end.next() } else { end })?;
+            drop(writer);
             if is_active {
                 break;
             }

@@ -197,7 +197,7 @@ fn retention_deletes_inside_a_segment_if_a_followers_disk_is_full() {
             follower_lacks_room,
             ..committed_below(3)
         };
-        manager.expire(0, &move |_| Some(bounds));
+        manager.expire(&move |_| Some(bounds));
         assert_eq!(
             log.log_start_offset(),
             Offset(log_start),

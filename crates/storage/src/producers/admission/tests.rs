@@ -412,7 +412,9 @@ fn a_guard_stays_invalid_after_its_producer_has_expired() {
         };
         let before_the_marker = ask(&partition);
         partition.end(version, marker_epoch, 0).expect("aborted");
-        assert_eq!(partition.state.expire(0, std::time::Duration::ZERO), 1);
+        partition.state.expired.end = partition.state.end;
+        partition.state.remove_expired(PRODUCER, partition.state.end, 0);
+        assert!(partition.state.is_empty());
         let not_begun = TransactionError::NotBegun {
             producer_id: PRODUCER,
         };

@@ -48,9 +48,8 @@ fn readers_of_replaced_segments_are_not_disturbed() {
         let file = segment.file().expect("pinned");
         let size = file.metadata().expect("stat").len();
         assert_eq!(size, segment.size());
-        segment
-            .with_indexes(|indexes| assert!(indexes.position_for(Offset(19)) < size))
-            .expect("pinned");
+        let entry = segment.entry_for(Offset(19)).expect("pinned");
+        assert!(entry.is_none_or(|(_, position)| position < size));
     }
 }
 
