@@ -29,6 +29,7 @@ pub(super) struct PartitionedRecord {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct IdempotentSequence {
     pub(super) producer: ProducerId,
+    pub(super) epoch: protocol::ProducerEpoch,
     pub(super) next: i32,
 }
 
@@ -85,7 +86,7 @@ pub(super) fn build(
         base_timestamp,
         max_timestamp,
         producer_id: sequence.map_or(-1, |sequence| sequence.producer.get()),
-        producer_epoch: sequence.map_or(-1, |_| 0),
+        producer_epoch: sequence.map_or(-1, |sequence| sequence.epoch.0),
         base_sequence: sequence.map_or(-1, |sequence| sequence.next),
         ..BatchBuilder::default()
     };
@@ -156,6 +157,7 @@ mod tests {
         ];
         let sequence = IdempotentSequence {
             producer: ProducerId(7),
+            epoch: protocol::ProducerEpoch(0),
             next: 11,
         };
         let (batch, count) = build(&records, Some(sequence), 1 << 20);
@@ -234,6 +236,7 @@ mod tests {
     fn sequences_wrap_to_zero() {
         let last = IdempotentSequence {
             producer: ProducerId(1),
+            epoch: protocol::ProducerEpoch(0),
             next: i32::MAX,
         };
         assert_eq!(last.after(1).next, 0);

@@ -82,13 +82,12 @@ impl RecordsService {
         let producer = self.producers.borrow(deadline).await;
         let mut producer =
             producer.map_err(|error| status::refused(error, "no producer id is available; retry later"))?;
-        let (sequence, now_ms) = (producer.sequence(tp), service.stamp_ms());
+        let (sequence, now_ms) = (producer.begin(tp), service.stamp_ms());
         let batch = record.batch(sequence, now_ms);
         within_quota(service, batch.len(), deadline).await?;
         let _room = self.room(batch.len(), deadline).await?;
         let appended = append_once(service, grant, tp, batch, deadline).await?;
         producer.reached(tp, sequence.after(1));
-        self.producers.return_to_pool(producer);
         Ok(ResendResponse {
             partition: partition.get(),
             offset: appended.base_offset.get(),
@@ -196,7 +195,7 @@ impl StoredRecord {
             base_timestamp: now_ms,
             max_timestamp: now_ms,
             producer_id: sequence.producer.get(),
-            producer_epoch: 0,
+            producer_epoch: sequence.epoch.0,
             base_sequence: sequence.next,
             ..BatchBuilder::default()
         };
@@ -222,6 +221,7 @@ mod tests {
         };
         let sequence = IdempotentSequence {
             producer: ProducerId(7),
+            epoch: protocol::ProducerEpoch(0),
             next: 3,
         };
         let batch = record.batch(sequence, 1000);

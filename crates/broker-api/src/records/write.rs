@@ -22,7 +22,6 @@ use tonic::Status;
 use super::batches::{self, IdempotentSequence, PartitionedRecord};
 use super::fetch::confirmed_view;
 use super::partitioner::Partitioner;
-use super::producers::PooledProducer;
 use super::{RecordsService, status};
 use broker::partitions::append::AppendError;
 use broker::relay::{AppendedBatch, kafka_error};
@@ -70,13 +69,11 @@ struct PartitionWriteResults {
 }
 
 impl RecordsService {
-    /// Produces the records and returns one result per record, in order. If the write needs an idempotent producer id,
-    /// one is taken from the pool and left in `producer` for the next call. It is discarded after a failure.
+    /// Produces the records and returns one result per record, in order.
     pub(super) async fn write(
         &self,
         service: &CallerScopedBrokerService,
         writing: RecordsToProduce,
-        producer: &mut Option<PooledProducer>,
     ) -> Result<Vec<ProducedRecord>, Status> {
         let last = writing.records.iter().filter_map(|record| record.partition).max();
         let topic = timeout_at(writing.deadline, topic_to_write(service, &writing.topic, last));
@@ -98,37 +95,29 @@ impl RecordsService {
         let now_ms = service.stamp_ms();
         let placed = place(&topic, &self.partitioner, writing.records, now_ms, &mut results);
         let idempotent = batch_options.acks == Acks::All && !placed.is_empty();
-        // Take the producer out until everything is acknowledged, so that a failure discards it.
-        let mut borrowed = match producer.take().filter(PooledProducer::is_fresh) {
-            Some(producer) => Some(producer),
-            None if idempotent => Some(
-                self.producers
-                    .borrow(batch_options.deadline)
-                    .await
+        let mut borrowed = if idempotent {
+            let producer = self.producers.borrow(batch_options.deadline).await;
+            Some(
+                producer
                     .map_err(|error| status::refused(error, "no producer id is available; retry later"))?,
-            ),
-            None => None,
+            )
+        } else {
+            None
         };
         let lanes = placed.into_iter().map(|(partition, records)| {
             let tp = TopicPartition::new(topic.id, partition);
-            let sequence = borrowed
-                .as_ref()
-                .filter(|_| idempotent)
-                .map(|producer| producer.sequence(tp));
+            let sequence = borrowed.as_mut().map(|producer| producer.begin(tp));
             write_partition(service, tp, records, sequence, batch_options)
         });
         let lanes: Vec<PartitionWriteResults> = futures::future::join_all(lanes).await;
-        let mut all_known = true;
         for lane in lanes {
-            match (lane.sequence, &mut borrowed) {
-                (Some(sequence), Some(producer)) => producer.reached(lane.tp, sequence),
-                _ => all_known &= !idempotent,
+            if let (Some(sequence), Some(producer)) = (lane.sequence, &mut borrowed) {
+                producer.reached(lane.tp, sequence);
             }
             for (position, result) in lane.results {
                 results[position] = result;
             }
         }
-        *producer = borrowed.filter(|_| all_known);
         Ok(results)
     }
 }
