@@ -535,6 +535,16 @@ export interface DiagnoseBrokerResponse {
   nodeCertificateSecondsLeft?: string;
   internalPortBypassesAcls: boolean;
   stalledShareWindows: StalledShareWindow[];
+  clientState?: ClientState;
+}
+
+export interface ClientState {
+  producers: string;
+  topicWithMostProducers?: string;
+  transactionalIds: string;
+  groups: string;
+  offsets: string;
+  memoryLimitBytes: string;
 }
 
 export interface StalledShareWindow {
@@ -555,6 +565,7 @@ export interface DiskDiagnosis {
   usableBytes: string;
   growthBytesPerSecond?: number;
   largestTopic?: string;
+  slowSyncMs?: string;
 }
 
 export interface PeerDiagnosis {

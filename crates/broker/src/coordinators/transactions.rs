@@ -151,7 +151,7 @@ impl TransactionCoordinator {
     }
 
     /// The transaction statistics of each `__transaction_state` partition that this broker leads, for metrics.
-    pub(super) async fn counts(&self) -> Vec<TransactionStats> {
+    pub(crate) async fn counts(&self) -> Vec<TransactionStats> {
         self.shards.inspect_all(TransactionShard::counts).await
     }
 }

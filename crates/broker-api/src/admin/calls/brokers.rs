@@ -35,6 +35,11 @@ pub(super) async fn diagnose_broker(
         peer.diagnose_broker(request.into_inner()).await?.into_inner()
     };
     service.hide_share_windows(&mut diagnosis.stalled_share_windows);
+    if let Some(state) = &mut diagnosis.client_state {
+        state
+            .topic_with_most_producers
+            .take_if(|topic| !service.view().may_with_topic(topic, Operation::Describe));
+    }
     Ok(Response::new(diagnosis))
 }
 

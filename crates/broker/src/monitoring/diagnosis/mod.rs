@@ -155,6 +155,7 @@ impl BrokerDiagnostics {
         Ok(DiagnoseBrokerResponse {
             // The service adds these.
             stalled_share_windows: Vec::new(),
+            client_state: None,
             process: Some(process),
             listeners: self.listeners(config),
             disks: directories

@@ -1,7 +1,9 @@
 //! Broker operations for `ottla doctor`.
 
+use std::collections::BTreeMap;
+
 use metadata::configs::node_keys;
-use protocol::grpc::v1::{AdvertisedBroker, DescribeListenerResponse, DiagnoseBrokerResponse};
+use protocol::grpc::v1::{AdvertisedBroker, ClientState, DescribeListenerResponse, DiagnoseBrokerResponse};
 use protocol::wall_ms;
 
 use crate::config::HostPort;
@@ -57,11 +59,45 @@ impl CallerScopedBrokerService {
         listed.map_or(0, |listed| metadata::configs::list_items(listed).len())
     }
 
+    async fn client_state(&self, grant: AuthorizationGrant) -> ClientState {
+        let broker = self.broker(grant);
+        // A coordinator that waits for its log must not prevent the diagnosis.
+        let transactions = tokio::time::timeout(
+            std::time::Duration::from_millis(500),
+            broker.transactions.counts(),
+        );
+        let (transactions, groups) = (
+            transactions.await.unwrap_or_default(),
+            broker.lag_history.counts(),
+        );
+        let mut producers = BTreeMap::new();
+        for partition in broker.replicas.partitions() {
+            *producers.entry(partition.tp().topic_id).or_insert(0) += partition.log().producer_count() as u64;
+        }
+        let image = broker.images.current();
+        let most = producers
+            .iter()
+            .filter(|(_, count)| **count > 0)
+            .max_by_key(|(_, count)| **count);
+        ClientState {
+            producers: producers.values().sum(),
+            topic_with_most_producers: most.and_then(|(id, _)| Some(image.topics.get(id)?.name.to_string())),
+            transactional_ids: transactions
+                .iter()
+                .flat_map(|shard| shard.ids.values())
+                .sum::<usize>() as u64,
+            groups: groups.groups as u64,
+            offsets: groups.offsets as u64,
+            memory_limit_bytes: memory_budget::limit(),
+        }
+    }
+
     /// Returns the facts about this broker that `ottla doctor` checks. The result is identical for all callers that may
     /// describe the cluster, so pass it through [`Self::hide_share_windows`].
     pub async fn diagnose(&self, grant: AuthorizationGrant) -> ServiceResult<DiagnoseBrokerResponse> {
         Ok(DiagnoseBrokerResponse {
             stalled_share_windows: self.stalled_share_windows(grant),
+            client_state: Some(self.client_state(grant).await),
             ..self.broker(grant).diagnostics.diagnose().await?
         })
     }

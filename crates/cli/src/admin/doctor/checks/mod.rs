@@ -2,6 +2,7 @@
 
 mod addresses;
 mod balance;
+mod client_state;
 mod clocks;
 mod group_lag;
 mod health;
@@ -28,6 +29,7 @@ pub(super) fn validate(seen: &CollectedDiagnostics) -> DoctorReport {
         Some(cluster) => {
             peers::validate(cluster, &mut report);
             resources::validate(cluster, &mut report);
+            client_state::check(cluster, &mut report);
             clocks::validate(cluster, &mut report);
             versions::validate(cluster, &mut report);
             security::check(cluster, &mut report);
