@@ -9,6 +9,7 @@ mod maintenance;
 mod moves;
 mod reassigned;
 mod reconcile;
+mod stray_tracker;
 mod unassigned;
 
 use std::collections::{HashMap, HashSet};
@@ -18,7 +19,7 @@ use std::time::Duration;
 
 use metadata::{ClusterImage, SlowDisks, configs::NodeDefaults};
 use parking_lot::{Mutex, RwLock};
-use protocol::{BrokerEpoch, BrokerId, DirectoryId, ErrorCode, TopicPartition};
+use protocol::{BrokerEpoch, BrokerId, ErrorCode, TopicPartition};
 use storage::{LogManager, hints::PersistentHighWatermarkCache};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -71,9 +72,7 @@ pub struct ReplicaManager {
     next_log_report: AtomicUsize,
     /// Replicas whose log directory is being reported to the controller.
     reporting_directory: Mutex<HashSet<TopicPartition>>,
-    /// The replicas, with their log directories, that the metadata once assigned to this broker. After the first
-    /// metadata image, only those that may still be on disk as strays are kept.
-    earlier_assignment: Mutex<HashSet<(DirectoryId, TopicPartition)>>,
+    stray_tracker: Mutex<stray_tracker::StrayTracker>,
     moves: moves::LogDirMoves,
     stop: CancellationToken,
     /// The sorted names of the reassigned strays that are removed once the remaining replicas are verified.
@@ -125,7 +124,7 @@ impl ReplicaManager {
             saving_hints: AtomicBool::new(false),
             next_log_report: AtomicUsize::new(0),
             reporting_directory: Mutex::default(),
-            earlier_assignment: Mutex::default(),
+            stray_tracker: Mutex::default(),
             moves: moves::LogDirMoves::new(directories),
             stop: CancellationToken::new(),
             reassigned: watch::Sender::default(),

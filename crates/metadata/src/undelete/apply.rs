@@ -1,7 +1,5 @@
 //! Applies the records of restorable topics to the cluster image.
 
-use std::sync::Arc;
-
 use imbl::OrdMap;
 use protocol::grpc::v1::{
     MissedMarkerRecord, ReleaseTopicRecord, RetainTopicRecord, TopicDeletionTimeRecord,
@@ -30,8 +28,7 @@ impl ClusterImage {
         let Some(topic) = self.topics.get(&id).cloned() else {
             return contradiction(format!("topic {id} does not exist"));
         };
-        let name = topic.name.clone();
-        let configs = self.configs.get(&ConfigResource::Topic(name.clone()));
+        let configs = self.configs.get(&ConfigResource::Topic(topic.name.clone()));
         let changed_acls = match source {
             // Every later change follows in the log, whichever version has written the deletion.
             LogEntryOrSnapshot::Entry(_) => Some(imbl::OrdSet::new()),
@@ -52,32 +49,25 @@ impl ClusterImage {
             configs: configs.cloned().unwrap_or_default(),
             is_read_only: self.mirrors.read_only_topics.contains(&id),
         };
-        self.undelete.topics.insert(id, Arc::new(deleted));
-        self.undelete.by_name.entry(name).or_default().insert(id);
+        self.undelete.insert(deleted);
         self.detach_topic(id)
     }
 
     pub(crate) fn set_deletion_time(&mut self, record: &TopicDeletionTimeRecord) -> RecordApplyResult {
         let id = records::topic_id(&record.topic_id)?;
-        let Some(deleted) = self.undelete.topics.get_mut(&id) else {
+        let Some(mut deleted) = self.undelete.remove(id) else {
             return contradiction(format!("topic {id} is not restorable"));
         };
-        Arc::make_mut(deleted).deleted_ms = Some(record.deleted_ms);
+        deleted.deleted_ms = Some(record.deleted_ms);
+        self.undelete.insert(deleted);
         Ok(())
     }
 
     pub(crate) fn release_topic(&mut self, record: &ReleaseTopicRecord) -> RecordApplyResult {
         let id = records::topic_id(&record.topic_id)?;
-        let Some(deleted) = self.undelete.topics.remove(&id) else {
+        let Some(deleted) = self.undelete.remove(id) else {
             return contradiction(format!("topic {id} is not restorable"));
         };
-        let name = &deleted.topic.name;
-        if let Some(ids) = self.undelete.by_name.get_mut(name) {
-            ids.remove(&id);
-            if ids.is_empty() {
-                self.undelete.by_name.remove(name);
-            }
-        }
         self.undelete.markers.remove(&id);
         if !record.restored {
             self.remove_table(id, &deleted.configs);

@@ -9,7 +9,7 @@ mod readers;
 
 use std::sync::Arc;
 
-use imbl::{OrdMap, OrdSet};
+use imbl::{OrdMap, OrdSet, ordmap::DiffItem};
 use protocol::grpc::v1::{MissedMarkerRecord, RetainedMirrorState};
 use protocol::{LeaderEpoch, ProducerId, TopicId, TopicName, TopicPartition};
 use security::acl::AclBinding;
@@ -19,6 +19,9 @@ pub use encode::{by_default_record, deletion_time_record, purge_record, restorat
 use crate::tiering::TieredTopic;
 use crate::{AssignmentOrigin, ElectionState, Topic};
 
+/// Stands for a deletion time that is not recorded yet.
+const UNDATED: i64 = i64::MAX;
+
 /// The restorable topics of a cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct UndeleteImage {
@@ -27,6 +30,9 @@ pub struct UndeleteImage {
     /// The restorable topics.
     pub topics: OrdMap<TopicId, Arc<RestorableTopic>>,
     by_name: OrdMap<TopicName, OrdSet<TopicId>>,
+    by_age: OrdSet<(i64, TopicId)>,
+    by_directory: OrdSet<(String, TopicId)>,
+    partitions: usize,
     /// The markers that restorable and restored topics have missed, by producer and `before_leader_epoch`.
     pub markers: OrdMap<TopicId, OrdMap<(ProducerId, LeaderEpoch), MissedMarkerRecord>>,
 }
@@ -65,6 +71,70 @@ impl RestorableTopic {
 }
 
 impl UndeleteImage {
+    /// Adds or replaces a topic.
+    fn insert(&mut self, deleted: RestorableTopic) {
+        let id = deleted.topic.id;
+        self.remove(id);
+        self.by_name
+            .entry(deleted.topic.name.clone())
+            .or_default()
+            .insert(id);
+        self.by_age.insert((deleted.deleted_ms.unwrap_or(UNDATED), id));
+        for directory in deleted
+            .tiered
+            .iter()
+            .flat_map(|tiered| tiered.owned_directories())
+        {
+            self.by_directory.insert((directory.into(), id));
+        }
+        self.partitions += deleted.topic.partitions.len();
+        self.topics.insert(id, Arc::new(deleted));
+    }
+
+    fn remove(&mut self, id: TopicId) -> Option<RestorableTopic> {
+        let deleted = self.topics.remove(&id)?;
+        let name = &deleted.topic.name;
+        if let Some(ids) = self.by_name.get_mut(name) {
+            ids.remove(&id);
+            if ids.is_empty() {
+                self.by_name.remove(name);
+            }
+        }
+        self.by_age.remove(&(deleted.deleted_ms.unwrap_or(UNDATED), id));
+        for directory in deleted
+            .tiered
+            .iter()
+            .flat_map(|tiered| tiered.owned_directories())
+        {
+            self.by_directory.remove(&(String::from(directory), id));
+        }
+        self.partitions -= deleted.topic.partitions.len();
+        Some(Arc::unwrap_or_clone(deleted))
+    }
+
+    /// The number of partitions of all restorable topics.
+    pub fn partition_count(&self) -> usize {
+        self.partitions
+    }
+
+    /// The restorable topics in the order of their deletion. Those without a recorded time come last.
+    pub fn oldest_first(&self) -> impl Iterator<Item = &Arc<RestorableTopic>> {
+        self.by_age.iter().filter_map(|(_, id)| self.topics.get(id))
+    }
+
+    /// The restorable topics whose deletion time is not recorded yet.
+    pub fn undated(&self) -> impl Iterator<Item = TopicId> {
+        self.by_age.range((UNDATED, TopicId::ZERO)..).map(|&(_, id)| id)
+    }
+
+    /// The topics that are restorable in only one of the two images. The cost follows the size of the change.
+    pub fn changed_since<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = TopicId> + 'a {
+        other.topics.diff(&self.topics).filter_map(|item| match item {
+            DiffItem::Add(&id, _) | DiffItem::Remove(&id, _) => Some(id),
+            DiffItem::Update { .. } => None,
+        })
+    }
+
     /// The restorable topics that had this name.
     pub fn named<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Arc<RestorableTopic>> + use<'a> {
         let ids = self.by_name.get(name).into_iter().flatten();
@@ -73,10 +143,11 @@ impl UndeleteImage {
 
     /// The restorable topic that owns a directory in the object store.
     pub fn owner_of(&self, directory: &str) -> Option<TopicId> {
-        self.topics.iter().find_map(|(&id, deleted)| {
-            let mut owned = deleted.tiered.as_ref()?.owned_directories();
-            owned.any(|own| own == directory).then_some(id)
-        })
+        let (found, id) = self
+            .by_directory
+            .range((directory.to_owned(), TopicId::ZERO)..)
+            .next()?;
+        (found == directory).then_some(*id)
     }
 
     /// Whether a producer's marker is stored for the deletion that ends with `next_epoch`.

@@ -46,7 +46,7 @@ impl ReplicaManager {
     /// Call it before the first metadata image is applied. If they are no longer assigned, their logs may be deleted;
     /// other unassigned logs found at startup are kept as strays.
     pub fn set_earlier_assignment(&self, replicas: HashSet<(DirectoryId, TopicPartition)>) {
-        *self.earlier_assignment.lock() = replicas;
+        self.stray_tracker.lock().earlier_assignment = replicas;
     }
 
     /// Whether the broker's open log of the partition is obsolete, because an operator has since forced the partition
@@ -76,8 +76,9 @@ impl ReplicaManager {
             self.abandon_move(tp).await;
         }
         let home = self.shared.logs.directory_of(tp);
-        self.earlier_assignment
+        self.stray_tracker
             .lock()
+            .earlier_assignment
             .extend(home.map(|directory| (directory, tp)));
         if image.undelete.topics.contains_key(&tp.topic_id) {
             return self.keep_deleted_log(tp, was_serving, hint).await;
@@ -96,8 +97,12 @@ impl ReplicaManager {
             .await;
         self.for_each(unassigned, |tp| {
             let directory = self.shared.logs.directory_of(tp);
-            let was_assigned =
-                directory.is_some_and(|directory| self.earlier_assignment.lock().contains(&(directory, tp)));
+            let was_assigned = directory.is_some_and(|directory| {
+                self.stray_tracker
+                    .lock()
+                    .earlier_assignment
+                    .contains(&(directory, tp))
+            });
             self.release_log(tp, image, was_assigned)
         })
         .await;
@@ -172,10 +177,7 @@ impl ReplicaManager {
 
     /// The stray replicas, without those of deleted topics that can still be restored.
     pub fn strays(&self, image: &ClusterImage) -> Vec<StrayLog> {
-        let restorable = &image.undelete.topics;
-        self.shared
-            .logs
-            .strays_where(|log| log.topic_id.is_none_or(|id| !restorable.contains_key(&id)))
+        self.stray_tracker.lock().strays(&self.shared.logs, image)
     }
 
     /// Whether a stray was this broker's replica in the history of `image`. Its recorded reason may not say so, because
@@ -189,18 +191,10 @@ impl ReplicaManager {
             StrayReason::UnknownToMetadata | StrayReason::TopicDeleted | StrayReason::MovedAway => {
                 // A copy with an unknown epoch may predate a recovery.
                 (stray.last_epoch.is_some() || !image.log_resets.contains_key(&copy.1))
-                    && self.earlier_assignment.lock().contains(&copy)
+                    && self.stray_tracker.lock().earlier_assignment.contains(&copy)
             }
             _ => false,
         }
-    }
-
-    /// Keeps in memory only the earlier assignments of `strays` and of the topics that can be restored.
-    fn forget_removed_copies(&self, strays: &[StrayLog], image: &ClusterImage) {
-        let on_disk: HashSet<_> = strays.iter().filter_map(copy_of).collect();
-        let mut earlier = self.earlier_assignment.lock();
-        earlier.retain(|copy| on_disk.contains(copy) || image.undelete.topics.contains_key(&copy.1.topic_id));
-        earlier.shrink_to_fit();
     }
 
     /// Deletes the stray replicas (unassigned logs that the broker has kept on disk) that are no longer needed
@@ -208,8 +202,12 @@ impl ReplicaManager {
     pub(super) async fn remove_obsolete_strays(&self, image: &ClusterImage) {
         let mut deleted_topics = BTreeSet::<TopicId>::new();
         let mut moved = Vec::new();
-        let strays = self.strays(image);
-        self.forget_removed_copies(&strays, image);
+        let strays = {
+            let mut tracker = self.stray_tracker.lock();
+            let strays = tracker.strays(&self.shared.logs, image);
+            tracker.forget_removed_copies(&strays.iter().filter_map(copy_of).collect());
+            strays
+        };
         for log in strays {
             let Some(topic) = log.topic_id else { continue };
             let copy = LocalReplicaCopy {
@@ -234,8 +232,8 @@ impl ReplicaManager {
         let (logs, hints) = (Arc::clone(&self.shared.logs), self.hints.clone());
         let removed = self.shared.run_for_metadata(move || {
             for topic in deleted_topics {
-                for index in logs.restorable_strays(topic).into_keys() {
-                    remove_hint(hints.as_deref(), TopicPartition::new(topic, index));
+                for (_, tp) in logs.strays_of([Some(topic)]).iter().filter_map(copy_of) {
+                    remove_hint(hints.as_deref(), tp);
                 }
                 if let Err(error) = logs.topic_deleted(topic) {
                     tracing::error!(%topic, %error, "the stray replicas of a deleted topic could not be removed");

@@ -140,11 +140,14 @@ pub(super) async fn admin_delete_topics(
         .delete_topics(DeleteTopicsRequest { topics, timeout_ms }, deadline)
         .await?;
     let topics: Vec<_> = reply.topics.into_iter().map(convert::deleted_topic).collect();
-    let ids: HashSet<&String> = topics.iter().map(|topic| &topic.topic_id).collect();
-    let deleted = service.deleted_topics();
+    let ids: Vec<_> = topics
+        .iter()
+        .filter_map(|topic| topic.topic_id.parse().ok())
+        .collect();
+    let deleted = service.deleted_topics(Some(&ids));
     let restorable = deleted.topics.into_iter().map(|topic| topic.topic_id);
     Ok(Response::new(AdminDeleteTopicsResponse {
-        restorable_topic_ids: restorable.filter(|id| ids.contains(id)).collect(),
+        restorable_topic_ids: restorable.collect(),
         undelete_period_ms: deleted.undelete_period_ms,
         topics,
     }))
@@ -156,7 +159,7 @@ pub(super) fn list_deleted_topics(
 ) -> Result<Response<ListDeletedTopicsResponse>, Status> {
     let service = admin.service(&request);
     service.known_view()?;
-    Ok(Response::new(service.deleted_topics()))
+    Ok(Response::new(service.deleted_topics(None)))
 }
 
 pub(super) async fn undelete_topic(

@@ -103,8 +103,11 @@ pub async fn write_markers(
         // After the events: the image must be at least as new as the one that completed a check.
         let latest = Arc::clone(&images.borrow_and_update());
         if !Arc::ptr_eq(&image, &latest) {
-            let (before, after) = (&image.undelete.topics, &latest.undelete.topics);
-            if !before.ptr_eq(after) && before.keys().any(|id| latest.topics.contains_key(id)) {
+            if latest
+                .undelete
+                .changed_since(&image.undelete)
+                .any(|id| latest.topics.contains_key(&id))
+            {
                 pending.topic_restored();
             }
             pending.cluster_changed();

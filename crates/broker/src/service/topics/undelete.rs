@@ -118,11 +118,18 @@ impl CallerScopedBrokerService {
         )))
     }
 
-    /// The restorable topics that the caller may describe or delete.
-    pub fn deleted_topics(&self) -> ListDeletedTopicsResponse {
+    /// The restorable topics that the caller may describe or delete. `among` limits them to some ids.
+    pub fn deleted_topics(&self, among: Option<&[TopicId]>) -> ListDeletedTopicsResponse {
         let (image, view) = (self.image(), self.view());
         let sees_all = view.may_with_cluster(Operation::Delete);
-        let visible = image.undelete.topics.values().filter(|deleted| {
+        let wanted: Vec<_> = match among {
+            Some(ids) => ids
+                .iter()
+                .filter_map(|id| image.undelete.topics.get(id))
+                .collect(),
+            None => image.undelete.topics.values().collect(),
+        };
+        let visible = wanted.into_iter().filter(|deleted| {
             sees_all || view.may_with_topic(deleted.topic.name.as_str(), Operation::Describe)
         });
         let mut topics: Vec<_> = visible

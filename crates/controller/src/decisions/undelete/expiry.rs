@@ -1,6 +1,8 @@
 //! Decides when a deleted topic is purged. Brokers never purge by themselves, so a topic that is listed as restorable has
 //! all of its replicas.
 
+use std::collections::BTreeSet;
+
 use metadata::configs::undelete_period_ms;
 use metadata::undelete::{RestorableTopic, deletion_time_record, purge_record};
 use protocol::{BrokerId, DirectoryId, TopicName};
@@ -31,15 +33,12 @@ pub fn expire_deleted_topics(
     cluster_ms: Option<i64>,
 ) -> ControllerResult<Vec<(TopicName, PurgeReason)>> {
     let period_ms = undelete_period_ms(view.image, view.defaults);
-    let mut oldest_first: Vec<_> = view.image.undelete.topics.values().collect();
-    oldest_first.sort_by_key(|deleted| deleted.deleted_ms.unwrap_or(i64::MAX));
-    let mut partitions: usize = oldest_first
-        .iter()
-        .map(|deleted| deleted.topic.partitions.len())
-        .sum();
+    let restorable = &view.image.undelete;
+    let mut partitions = restorable.partition_count();
+    let mut undated: BTreeSet<_> = restorable.undated().collect();
     let mut low = low_disks(view);
     let mut result = ControllerResult::unchanged(Vec::new());
-    for deleted in oldest_first {
+    for deleted in restorable.oldest_first() {
         let age_ms = cluster_ms
             .zip(deleted.deleted_ms)
             .map_or(0, |(now, then)| now.saturating_sub(then).max(0));
@@ -57,9 +56,16 @@ pub fn expire_deleted_topics(
             low.retain(|&disk| view.disks.full.contains(disk.0, disk.1) || !is_on(view, deleted, disk));
             result.records.push(purge_record(deleted.topic.id));
             result.reply.push((deleted.topic.name.clone(), reason));
-        } else if let (None, Some(now)) = (deleted.deleted_ms, cluster_ms) {
-            result.records.push(deletion_time_record(deleted.topic.id, now));
+            undated.remove(&deleted.topic.id);
+        } else if low.is_empty() {
+            // The remaining topics are younger.
+            break;
         }
+    }
+    if let Some(now) = cluster_ms {
+        result
+            .records
+            .extend(undated.into_iter().map(|id| deletion_time_record(id, now)));
     }
     result
 }
