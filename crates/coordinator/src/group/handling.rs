@@ -88,7 +88,7 @@ impl GroupRequestHandler<'_> {
     /// Returns an existing group and the context for handling the request.
     pub(super) fn group(&mut self, id: &str) -> Option<(&mut GroupWithOffsets, GroupEventContext<'_>)> {
         let shard = &mut *self.shard;
-        let entry = shard.groups.get_mut(id)?;
+        let entry = shard.groups.get_mut(id)?.as_mut();
         let fx = GroupEventContext::new(
             self.now,
             &shard.config,
@@ -107,7 +107,8 @@ impl GroupRequestHandler<'_> {
         let entry = shard
             .groups
             .entry(GroupId::from(id))
-            .or_insert_with_key(|id| GroupWithOffsets::new(id.clone()));
+            .or_insert_with_key(|id| Box::new(GroupWithOffsets::new(id.clone())))
+            .as_mut();
         let fx = GroupEventContext::new(
             self.now,
             &shard.config,
@@ -276,6 +277,9 @@ impl GroupRequestHandler<'_> {
                 ErrorCode::IllegalGeneration
             };
             return self.respond_now(replies::commit_error(body, error));
+        }
+        for topic in &body.topics {
+            self.shard.deleted.note_offset_in(&topic.name);
         }
         let (entry, mut fx) = self.group_or_new(group_id);
         let allowed = match &entry.group {

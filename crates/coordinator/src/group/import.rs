@@ -60,6 +60,9 @@ impl GroupRequestHandler<'_> {
         if import.offsets.iter().any(|offset| offset.source.is_some()) {
             self.shard.origins_since_ms.get_or_insert(self.now.wall_ms);
         }
+        for offset in &import.offsets {
+            self.shard.deleted.note_offset_in(&offset.topic);
+        }
         let origins_since_ms = self.shard.origins_since_ms.unwrap_or(0);
         let (entry, mut fx) = self.group_or_new(id.as_str());
         let reports = entry
@@ -110,12 +113,13 @@ impl GroupWithOffsets {
 
     /// A copied offset as the group's own, because members here rely on it. They may never commit in an idle partition.
     fn taken_over(&self, topic: &str, partition: PartitionIndex) -> Option<OffsetValue> {
-        let old = self.offsets.get(topic, partition)?;
+        let mut value = self.offsets.get(topic, partition)?;
         // A later record would keep a pending offset from taking effect.
-        if position_of(old).writer() != PositionWriter::Link || self.offsets.waiting().has(topic, partition) {
+        if position_of(&value).writer() != PositionWriter::Link
+            || self.offsets.waiting().has(topic, partition)
+        {
             return None;
         }
-        let mut value = old.clone();
         value.origin.as_mut()?.writer = PositionWriter::Client;
         Some(value)
     }
@@ -183,7 +187,9 @@ impl GroupWithOffsets {
                 continue;
             }
             let old = self.offsets.get(&new.topic, partition);
-            let old = old.filter(|old| !replaces_unmarked(old, new, origins_since_ms));
+            let old = old
+                .as_ref()
+                .filter(|old| !replaces_unmarked(old, new, origins_since_ms));
             let has_other_details =
                 old.is_some_and(|old| (old.leader_epoch, &*old.metadata) != (leader_epoch, &*new.metadata));
             let position = old.map(position_of);
@@ -216,7 +222,11 @@ impl GroupWithOffsets {
         let moved = self.topics_with_own_offsets();
         for deleted in &import.deleted_offsets {
             let partition = PartitionIndex(deleted.partition);
-            let old = self.offsets.get(&deleted.topic, partition).map(position_of);
+            let old = self
+                .offsets
+                .get(&deleted.topic, partition)
+                .as_ref()
+                .map(position_of);
             if moved.contains(deleted.topic.as_str()) || self.is_consuming(&deleted.topic, partition) {
                 reports.in_use(deleted);
             } else if old.is_some_and(|old| old.follows_deletion(deleted)) {
@@ -251,15 +261,11 @@ impl GroupWithOffsets {
             }
         }
         let (mut changes, mut reports) = (Vec::new(), PositionReports::default());
-        for (topic, partition, old) in self
-            .offsets
-            .iter()
-            .filter(|(topic, ..)| scan.topics.contains_key(&***topic))
-        {
+        for (topic, partition, old) in self.offsets.of_topics(|topic| scan.topics.contains_key(topic)) {
             let reach = pending
                 .remove(&(Arc::clone(topic), partition))
                 .unwrap_or(old.offset);
-            let position = position_of(old);
+            let position = position_of(&old);
             let limited = limit_of(topic, partition).and_then(|limit| position.limited(reach, limit));
             reports.scanned(topic, partition, limited.unwrap_or(position));
             let Some(new) = limited else { continue };

@@ -15,6 +15,7 @@
 
 mod assignor;
 mod classic;
+mod committed_offsets;
 mod config;
 mod consumer;
 mod consumer_requests;
@@ -45,6 +46,7 @@ mod transactional_commit;
 mod views;
 
 pub use assignor::{Assignment, AssignorKind, GroupSpec, MemberSpec};
+pub use committed_offsets::{CommittedOffsets, TopicOffsets};
 pub use config::{ConsumerGroupOverrides, GroupConfig, MigrationPolicy, PerGroupSettings};
 pub use consumer::{PersistedConsumerGroupState, PersistedMemberState};
 pub use hidden_topics::hide_topics;
@@ -60,8 +62,8 @@ pub use streams::{PersistedStreamsGroupState, StreamsHeartbeatReply, StreamsStat
 pub use subscription::{PatternError, TopicPattern};
 pub use topics::{TopicView, TopicsView};
 pub use views::{
-    GROUP_STATES, GroupKind, GroupLag, GroupLagSnapshot, GroupShardSnapshot, GroupSnapshot,
-    PendingTransactionalOffset,
+    GROUP_STATES, GroupCounts, GroupKind, GroupLag, GroupLagSnapshot, GroupPositions, GroupShardSnapshot,
+    GroupSnapshot, PendingTransactionalOffset,
 };
 
 /// The start of the member id of a REST Proxy consumer. Such a member lives in its coordinator's memory, so a new coordinator

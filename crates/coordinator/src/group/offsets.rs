@@ -1,6 +1,6 @@
 //! A group's committed offsets, and the requests that commit, fetch and delete them.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use kafka_protocol::{
     messages::{
@@ -19,6 +19,7 @@ use kafka_protocol::{
 use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerId, batch::TransactionOutcome};
 
 use super::{
+    committed_offsets::CommittedOffsets,
     config::GroupConfig,
     ids::{GroupId, MAX_STRING_BYTES, fits, wire},
     pending_offsets::PendingTransactionalOffsets,
@@ -38,33 +39,46 @@ pub(super) enum PendingTransactionalOffsetPolicy {
 }
 
 /// A group's committed offsets and pending transactional offsets, by topic and partition.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct GroupOffsets {
-    committed: BTreeMap<Arc<str>, BTreeMap<PartitionIndex, OffsetValue>>,
+    committed: CommittedOffsets,
     waiting: PendingTransactionalOffsets,
 }
 
 impl GroupOffsets {
     /// Whether there are neither committed nor pending offsets.
     pub(super) fn is_empty(&self) -> bool {
-        self.committed.is_empty() && self.waiting.is_empty()
+        self.committed.count() == 0 && self.waiting.is_empty()
     }
 
     pub(super) fn waiting(&self) -> &PendingTransactionalOffsets {
         &self.waiting
     }
 
+    pub(super) fn committed(&self) -> &CommittedOffsets {
+        &self.committed
+    }
+
     /// Iterates over the committed offsets, ordered by topic and partition.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Arc<str>, PartitionIndex, &OffsetValue)> {
-        self.committed.iter().flat_map(|(topic, partitions)| {
-            partitions
-                .iter()
-                .map(move |(partition, value)| (topic, *partition, value))
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Arc<str>, PartitionIndex, OffsetValue)> {
+        self.of_topics(|_| true)
+    }
+
+    /// Like [`Self::iter`], but visits only the topics that `which` selects.
+    pub(super) fn of_topics(
+        &self,
+        which: impl Fn(&str) -> bool,
+    ) -> impl Iterator<Item = (&Arc<str>, PartitionIndex, OffsetValue)> {
+        let topics = self.committed.topics().filter(move |topic| which(topic.name()));
+        topics.flat_map(|topic| {
+            topic
+                .values()
+                .map(move |(partition, value)| (topic.name(), partition, value))
         })
     }
 
-    pub(super) fn get(&self, topic: &str, partition: PartitionIndex) -> Option<&OffsetValue> {
-        self.committed.get(topic)?.get(&partition)
+    pub(super) fn get(&self, topic: &str, partition: PartitionIndex) -> Option<OffsetValue> {
+        self.committed.get(topic, partition)
     }
 
     /// Sets or deletes one offset. This is the only function that changes offsets outside transactions, both when
@@ -75,26 +89,13 @@ impl GroupOffsets {
                 if !self.waiting.is_empty() {
                     self.waiting.outdate_all(key);
                 }
-                self.set(key, value);
+                self.committed.set(&key.topic, key.partition, value);
             }
             None => {
                 self.waiting.forget(key);
-                if let Some(partitions) = self.committed.get_mut(&key.topic) {
-                    partitions.remove(&key.partition);
-                    if partitions.is_empty() {
-                        self.committed.remove(&key.topic);
-                    }
-                }
+                self.committed.remove(&key.topic, key.partition);
             }
         }
-    }
-
-    fn set(&mut self, key: &OffsetKey, value: OffsetValue) {
-        let partitions = match self.committed.get_mut(&key.topic) {
-            Some(partitions) => partitions,
-            None => self.committed.entry(key.topic.clone()).or_default(),
-        };
-        partitions.insert(key.partition, value);
     }
 
     /// Adds an offset that was committed in a still open transaction, and whose record is at offset `at` of
@@ -112,21 +113,18 @@ impl GroupOffsets {
     /// Commits or discards a producer's pending offset for a partition.
     pub(super) fn end(&mut self, key: &OffsetKey, producer: ProducerId, end: TransactionOutcome) {
         if let Some(value) = self.waiting.end(key, producer, end) {
-            self.set(key, value);
+            self.committed.set(&key.topic, key.partition, value);
         }
     }
 
     /// Returns tombstones for all committed and pending offsets of the topics that `which` selects.
-    pub(super) fn deletion(
-        &self,
-        group: &GroupId,
-        mut which: impl FnMut(&str) -> bool,
-    ) -> Vec<GroupStateChange> {
-        let committed = self.iter().map(|(topic, partition, _)| (topic, partition));
-        let waiting = self.waiting.partitions();
+    pub(super) fn deletion(&self, group: &GroupId, which: impl Fn(&str) -> bool) -> Vec<GroupStateChange> {
+        let committed = self
+            .of_topics(&which)
+            .map(|(topic, partition, _)| (topic, partition));
+        let waiting = self.waiting.partitions().filter(|(topic, _)| which(topic));
         committed
             .chain(waiting.filter(|&(topic, partition)| self.get(topic, partition).is_none()))
-            .filter(|(topic, _)| which(topic))
             .map(|(topic, partition)| tombstone(group, topic, partition))
             .collect()
     }
@@ -152,7 +150,7 @@ impl GroupOffsets {
         request: &OffsetFetchRequestGroup,
         pending_policy: PendingTransactionalOffsetPolicy,
     ) -> GroupReply {
-        let fetched = |topic: &str, index: i32, value: Option<&OffsetValue>| {
+        let fetched = |topic: &str, index: i32, value: Option<OffsetValue>| {
             if pending_policy == PendingTransactionalOffsetPolicy::Reject
                 && self.waiting.has(topic, PartitionIndex(index))
             {
@@ -176,13 +174,13 @@ impl GroupOffsets {
                 .collect(),
             None => self
                 .committed
-                .iter()
-                .map(|(topic, partitions)| {
-                    let partitions = partitions
-                        .iter()
-                        .map(|(index, value)| fetched(topic, index.0, Some(value)));
+                .topics()
+                .map(|topic| {
+                    let partitions = topic
+                        .values()
+                        .map(|(index, value)| fetched(topic.name(), index.0, Some(value)));
                     OffsetFetchResponseTopics::default()
-                        .with_name(wire(topic).into())
+                        .with_name(wire(topic.name()).into())
                         .with_partitions(partitions.collect())
                 })
                 .collect(),
@@ -229,7 +227,7 @@ impl GroupOffsets {
     }
 }
 
-fn fetched(index: i32, value: Option<&OffsetValue>) -> OffsetFetchResponsePartitions {
+fn fetched(index: i32, value: Option<OffsetValue>) -> OffsetFetchResponsePartitions {
     let partition = OffsetFetchResponsePartitions::default().with_partition_index(index);
     match value {
         Some(value) => partition

@@ -1,7 +1,8 @@
 //! All groups of one `__consumer_offsets` partition.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
+    ops::Bound,
     sync::Arc,
 };
 
@@ -24,6 +25,11 @@ use super::{
     views::GroupKind,
 };
 use crate::runtime::EventTime;
+
+/// The number of groups and offsets after which a check for expired offsets pauses, so that requests are served.
+const EXPIRY_STEP: usize = 500;
+/// The length of that pause.
+const EXPIRY_PAUSE_MS: u64 = 10;
 
 /// A group of any type.
 #[derive(Clone, Debug)]
@@ -213,12 +219,16 @@ impl GroupWithOffsets {
 pub struct GroupShard {
     pub(super) config: GroupConfig,
     pub(super) topics: VersionedTopicsSnapshot,
-    pub(super) groups: BTreeMap<GroupId, GroupWithOffsets>,
+    pub(super) groups: BTreeMap<GroupId, Box<GroupWithOffsets>>,
+    /// The group at which an unfinished check for expired offsets continues.
+    next_to_expire: Option<GroupId>,
     pub(super) timers: TimerQueue,
     /// The keys of each producer's pending transactional offsets, including offsets that have since been deleted. It is
     /// derived from the log.
     pub(super) pending_offset_keys: HashMap<ProducerId, Vec<OffsetKey>>,
     pub(super) share_state_epochs: StateEpochs,
+    /// While this is false, a topic deletion need not look for share group windows.
+    pub(super) has_had_share_groups: bool,
     /// When the shard first stored a link's import with origins, in milliseconds since 1970.
     pub(super) origins_since_ms: Option<i64>,
     pub(super) deleted: DeletedTopicOffsets,
@@ -231,9 +241,11 @@ impl GroupShard {
             config,
             topics: VersionedTopicsSnapshot::default(),
             groups: BTreeMap::new(),
+            next_to_expire: None,
             timers: TimerQueue::default(),
             pending_offset_keys: HashMap::new(),
             share_state_epochs: StateEpochs::default(),
+            has_had_share_groups: false,
             origins_since_ms: None,
             deleted: DeletedTopicOffsets::default(),
         }
@@ -270,6 +282,11 @@ impl GroupShard {
         if let GroupStateChange::RetainedOffset(key, value) = change {
             return self.deleted.apply(key, value);
         }
+        if let GroupStateChange::Offset(key, value @ Some(_)) = change {
+            self.deleted.note_offset_in(&key.topic);
+            return self.entry(&key.group).offsets.apply(&key, value);
+        }
+        self.has_had_share_groups |= matches!(change, GroupStateChange::Share(..));
         let id = change.group().clone();
         self.entry(&id).apply(change);
         self.remove_if_vacant(&id);
@@ -278,7 +295,7 @@ impl GroupShard {
     /// Returns a group, creating it if necessary.
     pub(super) fn entry(&mut self, id: &GroupId) -> &mut GroupWithOffsets {
         let groups = self.groups.entry(id.clone());
-        groups.or_insert_with_key(|id| GroupWithOffsets::new(id.clone()))
+        groups.or_insert_with_key(|id| Box::new(GroupWithOffsets::new(id.clone())))
     }
 
     /// Sets the end offset of the replayed log. Call it before [`loaded`](Self::loaded), so that share groups' state
@@ -420,7 +437,17 @@ impl GroupShard {
     fn expire(&mut self, now: EventTime, outcome: &mut GroupCoordinatorResult) {
         let retention_ms = self.config.offsets_retention_ms;
         let mut fx = GroupEventContext::new(now, &self.config, &self.topics, &mut self.timers, outcome);
-        for (id, entry) in &mut self.groups {
+        let first = self
+            .next_to_expire
+            .take()
+            .map_or(Bound::Unbounded, Bound::Included);
+        let (mut checked, mut vacant) = (0, Vec::new());
+        for (id, entry) in self.groups.range_mut((first, Bound::Unbounded)) {
+            if checked >= EXPIRY_STEP {
+                self.next_to_expire = Some(id.clone());
+                break;
+            }
+            checked += 1 + entry.offsets.committed().count();
             if let Group::Share(group) = &mut entry.group {
                 // No coordinator may have seen a topic's deletion. Only a successor with the same name proves it.
                 let view = &self.topics.view;
@@ -450,23 +477,35 @@ impl GroupShard {
                 let rest = entry.deletion(id);
                 entry.write(rest, &mut fx);
             }
+            if entry.is_vacant() {
+                vacant.push(id.clone());
+            }
         }
-        fx.schedule(
-            TimerKey::Expiry,
-            self.config.offsets_retention_check_interval_ms.max(1),
-        );
-        self.groups.retain(|_, entry| !entry.is_vacant());
+        let pause_ms = match self.next_to_expire {
+            Some(_) => EXPIRY_PAUSE_MS,
+            None => self.config.offsets_retention_check_interval_ms.max(1),
+        };
+        fx.schedule(TimerKey::Expiry, pause_ms);
+        for id in vacant {
+            self.groups.remove(&id);
+        }
     }
 
     /// Deletes the offsets and share group windows of permanently deleted topics.
     pub fn topics_deleted(&mut self, now: EventTime, topics: &[impl AsRef<str>]) -> GroupCoordinatorResult {
         let mut outcome = GroupCoordinatorResult::default();
         let mut fx = GroupEventContext::new(now, &self.config, &self.topics, &mut self.timers, &mut outcome);
+        let names: BTreeSet<&str> = topics.iter().map(AsRef::as_ref).collect();
+        let is_gone = |name: &str| names.contains(name);
+        let mut with_offsets = names.clone();
+        with_offsets.retain(|name| {
+            !self.deleted.is_restored(&self.topics.view, name) && self.deleted.take_name(name)
+        });
+        if with_offsets.is_empty() && !self.has_had_share_groups {
+            return outcome;
+        }
         for (id, entry) in &mut self.groups {
-            let is_gone = |name: &str| topics.iter().any(|topic| topic.as_ref() == name);
-            let deleted = entry.offsets.deletion(id, |name| {
-                is_gone(name) && !self.deleted.is_restored(&self.topics.view, name)
-            });
+            let deleted = entry.offsets.deletion(id, |name| with_offsets.contains(name));
             entry.write(deleted, &mut fx);
             if let Group::Share(group) = &mut entry.group {
                 // The topic may have been created again since.

@@ -33,6 +33,7 @@ impl GroupShard {
     ) -> Result<(), RecordError> {
         match GroupStateChange::decode(key, value)? {
             GroupStateChange::Offset(key, Some(value)) => {
+                self.deleted.note_offset_in(&key.topic);
                 let entry = self.entry(&key.group);
                 if entry.offsets.wait(&key, producer, offset, value) {
                     self.pending_offset_keys.entry(producer).or_default().push(key);

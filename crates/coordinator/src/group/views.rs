@@ -1,17 +1,21 @@
 //! Read-only views of the groups in one `__consumer_offsets` partition, for lag metrics and for comparing persistent
 //! state.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use protocol::{Offset, PartitionIndex, ProducerId};
 
 use super::{
+    committed_offsets::CommittedOffsets,
     consumer::PersistedConsumerGroupState,
     embedded::{PartitionsByTopicName, read_assignment},
     ids::GroupId,
     records::{GroupMetadata, OffsetValue},
     shard::{Group, GroupShard},
-    share::PersistedShareGroupState,
+    share::{PersistedShareGroupState, ShareOffset},
     streams::PersistedStreamsGroupState,
     topics::TopicsView,
 };
@@ -56,11 +60,102 @@ impl GroupKind {
     }
 }
 
-/// All groups of a shard with their committed offsets, for consumer lag metrics. It copies as little as possible,
-/// because it is built every few seconds for up to ten thousand groups while their requests wait.
+/// The numbers of groups, members and committed offsets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct GroupCounts {
+    /// The groups of all types and states.
+    pub groups: usize,
+    /// Their members.
+    pub members: usize,
+    /// Their committed offsets, and the start offsets of share groups.
+    pub offsets: usize,
+}
+
+/// A group and its positions at one moment. It shares the committed offsets with the shard, so it is cheap to take, and
+/// can be read on another thread.
 ///
-/// This snapshot may include state whose records are not committed yet. Use it for statistics, not for responses that
-/// clients act on.
+/// It may include state whose records are not committed yet. Do not use it for responses that clients act on.
+#[derive(Clone, Debug)]
+pub struct GroupPositions {
+    /// The group.
+    pub group: GroupId,
+    /// The group's protocol.
+    pub kind: GroupKind,
+    /// The group's state, one of [`GROUP_STATES`].
+    pub state: &'static str,
+    /// How many members it has.
+    pub members: usize,
+    /// When its last member left, in milliseconds since 1970. Only a classic group stores that.
+    pub emptied_ms: Option<i64>,
+    /// Its committed offsets.
+    pub committed: CommittedOffsets,
+    /// A share group's progress.
+    pub share_offsets: Vec<ShareOffset>,
+    epoch: Option<i32>,
+    assigned: PartitionsByTopicName,
+}
+
+impl GroupPositions {
+    /// The number of committed offsets or start offsets.
+    pub fn offset_count(&self) -> usize {
+        self.committed.count() + self.share_offsets.len()
+    }
+
+    /// The number of partitions that are assigned to members.
+    pub fn assigned_count(&self) -> usize {
+        self.assigned.values().map(BTreeSet::len).sum()
+    }
+
+    /// The topics in which it has offsets. A name may occur more than once.
+    pub fn topics(&self) -> impl Iterator<Item = &str> {
+        let committed = self.committed.topics().map(|topic| &**topic.name());
+        committed.chain(self.share_offsets.iter().map(|offset| &*offset.topic))
+    }
+
+    /// Lists the positions one by one.
+    pub fn to_lag(&self) -> GroupLag {
+        let mut lag = GroupLag {
+            group: self.group.clone(),
+            kind: self.kind,
+            state: self.state,
+            members: self.members,
+            epoch: self.epoch,
+            offsets: Vec::with_capacity(self.offset_count()),
+            finished: BTreeMap::new(),
+            due_times: Vec::new(),
+            uncommitted: Vec::new(),
+        };
+        for topic in self.committed.topics() {
+            lag.offsets.extend(
+                topic
+                    .offsets()
+                    .map(|(partition, offset)| (Arc::clone(topic.name()), partition, offset)),
+            );
+        }
+        for (topic, partitions) in &self.assigned {
+            for &partition in partitions {
+                if self
+                    .committed
+                    .get(topic, partition)
+                    .is_none_or(|value| value.offset.get() < 0)
+                {
+                    lag.uncommitted.push((Arc::clone(topic), partition));
+                }
+            }
+        }
+        for offset in &self.share_offsets {
+            let partition = offset.partition.partition;
+            lag.finished
+                .insert((Arc::clone(&offset.topic), partition), offset.finished);
+            lag.due_times.push(offset.due_times.clone());
+            lag.offsets
+                .push((Arc::clone(&offset.topic), partition, offset.start_offset));
+        }
+        lag
+    }
+}
+
+/// A copy of the positions of all groups in a shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupLagSnapshot {
     /// The groups, by name.
@@ -160,58 +255,43 @@ impl Group {
 
 impl GroupShard {
     /// The groups and their committed offsets, as they are now.
-    pub fn lag_view(&self) -> GroupLagSnapshot {
+    pub fn positions(&self) -> Vec<GroupPositions> {
         let groups = self.groups.iter().map(|(id, entry)| {
             let group = &entry.group;
-            let mut assigned = group.assigned(&self.topics.view);
-            // Clients commit a negative offset to say that they have none.
-            let committed = || {
-                entry
-                    .offsets
-                    .iter()
-                    .filter(|(_, _, value)| value.offset.get() >= 0)
-            };
-            for (topic, partition, _) in committed() {
-                if let Some(partitions) = assigned.get_mut(&**topic) {
-                    partitions.remove(&partition);
-                }
-            }
-            let uncommitted = assigned.into_iter().flat_map(|(topic, partitions)| {
-                partitions
-                    .into_iter()
-                    .map(move |partition| (Arc::clone(&topic), partition))
-            });
-            let mut lag = GroupLag {
-                finished: BTreeMap::new(),
-                due_times: Vec::new(),
-                uncommitted: uncommitted.collect(),
+            GroupPositions {
                 group: id.clone(),
                 kind: group.kind(),
                 state: group.state_name(),
                 members: group.members(),
+                emptied_ms: match group {
+                    Group::Classic(group) => group.emptied_ms(),
+                    _ => None,
+                },
+                committed: entry.offsets.committed().clone(),
+                share_offsets: match group {
+                    Group::Share(group) => group.offsets(&self.topics.view),
+                    _ => Vec::new(),
+                },
                 epoch: match group {
                     Group::Classic(group) => Some(group.generation().0),
                     Group::Consumer(group) => Some(group.records().group.unwrap_or_default().epoch.0),
                     Group::Streams(group) => Some(group.group_epoch()),
                     Group::Share(_) => None,
                 },
-                offsets: committed()
-                    .map(|(topic, partition, value)| (Arc::clone(topic), partition, value.offset))
-                    .collect(),
-            };
-            if let Group::Share(group) = group {
-                for offset in group.offsets(&self.topics.view) {
-                    let partition = offset.partition.partition;
-                    lag.finished
-                        .insert((Arc::clone(&offset.topic), partition), offset.finished);
-                    lag.due_times.push(offset.due_times);
-                    lag.offsets.push((offset.topic, partition, offset.start_offset));
-                }
+                assigned: if group.members() == 0 {
+                    BTreeMap::new()
+                } else {
+                    group.assigned(&self.topics.view)
+                },
             }
-            lag
         });
+        groups.collect()
+    }
+
+    /// Like [`Self::positions`], but copies every offset.
+    pub fn lag_view(&self) -> GroupLagSnapshot {
         GroupLagSnapshot {
-            groups: groups.collect(),
+            groups: self.positions().iter().map(GroupPositions::to_lag).collect(),
         }
     }
 
@@ -222,7 +302,7 @@ impl GroupShard {
                 offsets: entry
                     .offsets
                     .iter()
-                    .map(|(topic, partition, value)| ((topic.clone(), partition), value.clone()))
+                    .map(|(topic, partition, value)| ((topic.clone(), partition), value))
                     .collect(),
                 waiting: entry.offsets.waiting().snapshot(),
                 ..GroupSnapshot::default()

@@ -147,6 +147,10 @@ impl CoordinatorShard for GroupShard {
         Self::tick(self, now)
     }
 
+    fn has_bulk_work(&self, deleted_topics: &[&str]) -> bool {
+        self.moves_many_offsets(deleted_topics)
+    }
+
     fn topics_deleted(&mut self, now: EventTime, topics: &[String]) -> GroupCoordinatorResult {
         Self::topics_deleted(self, now, topics)
     }

@@ -19,18 +19,18 @@ pub(super) fn follow(
     delta: &ImageDelta,
 ) -> Option<TopicsView> {
     let changed = changed_topics(older, newer, delta);
-    let (before, after) = (&older.undelete.topics, &newer.undelete.topics);
-    let restorable_changed = !before.ptr_eq(after) && !before.keys().eq(after.keys());
+    let restorable: Vec<_> = newer.undelete.changed_since(&older.undelete).collect();
+    let restorable_changed = !restorable.is_empty();
     if changed.is_empty() && delta.removed_topics.is_empty() && !restorable_changed {
         return None;
     }
     let racks = racks(newer);
     let mut view = latest.clone();
-    if restorable_changed {
-        view.restorable = after
-            .iter()
-            .map(|(&id, deleted)| (id, deleted.topic.name.clone()))
-            .collect();
+    for id in restorable {
+        match newer.undelete.topics.get(&id) {
+            Some(deleted) => view.restorable.insert(id, deleted.topic.name.clone()),
+            None => view.restorable.remove(&id),
+        };
     }
     let mut differs = restorable_changed || !delta.removed_topics.is_empty();
     for &id in &delta.removed_topics {

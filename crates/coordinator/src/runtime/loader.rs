@@ -14,8 +14,8 @@ use tokio::sync::Notify;
 use super::clock::PausableClock;
 use super::shard::{CoordinatorShard, LogRecord};
 
-/// The number of bytes per read. A larger batch is read whole.
-const READ_BYTES: usize = 4 << 20;
+/// The number of bytes per read. A larger batch is read whole. All shards of a broker may load at the same time.
+const READ_BYTES: usize = 256 << 10;
 /// How long to wait for the existing log to be committed before the load fails.
 const COMMIT_WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The delay before a range that is being repaired is read again.

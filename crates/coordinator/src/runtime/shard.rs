@@ -112,6 +112,10 @@ pub trait CoordinatorShard: Debug + Send + Sized + 'static {
     fn next_deadline(&self) -> Option<u64>;
     /// Fires all timers that are due.
     fn tick(&mut self, now: EventTime) -> CoordinatorResult<Self::Reply, Self::Command>;
+    /// Whether the next tick, or the deletion of these topics, writes so many records that the shards must take turns.
+    fn has_bulk_work(&self, _deleted_topics: &[&str]) -> bool {
+        false
+    }
     /// Deletes the state that belongs to deleted topics.
     fn topics_deleted(
         &mut self,

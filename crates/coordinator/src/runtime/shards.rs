@@ -150,12 +150,15 @@ impl<S: CoordinatorShard> ShardRegistry<S> {
         look: impl Fn(&S) -> T + Clone + Send + 'static,
     ) -> Vec<T> {
         let shards: Vec<ShardHandle<S>> = self.running.read().values().cloned().collect();
-        let inspections = shards
-            .iter()
-            .filter(|shard| shard.serving.load(Ordering::Acquire))
-            .map(|shard| inspect_shard(shard, look.clone()));
-        let seen = futures::future::join_all(inspections).await;
-        seen.into_iter().flatten().collect()
+        let mut seen = Vec::new();
+        for shard in shards {
+            if shard.serving.load(Ordering::Acquire) {
+                seen.extend(inspect_shard(&shard, look.clone()).await);
+                // Otherwise the worker would inspect many shards in a row before it polls its sockets.
+                tokio::task::yield_now().await;
+            }
+        }
+        seen
     }
 
     /// Runs `look` on the coordinator state of one partition. Returns `None` unless that state is loaded on this broker.

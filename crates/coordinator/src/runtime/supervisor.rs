@@ -10,7 +10,7 @@ use metadata::ClusterImage;
 use metadata::delta::ImageDelta;
 use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use replication::{Partition, ReplicaManager};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -66,6 +66,7 @@ where
         shards: shards.clone(),
         parts,
         running: HashMap::new(),
+        bulk_turn: Arc::default(),
     };
     tokio::spawn(supervisor.run(stop));
     shards
@@ -86,6 +87,7 @@ struct ShardSupervisor<S: CoordinatorShard, C> {
     followed: watch::Sender<Option<Offset>>,
     parts: CoordinatorDeps<S, C>,
     running: HashMap<PartitionIndex, RunningShard<S>>,
+    bulk_turn: Arc<Mutex<()>>,
 }
 
 impl<S, C> ShardSupervisor<S, C>
@@ -182,6 +184,7 @@ where
             queue: jobs,
             serving: Arc::clone(&serving),
             deleted_topics: Vec::new(),
+            bulk_turn: Arc::clone(&self.bulk_turn),
             writes: AppendFailureBackoff::default(),
             context: self.parts.context_source.subscribe(),
             wall_clock: Arc::clone(&self.parts.wall_clock),

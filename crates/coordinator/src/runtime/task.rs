@@ -19,9 +19,9 @@ use protocol::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use replication::{
     Acks, EndTransaction, Partition, PartitionAppendError, PendingAppendHandle, ProgressListener,
 };
-use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::sync::{Mutex, Notify, mpsc, oneshot, watch};
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::clock::{PausableClock, WallClock};
@@ -91,6 +91,9 @@ pub(super) struct ShardTask<S: CoordinatorShard> {
     pub(super) serving: Arc<AtomicBool>,
     /// Deleted topics whose tombstones have not been written yet.
     pub(super) deleted_topics: Vec<String>,
+    /// Shared by the coordinator's shards, and held for a round with bulk work. A topic deletion reaches all shards at
+    /// once, and their work together would occupy the workers and much memory.
+    pub(super) bulk_turn: Arc<Mutex<()>>,
     /// The backoff during which writes are rejected after a failed append.
     pub(super) writes: AppendFailureBackoff,
     /// The cluster metadata and configuration for the shard.
@@ -291,6 +294,15 @@ impl<'a, S: CoordinatorShard> ActiveShardEventLoop<'a, S> {
                     jobs.extend(received.drain(..));
                 }
             }
+            let _turn = if self.has_bulk_work(&jobs) {
+                // A shard whose disk hangs must not stop the others.
+                let turn = Arc::clone(&self.task.bulk_turn).lock_owned();
+                let turn = timeout(self.task.commit_timeout, turn).await;
+                yield_now().await;
+                turn.ok()
+            } else {
+                None
+            };
             self.expire_waiting();
             let decided = self.decide(&mut jobs);
             if let Err(rejected) = self.write(&decided.outcome).await {
@@ -306,6 +318,18 @@ impl<'a, S: CoordinatorShard> ActiveShardEventLoop<'a, S> {
             self.dispatch_commands(decided.outcome.commands);
             self.write_in_transactions(&mut jobs).await;
         }
+    }
+
+    fn has_bulk_work(&self, jobs: &VecDeque<ShardJob<S>>) -> bool {
+        let queued = jobs.iter().flat_map(|job| match job {
+            ShardJob::TopicsDeleted(topics) => topics.as_slice(),
+            _ => &[],
+        });
+        let deleted: Vec<_> = queued
+            .chain(&self.task.deleted_topics)
+            .map(String::as_str)
+            .collect();
+        self.shard.has_bulk_work(&deleted)
     }
 
     /// Fires due timers and processes queued jobs, until the current batch of requests is full or the next job is

@@ -60,7 +60,7 @@ impl TransactionShard {
             imported.updated_ms = imported.updated_ms.max(known.updated_ms.saturating_add(1));
         }
         // The new state does not follow from the old one, so the rules for transitions do not apply.
-        self.transactions.remove(id);
+        self.store(id, None);
         self.write(now, id, imported, outcome);
         Ok(())
     }
@@ -72,14 +72,14 @@ impl TransactionShard {
         producer_ids: &BTreeSet<ProducerId>,
         outcome: &mut TransactionCoordinatorResult,
     ) {
-        let level = self.config.level;
-        self.transactions.retain(|id, known| {
-            let stays = is_open(known.status) || !producer_ids.contains(&known.producer.id);
-            if !stays {
-                outcome.begin_event();
-                outcome.records.push(record::encode(id, None, level));
-            }
-            stays
-        });
+        let known = self.transactions.iter();
+        let forgotten =
+            known.filter(|(_, known)| !is_open(known.status) && producer_ids.contains(&known.producer.id));
+        let forgotten: Vec<_> = forgotten.map(|(id, _)| id.clone()).collect();
+        for id in &forgotten {
+            outcome.begin_event();
+            outcome.records.push(record::encode(id, None, self.config.level));
+            self.store(id, None);
+        }
     }
 }

@@ -113,7 +113,7 @@ impl TransactionShard {
         for id in &expired {
             outcome.begin_event();
             outcome.records.push(record::encode(id, None, self.config.level));
-            self.transactions.remove(id);
+            self.store(id, None);
         }
         expired.len() == MAX_EXPIRED_PER_TICK
     }

@@ -35,6 +35,8 @@ pub struct TransactionShard {
     /// The persistent state of each transactional id. All other per-transaction fields are derived from it and from
     /// reports of written markers.
     pub(super) transactions: BTreeMap<TransactionalId, TransactionMetadata>,
+    /// The number of `transactions` in each state that has any.
+    pub(super) ids_by_status: BTreeMap<TransactionStatus, usize>,
     /// The deadline of each open transaction, on the clock of [`EventTime::instant_ms`].
     pub(super) open: BTreeMap<TransactionalId, u64>,
     /// The missing markers of each ending transaction.
@@ -55,6 +57,7 @@ impl TransactionShard {
             config,
             epoch: CoordinatorEpoch(0),
             transactions: BTreeMap::new(),
+            ids_by_status: BTreeMap::new(),
             open: BTreeMap::new(),
             pending_markers: BTreeMap::new(),
             marker_retries: BTreeSet::new(),
@@ -81,11 +84,27 @@ impl TransactionShard {
     /// record.
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), RecordError> {
         let (id, transaction) = record::decode(key, value)?;
-        match transaction {
-            Some(transaction) => self.transactions.insert(id, transaction),
-            None => self.transactions.remove(&id),
-        };
+        self.store(&id, transaction);
         Ok(())
+    }
+
+    /// Sets or removes an id's state. Nothing else changes `transactions`.
+    pub(super) fn store(&mut self, id: &TransactionalId, transaction: Option<TransactionMetadata>) {
+        let earlier = match transaction {
+            Some(transaction) => {
+                *self.ids_by_status.entry(transaction.status).or_default() += 1;
+                self.transactions.insert(id.clone(), transaction)
+            }
+            None => self.transactions.remove(id),
+        };
+        if let Some(earlier) = earlier
+            && let Some(count) = self.ids_by_status.get_mut(&earlier.status)
+        {
+            *count -= 1;
+            if *count == 0 {
+                self.ids_by_status.remove(&earlier.status);
+            }
+        }
     }
 
     /// Handles one request.
@@ -294,7 +313,7 @@ impl TransactionShard {
             let pending_markers = PendingMarkers::new(transaction.partitions.clone());
             self.pending_markers.insert(id.clone(), pending_markers);
         }
-        self.transactions.insert(id.clone(), transaction);
+        self.store(id, Some(transaction));
         if is_decided {
             self.request_markers(now, id, outcome);
         }

@@ -114,14 +114,10 @@ impl TransactionShard {
 
     /// Returns the shard's statistics, for metrics.
     pub fn counts(&self) -> TransactionStats {
-        let mut counts = TransactionStats {
+        TransactionStats {
+            ids: self.ids_by_status.clone(),
             oldest_open_ms: self.oldest_open_ms(),
-            ..TransactionStats::default()
-        };
-        for transaction in self.transactions.values() {
-            *counts.ids.entry(transaction.status).or_default() += 1;
         }
-        counts
     }
 
     fn oldest_open_ms(&self) -> Option<i64> {

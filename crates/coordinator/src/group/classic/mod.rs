@@ -380,6 +380,12 @@ impl ClassicGroup {
         }
     }
 
+    /// When the last member left, in milliseconds since 1970, if the group is empty and that is known.
+    pub(super) fn emptied_ms(&self) -> Option<i64> {
+        self.state_since_ms
+            .filter(|_| self.is_empty() && self.protocol_type.is_some())
+    }
+
     /// Whether the group may be deleted automatically: it has neither members nor pending members.
     pub(super) fn is_abandoned(&self) -> bool {
         self.is_empty() && self.pending.is_empty()

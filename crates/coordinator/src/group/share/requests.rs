@@ -18,7 +18,7 @@ use crate::group::{
     handling::GroupRequestHandler,
     ids::{GroupEpoch, GroupId},
     request::GroupReply,
-    shard::{Group, GroupWithOffsets},
+    shard::Group,
 };
 
 /// An error code for a share group request, with a message for the client's log.
@@ -61,8 +61,9 @@ impl GroupRequestHandler<'_> {
                 "Share groups are disabled. Enable them with `ottla features upgrade`.",
             ));
         }
-        if missing == IfMissing::Create && shard.groups.get(id).is_none_or(GroupWithOffsets::is_vacant) {
+        if missing == IfMissing::Create && shard.groups.get(id).is_none_or(|entry| entry.is_vacant()) {
             let id = GroupId::from(id);
+            shard.has_had_share_groups = true;
             shard.entry(&id).group = Group::Share(ShareGroup::new(id.clone()));
         }
         let why = match shard.groups.get_mut(id).map(|entry| &mut entry.group) {

@@ -251,3 +251,23 @@ fn an_unreadable_record_does_not_affect_the_others() {
     assert!(shard.replay(b"", None).is_err());
     assert_eq!(bench.committed("t"), 42);
 }
+
+#[test]
+fn many_offsets_expire_in_steps() {
+    let mut bench = bench();
+    bench.replays_every_outcome = false;
+    for group in 0..1001 {
+        let body = commit("", -1, "t", 1).with_group_id(text(&format!("g{group}")).into());
+        assert_eq!(commits(&mut bench, body), ErrorCode::None);
+    }
+    assert!(bench.shard.moves_many_offsets(&["t"]) && !bench.shard.moves_many_offsets(&["u"]));
+    let mut now = bench.now;
+    now.deletion_ms = Some(i64::MAX);
+    let mut steps = Vec::new();
+    for _ in 0..5 {
+        now.instant_ms = bench.shard.next_deadline().expect("a check");
+        steps.push(bench.shard.tick(now).records.len());
+    }
+    assert_eq!(steps, [250, 250, 250, 250, 1]);
+    assert!(bench.shard.positions().is_empty());
+}

@@ -109,6 +109,7 @@ async fn a_command_is_sent_once_its_records_are_committed() {
         queue: receiver,
         serving: Arc::default(),
         deleted_topics: Vec::new(),
+        bulk_turn: Arc::default(),
         writes: AppendFailureBackoff::default(),
         context,
         wall_clock: Arc::new(UnknownWallClock),

@@ -32,6 +32,7 @@ pub(super) fn with_jobs(
         queue: receiver,
         serving: Arc::default(),
         deleted_topics: Vec::new(),
+        bulk_turn: Arc::default(),
         writes: AppendFailureBackoff::default(),
         context,
         wall_clock: Arc::new(UnknownWallClock),
@@ -85,7 +86,7 @@ fn commit() -> (
 async fn outcome_of<T>(task: ShardTask<GroupShard>, outcome: oneshot::Receiver<T>) -> T {
     let stop = task.stop.clone();
     let running = tokio::spawn(task.run());
-    let outcome = tokio::time::timeout(DEADLINE, outcome).await;
+    let outcome = timeout(DEADLINE, outcome).await;
     stop.cancel();
     running.await.expect("ends");
     outcome.expect("in time").expect("told")
