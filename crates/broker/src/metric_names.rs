@@ -71,6 +71,8 @@ pub const CLOCK_AHEAD: &str = "ottla_clock_ahead_seconds";
 pub const DELETION_CLOCK_KNOWN: &str = "ottla_deletion_clock_known";
 /// Groups that this broker coordinates, by `state`.
 pub const GROUPS: &str = "ottla_groups";
+/// Committed offsets of the groups that this broker coordinates.
+pub const GROUP_OFFSETS: &str = "ottla_group_offsets";
 /// Members of the groups that this broker coordinates.
 pub const GROUP_MEMBERS: &str = "ottla_group_members";
 /// Records between a group's committed offset and the partition's end offset, by `group`, `topic` and `partition`.
@@ -212,6 +214,10 @@ pub fn describe() {
     describe_counter!(
         SHARE_DEAD_LETTER_FAILURES,
         "Failed attempts to write to a dead-letter topic; the records are kept"
+    );
+    describe_gauge!(
+        GROUP_OFFSETS,
+        "Committed offsets of the groups that this broker coordinates"
     );
     describe_gauge!(GROUPS, "Groups that this broker coordinates");
     describe_gauge!(

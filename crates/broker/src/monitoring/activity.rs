@@ -74,7 +74,7 @@ impl ActivityHistory {
                 }
             }
             before = counts;
-            for (topic, records) in lags.by_topic() {
+            for (topic, records) in lags.by_topic().await {
                 topics.entry(topic).or_default().lag_records = records;
             }
             self.record(end_ms, topics.into_iter().collect());

@@ -59,6 +59,13 @@ pub struct SeriesBudget {
     max_bytes: usize,
 }
 
+impl SeriesBudget {
+    /// The limit in bytes.
+    pub fn max_bytes(self) -> usize {
+        self.max_bytes
+    }
+}
+
 /// A metric's name, type and help text.
 #[derive(Clone, Copy, Debug)]
 pub struct MetricFamily {
@@ -146,6 +153,16 @@ impl BoundedSeries {
             text.truncate(before);
         }
         self.omitted += 1;
+    }
+
+    /// Whether all further samples are omitted.
+    pub fn is_full(&self) -> bool {
+        self.omitted > 0
+    }
+
+    /// Counts samples that the caller has not computed because the budget is spent.
+    pub fn omit(&mut self, samples: usize) {
+        self.omitted += samples as u64;
     }
 
     /// Returns the families in the order of their names.

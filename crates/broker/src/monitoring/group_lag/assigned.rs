@@ -16,16 +16,20 @@ use super::{CommittedPosition, TopicNameAndPartition};
 pub(super) struct EndOffsetsAtAssignment(BTreeMap<String, BTreeMap<TopicNameAndPartition, i64>>);
 
 impl EndOffsetsAtAssignment {
-    /// Records the groups' current partition assignments and forgets all others. `ends` has the end offsets, except for
+    /// Records the groups' current partition assignments and forgets all others. `ends` gives the end offsets, except for
     /// partitions whose leaders did not respond.
-    pub(super) fn update(&mut self, groups: &[GroupLag], ends: &BTreeMap<TopicNameAndPartition, i64>) {
+    pub(super) fn update(
+        &mut self,
+        groups: &[GroupLag],
+        ends: impl Fn(&TopicNameAndPartition) -> Option<i64>,
+    ) {
         let mut before = std::mem::take(&mut self.0);
         for group in groups.iter().filter(|group| !group.uncommitted.is_empty()) {
             let known = before.remove(group.group.as_str()).unwrap_or_default();
             let offsets = group.uncommitted.iter().filter_map(|(topic, index)| {
                 let place = (Arc::clone(topic), index.get());
                 // An end that moves back means a new or truncated log.
-                let offset = *known.get(&place).into_iter().chain(ends.get(&place)).min()?;
+                let offset = known.get(&place).copied().into_iter().chain(ends(&place)).min()?;
                 Some((place, offset))
             });
             self.0.insert(group.group.as_str().to_owned(), offsets.collect());
@@ -38,8 +42,7 @@ impl EndOffsetsAtAssignment {
         &self,
         group: &GroupLag,
         (place, committed): &CommittedPosition,
-    ) -> Option<CommittedPosition> {
-        let offset = committed.or_else(|| self.0.get(group.group.as_str())?.get(place).copied())?;
-        Some((place.clone(), Some(offset)))
+    ) -> Option<i64> {
+        committed.or_else(|| self.0.get(group.group.as_str())?.get(place).copied())
     }
 }

@@ -4,54 +4,47 @@
 //! possible, so that a consumer of replayed events does not appear years behind. They also give an estimate for a record
 //! whose timestamp is unknown.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{ConsumerLag, TopicNameAndPartition};
+use super::ConsumerLag;
 
 /// The maximum number of end offset samples per partition. They cover the time since the partition was first seen, and
 /// older samples are further apart.
 const SAMPLES: usize = 60;
 
-/// Timestamped samples of each partition's end offset.
-#[derive(Debug, Default)]
-pub(super) struct EndOffsetSamples(BTreeMap<TopicNameAndPartition, VecDeque<(Instant, i64)>>);
+/// Timestamped samples of one partition's end offset.
+#[derive(Clone, Debug, Default)]
+pub(super) struct EndOffsetSamples(VecDeque<(Instant, i64)>);
 
 impl EndOffsetSamples {
-    /// Records a sample of the end offset of each partition in `places`, and forgets all other partitions because no
-    /// group uses them any more. A partition whose leader did not respond keeps its samples, so its lag in seconds
-    /// keeps growing.
-    pub(super) fn take(
-        &mut self,
-        now: Instant,
-        places: &BTreeSet<TopicNameAndPartition>,
-        ends: BTreeMap<TopicNameAndPartition, i64>,
-    ) {
-        self.0.retain(|place, _| places.contains(place));
-        for (place, end) in ends {
-            let samples = self.0.entry(place).or_default();
-            // A lower end offset means that the topic was recreated.
-            if samples.back().is_some_and(|&(_, last)| end < last) {
-                samples.clear();
-            }
-            if samples.len() == SAMPLES {
-                evict_one_sample(samples, now);
-            }
-            samples.push_back((now, end));
+    /// Adds a sample, which must not be below the previous one.
+    pub(super) fn take(&mut self, now: Instant, end: i64) {
+        let samples = &mut self.0;
+        // Only the first and the last sample of an unchanged end offset say anything.
+        if samples
+            .iter()
+            .nth_back(1)
+            .is_some_and(|&(_, earlier)| earlier == end)
+        {
+            samples.pop_back();
         }
+        if samples.len() == SAMPLES {
+            evict_one_sample(samples, now);
+        }
+        samples.push_back((now, end));
+    }
+
+    pub(super) fn latest(&self) -> Option<i64> {
+        self.0.back().map(|&(_, end)| end)
     }
 
     /// The number of records from `committed` to the end, and the estimated age of the first one. The age never exceeds
     /// that of the oldest sample. Returns `None` if the end offset is unknown.
-    pub(super) fn lag(
-        &self,
-        place: &TopicNameAndPartition,
-        committed: i64,
-        now: Instant,
-    ) -> Option<ConsumerLag> {
-        let samples = self.0.get(place)?;
+    pub(super) fn lag(&self, committed: i64, now: Instant) -> Option<ConsumerLag> {
+        let samples = &self.0;
         let &(_, end) = samples.back()?;
         let records = end.saturating_sub(committed).max(0);
         if records == 0 {
@@ -80,13 +73,8 @@ impl EndOffsetSamples {
     }
 
     /// The least and the greatest time that can have passed since the record at `offset` was appended.
-    pub(super) fn age_bounds(
-        &self,
-        place: &TopicNameAndPartition,
-        offset: i64,
-        now: Instant,
-    ) -> Option<(Duration, Duration)> {
-        let samples = self.0.get(place)?;
+    pub(super) fn age_bounds(&self, offset: i64, now: Instant) -> Option<(Duration, Duration)> {
+        let samples = &self.0;
         let passed = samples.partition_point(|&(_, end)| end <= offset);
         let greatest = passed
             .checked_sub(1)
@@ -109,31 +97,23 @@ fn evict_one_sample(samples: &mut VecDeque<(Instant, i64)>, now: Instant) {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
-    use std::sync::Arc;
-
+mod tests {
     use super::super::INTERVAL;
     use super::*;
 
-    pub(in super::super) fn sampled(ends: &[i64]) -> (EndOffsetSamples, TopicNameAndPartition, Instant) {
-        let place: TopicNameAndPartition = (Arc::from("orders"), 0);
+    fn sampled(ends: &[i64]) -> (EndOffsetSamples, Instant) {
         let (mut all, start) = (EndOffsetSamples::default(), Instant::now());
         for (at, &end) in (0..).zip(ends) {
-            let places = BTreeSet::from([place.clone()]);
-            all.take(
-                start + INTERVAL * at,
-                &places,
-                BTreeMap::from([(place.clone(), end)]),
-            );
+            all.take(start + INTERVAL * at, end);
         }
-        (all, place, start + INTERVAL * (ends.len() as u32 - 1))
+        (all, start + INTERVAL * (ends.len() as u32 - 1))
     }
 
     #[test]
     fn lag_is_measured_in_records_and_seconds() {
-        let (ends, place, now) = sampled(&[100, 200, 300]);
+        let (ends, now) = sampled(&[100, 200, 300]);
         let lag = |committed| {
-            let lag = ends.lag(&place, committed, now).expect("known");
+            let lag = ends.lag(committed, now).expect("known");
             (lag.records, lag.behind.as_secs_f64())
         };
         assert_eq!(lag(300), (0, 0.0));
@@ -144,51 +124,32 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_lower_end_offset_discards_earlier_samples() {
-        let (ends, place, now) = sampled(&[500, 3]);
-        let lag = ends.lag(&place, 0, now).expect("known");
-        assert_eq!((lag.records, lag.behind), (3, Duration::ZERO));
-    }
-
-    #[test]
-    fn samples_are_kept_if_the_leader_does_not_respond() {
-        let (mut ends, place, mut now) = sampled(&[100, 200]);
-        let places = BTreeSet::from([place.clone()]);
-        for _ in 0..3 {
-            now += INTERVAL;
-            ends.take(now, &places, BTreeMap::new());
-        }
-        let lag = ends.lag(&place, 100, now).expect("known");
-        assert_eq!((lag.records, lag.behind), (100, INTERVAL * 4));
-        now += INTERVAL;
-        ends.take(now, &places, BTreeMap::from([(place.clone(), 900)]));
-        let lag = ends.lag(&place, 100, now).expect("known");
-        assert_eq!((lag.records, lag.behind), (800, INTERVAL * 5), "it goes on");
-        // No group reads the partition any more.
-        ends.take(now, &BTreeSet::new(), BTreeMap::new());
-        assert_eq!(ends.lag(&place, 100, now), None);
+    fn an_idle_partition_needs_two_samples() {
+        let (ends, now) = sampled(&[5, 5, 5, 5, 6]);
+        assert_eq!(ends.0.len(), 3);
+        assert_eq!(ends.age_bounds(4, now), Some((INTERVAL * 4, Duration::MAX)));
+        assert_eq!(ends.age_bounds(5, now), Some((Duration::ZERO, INTERVAL)));
     }
 
     #[test]
     fn a_long_lag_is_estimated_accurately_from_few_samples() {
         /// One day of measurements.
         const ROUNDS: i64 = 24 * 360;
-        let (mut ends, place, start) = sampled(&[0]);
-        let places = BTreeSet::from([place.clone()]);
+        let (mut ends, start) = sampled(&[0]);
         let mut now = start;
         for round in 1..=ROUNDS {
             now += INTERVAL;
-            ends.take(now, &places, BTreeMap::from([(place.clone(), round)]));
-            assert!(ends.0[&place].len() <= SAMPLES);
+            ends.take(now, round);
+            assert!(ends.0.len() <= SAMPLES);
         }
         for rounds in [1, 10, 100, 1000, ROUNDS - 1] {
-            let lag = ends.lag(&place, ROUNDS - rounds, now).expect("known");
+            let lag = ends.lag(ROUNDS - rounds, now).expect("known");
             let expected = INTERVAL.as_secs_f64() * rounds as f64;
             let error = (lag.behind.as_secs_f64() - expected).abs();
             // Each round appended one record, so the interpolation is exact.
             assert!(error < 0.001, "{rounds} rounds: {error} s");
         }
-        let samples = ends.0.get_mut(&place).expect("known").make_contiguous();
+        let samples = ends.0.make_contiguous();
         assert_eq!(samples[0].0, start);
         for pair in samples.windows(2) {
             let (gap, age) = (pair[1].0 - pair[0].0, now - pair[0].0);

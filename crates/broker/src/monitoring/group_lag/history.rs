@@ -7,17 +7,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use protocol::grpc::v1::{
     ConnectedClient, DescribeGroupLagResponse, GroupLagSummary, LagSample, LagTrend, PartitionLag,
-    TopicConsumerGroup,
 };
 use tokio::time::Instant;
 
 use super::cause::{LagEvidence, PartitionEvidence, Rates};
 use super::membership::{Membership, MembershipHistory};
-use super::schedule::MeasurementSchedule;
-use super::{ConsumerLag, INTERVAL, TopicNameAndPartition};
+use super::{ConsumerLag, INTERVAL, MeasurementTime, TopicNameAndPartition};
 
 /// The interval between the samples that are kept in a group's lag history.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
@@ -32,7 +29,7 @@ pub(super) const STUCK_THRESHOLD: Duration = Duration::from_secs(90);
 pub(super) const MAX_HEALTHY_TIME_LAG: Duration = Duration::from_secs(15);
 /// How long a group still counts as keeping up after it was last measured as caught up. This allows for groups that
 /// commit rarely.
-const COMMIT_PAUSE: Duration = Duration::from_secs(60);
+pub(super) const COMMIT_PAUSE: Duration = Duration::from_secs(60);
 /// The change in lag must exceed both this fraction of the lag and this number of records to count as a trend.
 const MIN_TREND_CHANGE: (f64, f64) = (0.1, 10.0);
 /// Rates are averaged over one to two of these periods, and are unknown for the first quarter of one.
@@ -46,18 +43,13 @@ pub(super) struct GroupLagMeasurement {
     pub(super) places: Vec<(TopicNameAndPartition, Option<i64>, ConsumerLag)>,
 }
 
-/// The lag samples of the last hour for each group that this broker coordinates. Clones share the state.
-#[derive(Clone, Debug, Default)]
-pub struct LagHistory {
-    groups: Arc<Mutex<BTreeMap<String, GroupHistory>>>,
-    /// The clients whose fetches were throttled at the last measurement.
-    throttled: Arc<Mutex<Arc<[ConnectedClient]>>>,
-    pub(super) schedule: Arc<MeasurementSchedule>,
-}
+/// The lag samples of the last hour for each tracked group.
+#[derive(Debug, Default)]
+pub(super) struct GroupHistories(BTreeMap<String, GroupHistory>);
 
 /// The lag history of one group.
 #[derive(Debug, Default)]
-struct GroupHistory {
+pub(super) struct GroupHistory {
     /// The group's lag samples, oldest first. Each measurement overwrites the newest sample until that is [`SAMPLE_INTERVAL`]
     /// later than the one before it.
     samples: VecDeque<GroupLagSample>,
@@ -65,6 +57,8 @@ struct GroupHistory {
     /// The time of the last measurement at which the group's lag was within [`MAX_HEALTHY_TIME_LAG`].
     kept_up_at: Option<Instant>,
     membership: MembershipHistory,
+    /// Whether it comes from [`Self::of_idle`], so that no further samples will follow.
+    is_idle: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -112,102 +106,85 @@ impl PartitionProgress {
     }
 }
 
-impl LagHistory {
-    /// Records a measurement of all groups that this broker coordinates, and drops all other groups.
-    pub(super) fn take(&self, now: Instant, now_ms: i64, measured: Vec<GroupLagMeasurement>) {
-        // The lock is held throughout, so that a concurrent request does not find a group unmeasured.
-        let mut histories = self.groups.lock();
-        let mut before = std::mem::take(&mut *histories);
-        histories.extend(measured.into_iter().map(
-            |GroupLagMeasurement {
-                 group,
-                 membership,
-                 places,
-             }| {
-                let mut course = before.remove(&group).unwrap_or_default();
-                course.take(now, now_ms, membership, places);
-                (group, course)
-            },
-        ));
-    }
-
-    pub(super) fn set_throttled(&self, clients: Vec<ConnectedClient>) {
-        *self.throttled.lock() = clients.into();
-    }
-
-    /// Waits briefly for a new measurement.
-    pub(crate) async fn refresh(&self) {
-        self.schedule.refresh().await;
-    }
-
-    /// What is known about the cause of a group's lag, or `None` if it has not been measured yet.
-    pub(crate) fn evidence(&self, group: &str) -> Option<LagEvidence> {
-        let throttled = Arc::clone(&self.throttled.lock());
-        self.groups.lock().get(group)?.evidence(throttled)
-    }
-
-    /// The latest lag of each group that has partitions, without a diagnosis.
-    pub(crate) fn summaries(&self) -> Vec<GroupLagSummary> {
-        let histories = self.groups.lock();
-        let summaries = histories.iter().filter_map(|(group, history)| {
-            let latest = history.samples.back().filter(|_| !history.places.is_empty())?;
-            let mut topics: Vec<&str> = history.places.keys().map(|(topic, _)| &**topic).collect();
-            topics.dedup();
-            Some(GroupLagSummary {
-                group_id: group.clone(),
-                members: history.membership.latest.members as u32,
-                topics: topics.into_iter().map(str::to_owned).collect(),
-                records: latest.records,
-                seconds: latest.behind.as_secs_f64(),
-                trend: history.trend().into(),
-                diagnosis: None,
-            })
-        });
-        summaries.collect()
-    }
-
-    /// The total lag of all groups in each topic that has any.
-    pub(crate) fn by_topic(&self) -> BTreeMap<Arc<str>, u64> {
-        let mut totals = BTreeMap::new();
-        for ((topic, _), place) in self.groups.lock().values().flat_map(|history| &history.places) {
-            if place.lag.records > 0 {
-                *totals.entry(Arc::clone(topic)).or_default() += place.lag.records.unsigned_abs();
-            }
+impl GroupHistories {
+    /// Records a measurement of the tracked groups, and drops all other groups.
+    pub(super) fn take(
+        &mut self,
+        now: Instant,
+        now_ms: i64,
+        measured: impl IntoIterator<Item = GroupLagMeasurement>,
+    ) {
+        let mut before = std::mem::take(&mut self.0);
+        for measured in measured {
+            let mut history = before.remove(&measured.group).unwrap_or_default();
+            history.take(now, now_ms, measured.membership, measured.places);
+            self.0.insert(measured.group, history);
         }
-        totals
     }
 
-    /// The groups that have partitions of a topic, with their lag in it.
-    pub(crate) fn groups_of(&self, topic: &str) -> Vec<TopicConsumerGroup> {
-        let partitions = (Arc::from(topic), i32::MIN)..=(Arc::from(topic), i32::MAX);
-        let histories = self.groups.lock();
-        let groups = histories.iter().filter_map(|(group, history)| {
-            let lags = history
-                .places
-                .range(partitions.clone())
-                .map(|(_, place)| place.lag);
-            Some(TopicConsumerGroup {
-                lag_seconds: lags.clone().map(|lag| lag.behind).max()?.as_secs_f64(),
-                lag_records: lags.clone().map(|lag| lag.records.unsigned_abs()).sum(),
-                partitions: lags.count() as u32,
-                group_id: group.clone(),
-            })
-        });
-        groups.collect()
+    pub(super) fn get(&self, group: &str) -> Option<&GroupHistory> {
+        self.0.get(group)
     }
 
-    /// The lag history of a group, or `None` if it has not been measured yet.
-    pub(crate) fn of(&self, group: &str) -> Option<DescribeGroupLagResponse> {
-        let histories = self.groups.lock();
-        let course = histories.get(group)?;
+    /// The lag history of a group, or `None` if it is not tracked.
+    pub(super) fn of(&self, group: &str) -> Option<DescribeGroupLagResponse> {
+        Some(self.get(group)?.describe(group))
+    }
+}
+
+impl GroupHistory {
+    /// The history of an idle group, from one measurement and the time since its last commit, if that is known.
+    pub(super) fn of_idle(
+        measured: GroupLagMeasurement,
+        (now, now_ms): MeasurementTime,
+        unmoved_for: Option<Duration>,
+    ) -> Self {
+        let mut history = Self {
+            is_idle: true,
+            ..Self::default()
+        };
+        history.take(now, now_ms, measured.membership, measured.places);
+        let ago = |time: Duration| now.checked_sub(time).unwrap_or(now);
+        for place in history.places.values_mut() {
+            let unmoved_for = unmoved_for.unwrap_or(place.lag.behind);
+            place.since = ago(unmoved_for);
+            place.periods[0].0 = place.since;
+            place.waiting_since = (place.lag.unread > 0).then(|| ago(unmoved_for.min(place.lag.behind)));
+        }
+        history
+    }
+
+    /// The latest lag in each partition, with the topic's name.
+    pub(super) fn lags(&self) -> impl Iterator<Item = (&Arc<str>, &ConsumerLag)> {
+        self.places.iter().map(|((topic, _), place)| (topic, &place.lag))
+    }
+
+    /// The latest lag without a diagnosis, if the group has partitions.
+    pub(super) fn summary(&self, group: &str) -> Option<GroupLagSummary> {
+        let latest = self.samples.back().filter(|_| !self.places.is_empty())?;
+        let mut topics: Vec<&str> = self.places.keys().map(|(topic, _)| &**topic).collect();
+        topics.dedup();
+        Some(GroupLagSummary {
+            group_id: group.to_owned(),
+            members: self.membership.latest.members as u32,
+            topics: topics.into_iter().map(str::to_owned).collect(),
+            records: latest.records,
+            seconds: latest.behind.as_secs_f64(),
+            trend: self.trend().into(),
+            diagnosis: None,
+        })
+    }
+
+    /// The history without a diagnosis.
+    pub(super) fn describe(&self, group: &str) -> DescribeGroupLagResponse {
         let now = Instant::now();
-        let samples = course.samples.iter().map(|sample| LagSample {
+        let samples = self.samples.iter().map(|sample| LagSample {
             timestamp_ms: sample.at_ms,
             records: sample.records,
             seconds: sample.behind.as_secs_f64(),
             caught_up: sample.unread == 0,
         });
-        let partitions = course
+        let partitions = self
             .places
             .iter()
             .map(|((topic, partition), status)| PartitionLag {
@@ -217,18 +194,16 @@ impl LagHistory {
                 seconds: status.lag.behind.as_secs_f64(),
                 unmoved_seconds: (now - status.since).as_secs_f64(),
             });
-        Some(DescribeGroupLagResponse {
+        DescribeGroupLagResponse {
             error: None,
             diagnosis: None,
             group_id: group.to_owned(),
-            trend: course.trend().into(),
+            trend: self.trend().into(),
             samples: samples.collect(),
             partitions: partitions.collect(),
-        })
+        }
     }
-}
 
-impl GroupHistory {
     fn take(
         &mut self,
         now: Instant,
@@ -304,7 +279,7 @@ impl GroupHistory {
         }
     }
 
-    fn evidence(&self, throttled: Arc<[ConnectedClient]>) -> Option<LagEvidence> {
+    pub(super) fn evidence(&self, throttled: Arc<[ConnectedClient]>) -> Option<LagEvidence> {
         let (now, membership) = (self.samples.back()?.at, &self.membership);
         let elapsed = |since: Option<Instant>| now - since.unwrap_or(now);
         let partitions = self
@@ -356,6 +331,9 @@ impl GroupHistory {
         {
             return LagTrend::Stuck;
         }
+        if self.is_idle {
+            return LagTrend::Steady;
+        }
         let recent = self
             .samples
             .iter()
@@ -397,7 +375,7 @@ mod tests {
     const ROUND: Duration = Duration::from_secs(10);
 
     /// The history of a group with these pairs of lag and committed offset, one pair per measurement.
-    fn course(rounds: impl IntoIterator<Item = (i64, i64)>) -> LagHistory {
+    fn course(rounds: impl IntoIterator<Item = (i64, i64)>) -> GroupHistories {
         let rounds = rounds.into_iter();
         history(rounds.map(|(records, committed)| (lag(records, records), committed)))
     }
@@ -411,8 +389,8 @@ mod tests {
         }
     }
 
-    fn history(rounds: impl IntoIterator<Item = (ConsumerLag, i64)>) -> LagHistory {
-        let (history, start) = (LagHistory::default(), Instant::now());
+    fn history(rounds: impl IntoIterator<Item = (ConsumerLag, i64)>) -> GroupHistories {
+        let (mut history, start) = (GroupHistories::default(), Instant::now());
         for (round, (lag, committed)) in (0_u32..).zip(rounds) {
             let measured = GroupLagMeasurement {
                 group: "g".to_owned(),
@@ -539,7 +517,7 @@ mod tests {
 
     #[test]
     fn the_history_covers_one_hour_and_includes_the_newest_sample() {
-        let history = course((0..1000).map(|round| (round, round)));
+        let mut history = course((0..1000).map(|round| (round, round)));
         let known = history.of("g").expect("it was measured");
         assert_eq!(known.samples.len(), SAMPLES);
         let last = known.samples.last().expect("samples");

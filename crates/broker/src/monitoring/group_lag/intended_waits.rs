@@ -49,7 +49,7 @@ pub(super) fn subtract_intended_waits(
 mod tests {
     use protocol::PartitionIndex;
 
-    use super::super::{ConsumerLag, Membership};
+    use super::super::{ConsumerLag, membership::Membership};
     use super::*;
 
     #[test]

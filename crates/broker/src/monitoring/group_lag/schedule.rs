@@ -32,8 +32,8 @@ impl MeasurementSchedule {
             sleep_until(last.end + MIN_PAUSE.max((last.end - last.start) * PAUSE_FACTOR)).await;
             self.requested.notified().await;
         };
-        // The timeout is the regular measurement.
-        let _ = timeout_at(last.start + INTERVAL, early).await;
+        // The timeout is the regular measurement. A pause follows even a slow one.
+        let _ = timeout_at((last.start + INTERVAL).max(last.end + INTERVAL / 2), early).await;
     }
 
     pub(super) fn finished(&self, began: Instant) {

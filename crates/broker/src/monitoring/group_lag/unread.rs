@@ -1,184 +1,156 @@
-//! Tracks the first record after each committed offset, and decides when to ask the leader to search for it.
+//! Tracks the first record after each position in a partition, and decides when the leader must search for it.
 //!
-//! A search reads from the leader's disk, so results are kept and the searches per measurement are limited. Until a position
-//! has been searched, every retained offset after it counts as a record.
+//! A search reads from the leader's disk, so its result is kept. Until a position has been searched, every retained offset
+//! after it counts as a record.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{CommittedPosition, TopicNameAndPartition};
-
-/// The maximum number of partitions' logs that one lag measurement searches for the first consumable record after a
-/// committed offset.
-const MAX_SEARCHES: usize = 1000;
-/// How long the offset of the first consumable record after a committed offset is cached. It must then be looked up
-/// again, because the record can still be aborted or compacted away.
-const RECHECK_AFTER: Duration = Duration::from_secs(60);
+/// When a search is repeated if it failed, stopped at its limit, or found a record that can still be aborted.
+const RETRY_AFTER: Duration = Duration::from_secs(60);
+/// When any other search is repeated, because compaction may have removed the record.
+const RECHECK_AFTER: Duration = Duration::from_secs(3600);
 /// The maximum lag, in offsets, at which the log is searched for the first consumable record after a committed offset
 /// that advanced recently. A consumer with more lag is still reading, so the search is skipped unless the
 /// record's timestamp is needed.
 const MAX_LAG_TO_SEARCH: i64 = 100;
 
+/// Searches run in this order. Unmoved positions come first, because only their lag keeps growing.
+pub(super) type SearchPriority = (bool, Option<Instant>);
+
+/// What is known about the first consumable record after each position. Groups at the same position share an entry.
 #[derive(Debug, Default)]
-pub(super) struct FirstUnconsumedOffsetCache(BTreeMap<CommittedPosition, FirstUnconsumedOffsetSearch>);
+pub(super) struct FirstUnreadRecords(BTreeMap<i64, FirstUnreadRecord>);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct FirstUnconsumedOffsetSearch {
-    /// The partition's log start offset, once known.
-    start: Option<i64>,
-    /// The partition's end offset at the last lag measurement.
-    end: i64,
-    /// The offset at which the search for the group's first consumable record continues. No such record lies below it.
+struct FirstUnreadRecord {
+    /// The offset at which the search continues. No consumable record lies between the position and it.
     next: i64,
     /// The timestamp of the record at `next`, once known.
     timestamp_ms: Option<i64>,
-    /// When the search last found a record that the group has not consumed, or reached its read limit before the
-    /// partition's end.
-    found_at: Option<Instant>,
+    /// Set if the last search ended before the partition's end.
+    trusted_until: Option<Instant>,
+    /// Whether the current measurement has a group at this position.
+    is_used: bool,
 }
 
-impl FirstUnconsumedOffsetCache {
-    /// Records the groups' current committed offsets and forgets all others. Returns those after which the log must be
-    /// searched for the first consumable record, each with the offset to search from. `starts` and `ends` lack the
-    /// partitions whose leaders did not respond.
+impl FirstUnreadRecords {
+    /// Notes that a group is at `position`, and returns a priority if the log must be searched. `end` is `None` if the
+    /// leader did not respond.
     pub(super) fn plan(
         &mut self,
         now: Instant,
-        positions: BTreeSet<CommittedPosition>,
-        starts: &BTreeMap<TopicNameAndPartition, i64>,
-        ends: &BTreeMap<TopicNameAndPartition, i64>,
-        needs_timestamp: impl Fn(&TopicNameAndPartition, i64) -> bool,
-    ) -> Vec<(CommittedPosition, i64)> {
-        let mut before = std::mem::take(&mut self.0);
-        let mut due = Vec::new();
-        for position in positions {
-            let (place, committed) = &position;
-            let end = ends.get(place).copied();
-            // An end that moves back means a new or truncated log.
-            let known = before.remove(&position);
-            let known = known.filter(|known| end.is_none_or(|end| end >= known.end));
-            let mut progress = known.unwrap_or_default();
-            progress.start = starts.get(place).copied().or(progress.start);
-            progress.end = end.unwrap_or(progress.end);
-            let lowest = (*committed).max(progress.start).unwrap_or(0);
-            if lowest > progress.next {
-                (progress.next, progress.timestamp_ms, progress.found_at) = (lowest, None, None);
+        position: i64,
+        end: Option<i64>,
+        needs_timestamp: impl FnOnce() -> bool,
+    ) -> Option<SearchPriority> {
+        let mut is_new = false;
+        let known = self.0.entry(position).or_insert_with(|| {
+            is_new = true;
+            FirstUnreadRecord {
+                next: position,
+                ..FirstUnreadRecord::default()
             }
-            let remaining = end.map_or(0, |end| end - progress.next);
-            let is_trusted = progress.found_at.is_some_and(|at| now - at < RECHECK_AFTER);
-            if remaining > 0
-                && !is_trusted
-                && (known.is_some()
-                    || remaining <= MAX_LAG_TO_SEARCH
-                    || needs_timestamp(place, progress.next))
-            {
-                // Unmoved positions first: only their lag keeps growing.
-                due.push((
-                    (known.is_none(), progress.found_at),
-                    position.clone(),
-                    progress.next,
-                ));
-            }
-            self.0.insert(position, progress);
+        });
+        if std::mem::replace(&mut known.is_used, true) || Some(now) < known.trusted_until {
+            return None;
         }
-        due.sort_by_key(|(priority, ..)| *priority);
-        let due = due.into_iter().take(MAX_SEARCHES);
-        due.map(|(_, position, from)| (position, from)).collect()
+        let remaining = end? - known.next;
+        (remaining > 0 && (!is_new || remaining <= MAX_LAG_TO_SEARCH || needs_timestamp()))
+            .then_some((is_new, known.trusted_until))
     }
 
-    /// Records the result of a search for the first unread record, which is `None` if the search failed.
+    /// Forgets the positions that were not planned since the last call.
+    pub(super) fn forget_unused(&mut self) {
+        self.0.retain(|_, known| std::mem::take(&mut known.is_used));
+    }
+
+    /// Records a search's offset and timestamp, or its failure. `last_stable` and `end` are from before the search.
     pub(super) fn record(
         &mut self,
         now: Instant,
-        position: &CommittedPosition,
-        first_record: Option<i64>,
-        timestamp_ms: Option<i64>,
+        position: i64,
+        found: Option<(i64, Option<i64>)>,
+        last_stable: Option<i64>,
+        end: i64,
     ) {
-        if let Some(progress) = self.0.get_mut(position) {
-            progress.next = progress.next.max(first_record.unwrap_or(0));
-            if first_record.is_some() {
-                progress.timestamp_ms = timestamp_ms;
+        let Some(known) = self.0.get_mut(&position) else {
+            return;
+        };
+        let mut pause = RETRY_AFTER;
+        if let Some((offset, timestamp_ms)) = found {
+            // A search that stops at its limit has advanced, and has no timestamp.
+            if (timestamp_ms.is_some() || offset == known.next) && Some(offset) < last_stable {
+                pause = RECHECK_AFTER;
             }
-            progress.found_at = (progress.next < progress.end).then_some(now);
+            (known.next, known.timestamp_ms) = (known.next.max(offset), timestamp_ms);
         }
+        known.trusted_until = (known.next < end).then_some(now + pause);
     }
 
-    /// The partition's log start offset, once known, and the offset of the first consumable record after the committed
-    /// offset.
-    pub(super) fn offsets(&self, position: &CommittedPosition) -> Option<(Option<i64>, i64)> {
-        let progress = self.0.get(position)?;
-        Some((progress.start, progress.next))
+    /// The offset of the first consumable record after `position`, and its timestamp once known.
+    pub(super) fn get(&self, position: i64) -> (i64, Option<i64>) {
+        self.0
+            .get(&position)
+            .map_or((position, None), |known| (known.next, known.timestamp_ms))
     }
 
-    /// The timestamp of the first consumable record after the committed offset, once known.
-    pub(super) fn timestamp_ms(&self, position: &CommittedPosition) -> Option<i64> {
-        self.0.get(position)?.timestamp_ms
+    /// The timestamp of a record that was appended after the one at `position`, if a nearby position has one.
+    pub(super) fn later_timestamp_ms(&self, position: i64) -> Option<i64> {
+        const NEARBY: usize = 4;
+        self.0
+            .range(position..)
+            .take(NEARBY)
+            .find_map(|(_, known)| known.timestamp_ms)
+    }
+
+    /// A copy with only this position, which counts as unmoved.
+    pub(super) fn only(&self, position: i64) -> Self {
+        let known = self.0.get(&position).copied().unwrap_or_default();
+        Self(
+            [(
+                position,
+                FirstUnreadRecord {
+                    next: known.next.max(position),
+                    ..known
+                },
+            )]
+            .into(),
+        )
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
-
-    /// One measurement of a partition that starts at 0; returns the offsets that were searched from.
-    fn measure(
-        unread: &mut FirstUnconsumedOffsetCache,
-        now: Instant,
-        committed: i64,
-        end: i64,
-        result: i64,
-    ) -> Vec<i64> {
-        let place: TopicNameAndPartition = (Arc::from("orders"), 0);
-        let at = |offset| BTreeMap::from([(place.clone(), offset)]);
-        let positions = BTreeSet::from([(place.clone(), Some(committed))]);
-        let searches = unread.plan(now, positions, &at(0), &at(end), |_, _| false);
-        for (position, _) in &searches {
-            unread.record(now, position, Some(result), None);
-        }
-        searches.into_iter().map(|(_, from)| from).collect()
-    }
 
     #[test]
     fn a_search_is_repeated_only_when_its_result_may_have_changed() {
-        let (mut unread, now) = (FirstUnconsumedOffsetCache::default(), Instant::now());
-        let later = now + RECHECK_AFTER;
-        assert_eq!(measure(&mut unread, now, 5, 6, 6), [5]);
-        assert!(
-            measure(&mut unread, now, 5, 6, 6).is_empty(),
-            "nothing was appended"
+        let (mut unread, start) = (FirstUnreadRecords::default(), Instant::now());
+        // Returns the offset from which the log was searched.
+        let mut measure = |seconds, position, last_stable, end, found| {
+            let now = start + Duration::from_secs(seconds);
+            let due = unread.plan(now, position, Some(end), || false);
+            unread.forget_unused();
+            let from = due.map(|_| unread.get(position).0)?;
+            unread.record(now, position, Some((found, None)), Some(last_stable), end);
+            Some(from)
+        };
+        assert_eq!(measure(0, 5, 6, 6, 6), Some(5));
+        assert_eq!(measure(0, 5, 6, 6, 6), None, "nothing was appended");
+        assert_eq!(measure(0, 5, 6, 9, 6), Some(6));
+        assert_eq!(measure(0, 5, 6, 10, 6), None, "a record was found");
+        assert_eq!(measure(60, 5, 10, 10, 8), Some(6), "it may be aborted");
+        assert_eq!(
+            measure(120, 5, 10, 10, 8),
+            Some(8),
+            "the search stopped at its limit"
         );
-        assert_eq!(measure(&mut unread, now, 5, 9, 6), [6]);
-        assert!(
-            measure(&mut unread, now, 5, 10, 6).is_empty(),
-            "a record was found"
-        );
-        assert_eq!(measure(&mut unread, later, 5, 10, 10), [6], "it may be aborted");
-        assert_eq!(measure(&mut unread, later, 5, 7, 5), [5], "a new log");
-        assert!(
-            measure(&mut unread, later, 6, 9000, 6).is_empty(),
-            "it is reading"
-        );
-        assert_eq!(measure(&mut unread, later, 6, 9000, 6), [6], "it has stopped");
-    }
-
-    #[test]
-    fn searches_are_limited_and_rotate() {
-        let (mut unread, now) = (FirstUnconsumedOffsetCache::default(), Instant::now());
-        let places = (0..)
-            .take(MAX_SEARCHES + 7)
-            .map(|index| (Arc::from("orders"), index));
-        let ends: BTreeMap<TopicNameAndPartition, i64> = places.map(|place| (place, 1)).collect();
-        for expected in [MAX_SEARCHES, 7, 0] {
-            let positions = ends.keys().map(|place| (place.clone(), Some(0))).collect();
-            let searches = unread.plan(now, positions, &BTreeMap::new(), &ends, |_, _| false);
-            assert_eq!(searches.len(), expected);
-            for (position, from) in searches {
-                unread.record(now, &position, Some(from), None);
-            }
-        }
+        assert_eq!(measure(3000, 5, 20, 20, 8), None, "the record is stable");
+        assert_eq!(measure(4000, 5, 20, 20, 8), Some(8), "it may be compacted");
+        assert_eq!(measure(4000, 6, 900, 900, 6), None, "it is reading");
+        assert_eq!(measure(4000, 6, 900, 900, 6), Some(6), "it has stopped");
     }
 }

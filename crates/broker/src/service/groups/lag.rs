@@ -1,12 +1,13 @@
 //! A group's current lag and its history over the last hour, as measured by its coordinator.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
+use coordinator::group::GroupPositions;
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
-    DescribeGroupLagRequest, DescribeGroupLagResponse, DescribeGroupResponse, GroupLagSummary, LagDiagnosis,
-    LagSample, LagTrend, ListGroupLagRequest, ListGroupLagResponse,
+    DescribeGroupLagRequest, DescribeGroupLagResponse, GroupLagSummary, LagDiagnosis, LagSample, LagTrend,
+    ListGroupLagRequest, ListGroupLagResponse,
 };
 use security::acl::Operation;
 use tokio::time::Instant;
@@ -14,11 +15,11 @@ use tonic::{Code, Response, Status};
 
 use super::administration::{GroupAdminCall, GroupAdminCallIdempotency, GroupAdminResponse as _};
 use super::group_error;
-use crate::monitoring::group_lag::diagnose;
+use crate::monitoring::group_lag::{PartialDiagnosis, diagnose};
 use crate::peers::admin::PeerAdminClient;
 use crate::relay::kafka_error;
 use crate::service::access::AuthorizationGrant;
-use crate::service::{CallerScopedBrokerService, ForwardingPolicy, fan_out};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy, LeaderOffsetLookup, fan_out};
 
 /// The most groups in a list of lags.
 const MAX_LISTED_GROUPS: usize = 2000;
@@ -44,12 +45,15 @@ impl GroupAdminCall for DescribeLagCall {
 
     async fn call_local(&self, service: &CallerScopedBrokerService) -> DescribeGroupLagResponse {
         let group = self.group();
-        let history = &service.broker(AuthorizationGrant::FREE).lag_history;
+        let broker = service.broker(AuthorizationGrant::FREE);
+        let history = &broker.lag_history;
         if self.0.refresh {
             history.refresh().await;
         }
-        if let Some(mut known) = history.of(group) {
-            known.diagnosis = service.diagnose_lag(group).await;
+        let find_offsets =
+            |queries| LeaderOffsetLookup(broker).find_offsets(queries, ForwardingPolicy::Cluster);
+        if let Some((mut known, partial)) = history.describe(group, find_offsets).await {
+            known.diagnosis = service.diagnose_lag(group, partial).await;
             return known;
         }
         // The group is either newer than the last measurement or does not exist.
@@ -96,13 +100,28 @@ impl CallerScopedBrokerService {
 
     /// Lists the latest lag of the groups that the caller may describe together with all their topics.
     pub async fn list_group_lag(&self, forwarding: ForwardingPolicy) -> ListGroupLagResponse {
-        let mut listed = ListGroupLagResponse {
-            groups: self.broker(AuthorizationGrant::FREE).lag_history.summaries(),
-            unavailable: Vec::new(),
+        let view = self.view();
+        let visible = |group: &GroupPositions| {
+            view.may_with_group(group.group.as_str(), Operation::Describe)
+                && group
+                    .topics()
+                    .all(|topic| view.may_with_topic(topic, Operation::Describe))
         };
+        let history = &self.broker(AuthorizationGrant::FREE).lag_history;
+        let (mut listed, mut diagnoses) = (ListGroupLagResponse::default(), HashMap::new());
+        // One group beyond the limit shows that the list is incomplete.
+        for (summary, partial) in history.summaries(visible, MAX_LISTED_GROUPS + 1).await {
+            diagnoses.insert(summary.group_id.clone(), partial);
+            listed.groups.push(summary);
+        }
+        // A consumer that has just stopped matters more than a group that was abandoned long ago, and is further behind.
+        let with_members = listed.groups.partition_point(|group| group.members > 0);
+        self.truncate_groups(&mut listed, with_members.max(MAX_LISTED_GROUPS));
         self.select_groups(&mut listed);
         for group in &mut listed.groups {
-            group.diagnosis = self.diagnose_lag(&group.group_id).await;
+            if let Some(partial) = diagnoses.remove(&group.group_id) {
+                group.diagnosis = self.diagnose_lag(&group.group_id, partial).await;
+            }
         }
         let mut others: Vec<_> = self.image().live_brokers().map(|other| other.id).collect();
         others.retain(|id| forwarding == ForwardingPolicy::Cluster && *id != self.broker_id());
@@ -141,28 +160,30 @@ impl CallerScopedBrokerService {
             is_empty(a)
                 .cmp(&is_empty(b))
                 .then(b.seconds.total_cmp(&a.seconds))
+                .then_with(|| a.group_id.cmp(&b.group_id))
         });
-        if listed.groups.len() > MAX_LISTED_GROUPS {
-            listed.groups.truncate(MAX_LISTED_GROUPS);
+        self.truncate_groups(listed, MAX_LISTED_GROUPS);
+    }
+
+    fn truncate_groups(&self, listed: &mut ListGroupLagResponse, kept: usize) {
+        if listed.groups.len() > kept {
+            listed.groups.truncate(kept);
             let me = self.broker_id();
             listed.unavailable.push(format!(
                 "broker {me}: it lists at most {MAX_LISTED_GROUPS} groups"
             ));
+            listed.unavailable.dedup();
         }
     }
 
     /// The likely cause of the lag of a group that this broker coordinates.
-    async fn diagnose_lag(&self, group: &str) -> Option<LagDiagnosis> {
-        let evidence = self
-            .broker(AuthorizationGrant::FREE)
-            .lag_history
-            .evidence(group)?;
-        let described = if evidence.needs_members() {
-            self.describe_by_protocol(group).await.ok()?
-        } else {
-            DescribeGroupResponse::default()
-        };
-        diagnose(&evidence, &described)
+    async fn diagnose_lag(&self, group: &str, partial: PartialDiagnosis) -> Option<LagDiagnosis> {
+        match partial {
+            PartialDiagnosis::Complete(diagnosis) => diagnosis,
+            PartialDiagnosis::NeedsMembers(evidence) => {
+                diagnose(&evidence, &self.describe_by_protocol(group).await.ok()?)
+            }
+        }
     }
 }
 

@@ -98,7 +98,6 @@ impl LeaderOffsetLookup<'_> {
         forwarding: ForwardingPolicy,
         deadline: Instant,
     ) {
-        let until = deadline.min(Instant::now() + ATTEMPT_TIMEOUT);
         let image = self.0.images.current();
         let me = self.0.config.node_id;
         let mut elsewhere: BTreeMap<BrokerId, Vec<usize>> = BTreeMap::new();
@@ -108,6 +107,11 @@ impl LeaderOffsetLookup<'_> {
                 .is_some_and(|response| !should_retry(response))
             {
                 continue;
+            }
+            // Local queries rarely wait, so a long list would keep the worker from its other tasks.
+            let step = if query.first_record_from.is_some() { 8 } else { 512 };
+            if at % step == step - 1 {
+                tokio::task::yield_now().await;
             }
             answers[at] = Some(match leader(&image, query) {
                 Ok((tp, leader)) if leader == me => self.find_here(tp, query).await,
@@ -123,6 +127,7 @@ impl LeaderOffsetLookup<'_> {
                 Err((code, why)) => failed(query, code, why),
             });
         }
+        let until = deadline.min(Instant::now() + ATTEMPT_TIMEOUT);
         let elsewhere = &elsewhere;
         let replies = fan_out(elsewhere.keys().copied(), Some(until), |leader| async move {
             let queries = elsewhere[&leader].iter().map(|&at| queries[at].clone()).collect();

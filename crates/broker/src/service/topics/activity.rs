@@ -27,7 +27,10 @@ impl CallerScopedBrokerService {
             topic => view.authorize_topic(topic, Operation::Describe)?,
         };
         let broker = self.broker(grant);
-        let (mut samples, mut groups) = (broker.activity.of(&topic), broker.lag_history.groups_of(&topic));
+        let (mut samples, mut groups) = (
+            broker.activity.of(&topic),
+            broker.lag_history.groups_of(topic.clone()).await,
+        );
         let request = &DescribeActivityRequest { topic };
         let others = view.nodes().all().map(|other| other.id);
         let others =

@@ -1,0 +1,273 @@
+//! Answers requests about lag, from the history of a tracked group or from the positions of an idle one.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator::group::{GroupCounts, GroupId, GroupPositions};
+use protocol::grpc::v1::{
+    DescribeGroupLagResponse, DescribeGroupResponse, GroupLagSummary, LagDiagnosis, OffsetAnswer,
+    OffsetQuery, TopicConsumerGroup,
+};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout_at};
+
+use super::cause::{LagEvidence, diagnose};
+use super::history::GroupHistory;
+use super::monitor::{LagMonitor, MAX_SEARCHES};
+use super::partitions::{Search, lookups};
+use super::schedule::MeasurementSchedule;
+use super::selection::RankedGroup;
+use super::{ConsumerLag, positions};
+
+/// How long a request for an idle group waits for the partitions' leaders. The lag is an estimate without them.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
+/// The number of groups that a worker authorizes before it runs its other tasks.
+const GROUPS_PER_STEP: usize = 256;
+
+/// The lag of the groups that this broker coordinates. Clones share the state.
+#[derive(Clone, Debug, Default)]
+pub struct LagHistory {
+    pub(super) monitor: Arc<Mutex<LagMonitor>>,
+    pub(super) counts: Arc<parking_lot::Mutex<GroupCounts>>,
+    pub(super) schedule: Arc<MeasurementSchedule>,
+}
+
+/// A diagnosis, as far as the measurements alone decide it.
+#[derive(Clone, Debug)]
+pub(crate) enum PartialDiagnosis {
+    Complete(Option<LagDiagnosis>),
+    NeedsMembers(LagEvidence),
+}
+
+/// What requests have computed since the last measurement, so that more consoles do not cause more work.
+#[derive(Debug, Default)]
+pub(super) struct CachedAnswers {
+    summaries: HashMap<GroupId, Option<(GroupLagSummary, PartialDiagnosis)>>,
+    groups_by_topic: HashMap<String, Vec<TopicConsumerGroup>>,
+}
+
+impl LagMonitor {
+    fn cached_summary(&mut self, group: &RankedGroup) -> Option<(GroupLagSummary, PartialDiagnosis)> {
+        let id = &group.positions.group;
+        if let Some(known) = self.answers.summaries.get(id) {
+            return known.clone();
+        }
+        let summary = self.summary(group);
+        self.answers.summaries.insert(id.clone(), summary.clone());
+        summary
+    }
+
+    fn diagnose(&self, history: &GroupHistory) -> PartialDiagnosis {
+        match history.evidence(Arc::clone(&self.throttled)) {
+            Some(evidence) if evidence.needs_members() => PartialDiagnosis::NeedsMembers(evidence),
+            Some(evidence) => {
+                PartialDiagnosis::Complete(diagnose(&evidence, &DescribeGroupResponse::default()))
+            }
+            None => PartialDiagnosis::Complete(None),
+        }
+    }
+
+    fn summary(&self, group: &RankedGroup) -> Option<(GroupLagSummary, PartialDiagnosis)> {
+        let (id, at) = (group.positions.group.as_str(), self.measured_at?);
+        let history = match self.histories.get(id) {
+            Some(history) => history,
+            None => &GroupHistory::of_idle(
+                self.partitions.measure(&group.to_lag(at.1), at),
+                at,
+                group.unmoved_for(at.1),
+            ),
+        };
+        Some((history.summary(id)?, self.diagnose(history)))
+    }
+
+    fn lag_in(&self, group: &RankedGroup, topic: &str) -> Option<TopicConsumerGroup> {
+        let (id, at) = (group.positions.group.as_str(), self.measured_at?);
+        let of_topic = |name: &str, lag: &ConsumerLag| (name == topic).then_some((lag.records, lag.behind));
+        let lags: Vec<_> = match self.histories.get(id) {
+            Some(history) => history
+                .lags()
+                .filter_map(|(name, lag)| of_topic(name, lag))
+                .collect(),
+            None => {
+                group.positions.topics().find(|&name| name == topic)?;
+                let places = self.partitions.measure(&group.to_lag(at.1), at).places;
+                places
+                    .iter()
+                    .filter_map(|((name, _), _, lag)| of_topic(name, lag))
+                    .collect()
+            }
+        };
+        Some(TopicConsumerGroup {
+            lag_seconds: lags.iter().map(|&(_, behind)| behind).max()?.as_secs_f64(),
+            lag_records: lags.iter().map(|(records, _)| records.unsigned_abs()).sum(),
+            partitions: lags.len() as u32,
+            group_id: id.to_owned(),
+        })
+    }
+
+    fn by_topic(&self) -> BTreeMap<Arc<str>, u64> {
+        let mut totals = BTreeMap::<_, u64>::new();
+        let mut add = |topic: &Arc<str>, records: u64| {
+            if records > 0 {
+                let total = totals.entry(Arc::clone(topic)).or_default();
+                *total = total.saturating_add(records);
+            }
+        };
+        for RankedGroup {
+            positions,
+            is_tracked,
+            ..
+        } in self.groups.iter()
+        {
+            if *is_tracked && let Some(history) = self.histories.get(positions.group.as_str()) {
+                for (topic, lag) in history.lags() {
+                    add(topic, lag.records.unsigned_abs());
+                }
+                continue;
+            }
+            for topic in positions.committed.topics() {
+                let offsets = topic.offsets().map(|(index, offset)| (index, offset.0));
+                add(topic.name(), self.partitions.total_records(topic.name(), offsets));
+            }
+            for start in &positions.share_offsets {
+                let offset = (
+                    start.partition.partition,
+                    start.start_offset.0.saturating_add(start.finished),
+                );
+                add(
+                    &start.topic,
+                    self.partitions.total_records(&start.topic, [offset]),
+                );
+            }
+        }
+        totals
+    }
+}
+
+impl LagHistory {
+    /// Runs `work` on a blocking thread. Callers take turns, so all of them together use at most one thread.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut LagMonitor) -> T + Send + 'static,
+    ) -> T {
+        let mut monitor = Arc::clone(&self.monitor).lock_owned().await;
+        match tokio::task::spawn_blocking(move || work(&mut monitor)).await {
+            Ok(result) => result,
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            // The runtime is shutting down, and drops this task next.
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    /// The numbers of groups, members and offsets at the last measurement.
+    pub fn counts(&self) -> GroupCounts {
+        *self.counts.lock()
+    }
+
+    /// Waits briefly for a new measurement.
+    pub(crate) async fn refresh(&self) {
+        self.schedule.refresh().await;
+    }
+
+    /// The latest lag of the `visible` groups that have partitions. The most important come first, and at most `max_idle`
+    /// are idle.
+    pub(crate) async fn summaries(
+        &self,
+        visible: impl Fn(&GroupPositions) -> bool,
+        mut max_idle: usize,
+    ) -> Vec<(GroupLagSummary, PartialDiagnosis)> {
+        let groups = Arc::clone(&self.monitor.lock().await.groups);
+        let mut chosen = Vec::new();
+        for (index, group) in groups.iter().enumerate() {
+            if group.is_tracked || (max_idle > 0 && group.positions.offset_count() > 0) {
+                if visible(&group.positions) {
+                    max_idle -= usize::from(!group.is_tracked);
+                    chosen.push(index);
+                }
+                if index % GROUPS_PER_STEP == GROUPS_PER_STEP - 1 {
+                    tokio::task::yield_now().await;
+                }
+            }
+        }
+        self.run(move |monitor| {
+            chosen
+                .into_iter()
+                .filter_map(|index| monitor.cached_summary(&groups[index]))
+                .collect()
+        })
+        .await
+    }
+
+    /// The total lag of all groups in each topic that has any.
+    pub(crate) async fn by_topic(&self) -> BTreeMap<Arc<str>, u64> {
+        self.run(|monitor| monitor.by_topic()).await
+    }
+
+    /// The groups that have partitions of a topic, with their lag in it, ordered by id.
+    pub(crate) async fn groups_of(&self, topic: String) -> Vec<TopicConsumerGroup> {
+        let groups = self.run(move |monitor| {
+            if let Some(known) = monitor.answers.groups_by_topic.get(&topic) {
+                return known.clone();
+            }
+            let mut groups: Vec<_> = monitor
+                .groups
+                .iter()
+                .filter_map(|group| monitor.lag_in(group, &topic))
+                .collect();
+            groups.sort_unstable_by(|one, other| one.group_id.cmp(&other.group_id));
+            if !groups.is_empty() {
+                monitor.answers.groups_by_topic.insert(topic, groups.clone());
+            }
+            groups
+        });
+        groups.await
+    }
+
+    /// The lag of a group, or `None` if it is newer than the last measurement. `find_offsets` runs the queries that an idle
+    /// group needs.
+    pub(crate) async fn describe<R: Future<Output = Vec<OffsetAnswer>>>(
+        &self,
+        group: &str,
+        find_offsets: impl Fn(Vec<OffsetQuery>) -> R,
+    ) -> Option<(DescribeGroupLagResponse, PartialDiagnosis)> {
+        let id = group.to_owned();
+        let tracked = self.run(move |monitor| {
+            Some((
+                monitor.histories.of(&id)?,
+                monitor.diagnose(monitor.histories.get(&id)?),
+            ))
+        });
+        if let Some(tracked) = tracked.await {
+            return Some(tracked);
+        }
+        let id = group.to_owned();
+        let planned = self.run(move |monitor| {
+            let (group, at) = (monitor.group(&id)?, monitor.measured_at?);
+            let lag = group.to_lag(at.1);
+            Some((
+                monitor.partitions.copy_for(&lag),
+                lag,
+                at,
+                group.unmoved_for(at.1),
+            ))
+        });
+        let (mut partitions, lag, (then, then_ms), unmoved_for) = planned.await?;
+        let deadline = Instant::now() + SEARCH_TIMEOUT;
+        let find = |queries| timeout_at(deadline, find_offsets(queries));
+        let places: Vec<_> = positions(&lag).map(|(place, _)| place).collect();
+        let [starts, ends, stable] = lookups(&places);
+        let results = <[_; 3]>::from(tokio::join!(find(starts), find(ends), find(stable)));
+        let at = (Instant::now(), then_ms + then.elapsed().as_millis() as i64);
+        partitions.sample_all(at.0, &places, &results.map(Result::unwrap_or_default));
+        let searches = partitions.plan(at.0, [&lag], MAX_SEARCHES);
+        let queries = searches.iter().map(Search::query).collect();
+        let found = find(queries).await.unwrap_or_default();
+        let described = self.run(move |monitor| {
+            partitions.record(at.0, &searches, &found);
+            let history = GroupHistory::of_idle(partitions.measure(&lag, at), at, unmoved_for);
+            (history.describe(lag.group.as_str()), monitor.diagnose(&history))
+        });
+        Some(described.await)
+    }
+}
