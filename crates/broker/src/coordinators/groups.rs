@@ -181,12 +181,12 @@ impl GroupCoordinator {
         self.shards.end_transaction(partition, end, deadline).await
     }
 
-    /// Returns the persistent state of the groups in one `__consumer_offsets` partition, if it is loaded on this broker.
-    pub(crate) async fn snapshot(
+    /// Returns the positions of the groups in one `__consumer_offsets` partition, if it is loaded on this broker.
+    pub(crate) async fn positions(
         &self,
         partition: PartitionIndex,
-    ) -> Option<coordinator::group::GroupShardSnapshot> {
-        self.shards.inspect(partition, GroupShard::snapshot).await
+    ) -> Option<Vec<coordinator::group::GroupPositions>> {
+        self.shards.inspect(partition, GroupShard::positions).await
     }
 
     /// Runs `look` on the group state of each `__consumer_offsets` partition that this broker leads, between the

@@ -1,6 +1,8 @@
 //! Collects the committed offsets of tiered topics, for the groups that this broker coordinates.
 
-use coordinator::group::GroupShardSnapshot;
+use std::sync::Arc;
+
+use coordinator::group::{GroupKind, GroupPositions};
 use metadata::ClusterImage;
 use protocol::grpc::v1::{GroupBackup, GroupOffsetsBackup, OffsetBackup};
 use protocol::{Offset, PartitionIndex, TopicPartition};
@@ -22,65 +24,94 @@ pub(crate) fn uploaded_offset(
     offset.min(pointer.unwrap_or_default().evictable_below().get())
 }
 
-/// The offsets of tiered topics in a partition of `__consumer_offsets`, if this broker coordinates it.
+/// The groups of a partition of `__consumer_offsets` at one moment. Taking it copies no committed offset.
+#[derive(Debug)]
+pub(crate) struct GroupsSnapshot {
+    image: Arc<ClusterImage>,
+    partition: PartitionIndex,
+    groups: Vec<GroupPositions>,
+    has_transactions: bool,
+}
+
+/// Returns `None` unless this broker coordinates the partition.
 pub(crate) async fn snapshot_groups(
     groups: &GroupCoordinator,
     replicas: &ReplicaManager,
-    image: &ClusterImage,
+    image: &Arc<ClusterImage>,
     tp: TopicPartition,
-) -> Option<GroupOffsetsBackup> {
-    let snapshot = groups.snapshot(tp.partition).await?;
+) -> Option<GroupsSnapshot> {
+    let groups = groups.positions(tp.partition).await?;
     // The coordinator may have applied a marker that is not in the log yet. Its transaction is then still open there.
     let log = replicas.partition(tp).ok()?.leader_log()?.log;
-    Some(GroupOffsetsBackup {
-        groups: offsets_of_tiered_topics(image, snapshot),
+    Some(GroupsSnapshot {
+        image: Arc::clone(image),
+        partition: tp.partition,
+        groups,
         has_transactions: !log.open_transactions().is_empty()
             || log.markers_end(log.log_end_offset()) > Offset::ZERO,
-        partition: tp.partition.get(),
-        ..GroupOffsetsBackup::default()
     })
 }
 
-fn offsets_of_tiered_topics(image: &ClusterImage, snapshot: GroupShardSnapshot) -> Vec<GroupBackup> {
+impl GroupsSnapshot {
+    /// Copies the offsets of tiered topics. There may be very many, so call it on a blocking thread.
+    pub(crate) fn into_backup(self) -> GroupOffsetsBackup {
+        GroupOffsetsBackup {
+            groups: self
+                .groups
+                .iter()
+                .filter_map(|group| offsets_of_tiered_topics(&self.image, group))
+                .collect(),
+            has_transactions: self.has_transactions,
+            partition: self.partition.get(),
+            ..GroupOffsetsBackup::default()
+        }
+    }
+}
+
+fn offsets_of_tiered_topics(image: &ClusterImage, group: &GroupPositions) -> Option<GroupBackup> {
     let is_tiered = |name: &str| {
         image
             .topic_ids
             .get(name)
             .is_some_and(|id| image.tiering.topics.contains_key(id))
     };
-    let groups = snapshot.0.into_iter().map(|(id, group)| {
-        let offsets = group
-            .offsets
-            .iter()
-            .filter(|((topic, _), value)| value.offset.get() >= 0 && is_tiered(topic));
-        let offsets = offsets.map(|((topic, partition), value)| OffsetBackup {
-            topic: topic.to_string(),
-            partition: partition.get(),
-            offset: value.offset.get(),
-            uploaded_offset: uploaded_offset(image, topic, *partition, value.offset.get()),
-            metadata: value.metadata.to_string(),
-        });
-        let windows = group.share.iter().flat_map(|share| &share.windows);
-        // Finished records above the start offset are delivered again after a restore.
-        let share_offsets = windows.filter(|(at, _)| image.tiering.topics.contains_key(&at.topic_id));
-        let share_offsets = share_offsets.filter_map(|(at, record)| {
-            let offset = record.window.as_ref()?.start_offset;
-            Some(OffsetBackup {
-                topic: record.topic.to_string(),
-                partition: at.partition.get(),
-                offset,
-                uploaded_offset: uploaded_offset(image, &record.topic, at.partition, offset),
-                metadata: String::new(),
-            })
-        });
-        GroupBackup {
-            group_id: id.as_str().to_owned(),
-            consumer_protocol: group.consumer.is_some(),
-            offsets: offsets.collect(),
-            share_offsets: share_offsets.collect(),
+    let backup = |topic: &str, partition: PartitionIndex, offset: Offset, metadata: String| OffsetBackup {
+        topic: topic.to_owned(),
+        partition: partition.get(),
+        offset: offset.get(),
+        uploaded_offset: uploaded_offset(image, topic, partition, offset.get()),
+        metadata,
+    };
+    let mut offsets = Vec::new();
+    for topic in group.committed.topics().filter(|topic| is_tiered(topic.name())) {
+        for (partition, value) in topic.values().filter(|(_, value)| value.offset.get() >= 0) {
+            offsets.push(backup(
+                topic.name(),
+                partition,
+                value.offset,
+                value.metadata.into(),
+            ));
         }
-    });
-    groups
-        .filter(|group| !(group.offsets.is_empty() && group.share_offsets.is_empty()))
-        .collect()
+    }
+    offsets.shrink_to_fit();
+    // Finished records above the start offset are delivered again after a restore.
+    let share_offsets: Vec<_> = group
+        .share_offsets
+        .iter()
+        .filter(|start| image.tiering.topics.contains_key(&start.partition.topic_id))
+        .map(|start| {
+            backup(
+                &start.topic,
+                start.partition.partition,
+                start.start_offset,
+                String::new(),
+            )
+        })
+        .collect();
+    (!offsets.is_empty() || !share_offsets.is_empty()).then(|| GroupBackup {
+        group_id: group.group.as_str().to_owned(),
+        consumer_protocol: group.kind == GroupKind::Consumer,
+        offsets,
+        share_offsets,
+    })
 }

@@ -8,5 +8,5 @@ mod peers;
 pub use commit_hold::CommitHold;
 pub(crate) use commit_hold::writes_to_tiered_topic;
 pub use commits::ControllerTierChannel;
-pub(crate) use group_backup::{snapshot_groups, uploaded_offset};
+pub(crate) use group_backup::{GroupsSnapshot, snapshot_groups, uploaded_offset};
 pub use peers::RelayTierPeers;

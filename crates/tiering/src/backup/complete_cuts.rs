@@ -7,7 +7,7 @@ use protocol::PartitionIndex;
 use protocol::grpc::v1::TierCut;
 
 use super::cut::{AwaitedUpload, awaited_uploads};
-use super::cut_store::{MAX_CUTS, read_cut};
+use super::cut_store::{MAX_CUTS, read_cut_topics};
 use super::version_of;
 use crate::store::{Bucket, ListedObject, StoreError};
 
@@ -62,7 +62,7 @@ impl CutProgress {
         for object in listed {
             let version = version_of(object);
             if !self.0.contains_key(&version)
-                && let Some(cut) = read_cut(bucket, object, &mut Vec::new()).await?
+                && let Some(cut) = read_cut_topics(bucket, object).await?
             {
                 self.insert(version, &cut);
             }

@@ -2,16 +2,19 @@
 //! back further.
 
 use std::collections::{BTreeSet, HashMap};
+use std::hash::{DefaultHasher, Hasher};
 use std::slice::from_ref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::try_join_all;
 use metadata::ClusterImage;
 use metadata::configs::BrokerTierSettings;
 use parking_lot::Mutex;
-use protocol::grpc::v1::{ClusterBackup, TierCut};
+use prost::Message;
+use protocol::grpc::v1::{ClusterBackup, TierCut, TierCutTopic};
 use protocol::{PartitionIndex, TopicPartition};
 use tokio::time::Instant;
 
@@ -53,8 +56,8 @@ pub(super) struct CutState {
 
 #[derive(Debug, Default)]
 struct WrittenCuts {
-    /// The last cut that this broker wrote, and its version.
-    last: Option<(u64, TierCut)>,
+    /// The version and the content hash of the last cut that this broker wrote.
+    last: Option<(u64, u64)>,
     /// The stored cuts that this process has written. No other copy of the cluster needs them.
     own: BTreeSet<u64>,
     /// The version of the newest complete cut, or 0.
@@ -76,14 +79,68 @@ pub(super) fn cuts_directory(cluster: &str) -> String {
 }
 
 /// Reads one cut. One that is missing or damaged is added to `problems`.
-pub(super) async fn read_cut(
+async fn read_cut<M: Message + Default>(
     bucket: &dyn Bucket,
     object: &ListedObject,
     problems: &mut Vec<String>,
-) -> Result<Option<TierCut>, StoreError> {
+) -> Result<Option<M>, StoreError> {
     match read_first(bucket, from_ref(object), problems).await {
         Err(error) if error.concerns_object() => Ok(None),
         read => read,
+    }
+}
+
+/// The fields of a [`TierCut`] that describe topics. Only a restore needs the groups, which can be far larger.
+#[derive(Message)]
+struct CutTopics {
+    #[prost(message, repeated, tag = "2")]
+    topics: Vec<TierCutTopic>,
+    #[prost(string, repeated, tag = "3")]
+    other_topics: Vec<String>,
+}
+
+/// Like [`read_cut`], but decodes only the topics.
+pub(super) async fn read_cut_topics(
+    bucket: &dyn Bucket,
+    object: &ListedObject,
+) -> Result<Option<TierCut>, StoreError> {
+    let read = read_cut(bucket, object, &mut Vec::new()).await?;
+    Ok(read.map(|CutTopics { topics, other_topics }| TierCut {
+        topics,
+        other_topics,
+        ..TierCut::default()
+    }))
+}
+
+/// A cut that is ready to be written.
+struct EncodedCut {
+    without_groups: TierCut,
+    bytes: Bytes,
+    /// A hash of everything except the time.
+    content: u64,
+}
+
+impl EncodedCut {
+    async fn new(mut cut: TierCut, taken_ms: i64) -> Result<Self, RestoreError> {
+        let has_groups = cut.groups.iter().any(|partition| !partition.groups.is_empty());
+        let encode = move || {
+            let mut hasher = DefaultHasher::new();
+            cut.taken_ms = 0;
+            hasher.write(&cut.encode_to_vec());
+            cut.taken_ms = taken_ms;
+            let bytes = format::encode(&cut);
+            cut.groups.clear();
+            Self {
+                without_groups: cut,
+                bytes,
+                content: hasher.finish(),
+            }
+        };
+        if !has_groups {
+            return Ok(encode());
+        }
+        let encoded = tokio::task::spawn_blocking(encode).await;
+        encoded.map_err(|error| RestoreError::Invalid(error.to_string()))
     }
 }
 
@@ -134,7 +191,7 @@ pub(crate) async fn compaction_limit(
         while cut.is_none()
             && let Some(object) = listed.pop()
         {
-            let read = read_cut(bucket, &object, &mut Vec::new()).await?;
+            let read = read_cut_topics(bucket, &object).await?;
             cut = read.map(|read| (version_of(&object), Arc::new(read)));
         }
         (limiting.cut, limiting.listed) = (cut, Some(Instant::now()));
@@ -187,37 +244,36 @@ impl Backups<'_> {
         let untiered = state.untiered.lock().clone().filter(|_| stored.is_empty());
         if let Some((image, at)) = untiered {
             let empty = assemble_cut(&image, &BTreeSet::new(), Vec::new()).map_err(RestoreError::Invalid)?;
-            new.push(TierCut {
-                taken_ms: now_ms - at.elapsed().as_millis() as i64,
-                ..empty
-            });
+            new.push(EncodedCut::new(empty, now_ms - at.elapsed().as_millis() as i64).await?);
         }
         let last = written
             .last
             .as_ref()
             .filter(|(version, _)| stored.last() == Some(version));
-        cut.taken_ms = last.map_or(0, |(_, last)| last.taken_ms);
         cut.schemas_key.clone_from(&store.backups.schemas_key.lock());
-        let is_unchanged = last.is_some_and(|(_, last)| *last == cut);
+        let cut = EncodedCut::new(cut, now_ms).await?;
+        let is_unchanged = last.is_some_and(|(_, last)| *last == cut.content);
         // An idle cluster would otherwise keep a damaged cut as its only one.
         let is_stored = match listed.first() {
-            Some(newest) if is_unchanged => read_cut(bucket, newest, &mut Vec::new()).await?.is_some(),
+            Some(newest) if is_unchanged => read_cut_topics(bucket, newest).await?.is_some(),
             _ => false,
         };
         if !is_stored {
-            new.push(TierCut {
-                taken_ms: now_ms,
-                ..cut
-            });
+            new.push(cut);
             // A transaction is whole only if all of its topics and partitions are restored.
             back_up_metadata(self.0).await?;
         }
-        for cut in new {
+        for EncodedCut {
+            without_groups: cut,
+            bytes,
+            content,
+        } in new
+        {
             let version = stored
                 .last()
                 .map_or(1, |last| last.saturating_add(1))
                 .max(cut.taken_ms.max(0) as u64);
-            let (key, bytes) = (version_key(&directory, version), format::encode(&cut));
+            let key = version_key(&directory, version);
             let object = ListedObject {
                 key,
                 bytes: bytes.len() as u64,
@@ -228,7 +284,7 @@ impl Backups<'_> {
             stored.insert(version);
             listed.insert(0, object);
             written.progress.insert(version, &cut);
-            written.last = Some((version, cut));
+            written.last = Some((version, content));
         }
         let obsolete = self.obsolete_cuts(&mut written, listed).await?;
         let keys = |objects: &[ListedObject]| objects.iter().map(|object| object.key.clone()).collect();
@@ -306,7 +362,7 @@ impl Backups<'_> {
         let mut listings = 1;
         while !listed.is_empty() {
             let (object, mut unreadable) = (listed.remove(0), Vec::new());
-            let Some(cut) = read_cut(bucket, &object, &mut unreadable).await? else {
+            let Some(cut) = read_cut::<TierCut>(bucket, &object, &mut unreadable).await? else {
                 let again = versions(bucket, &cuts_directory(source)).await?;
                 if version == 0 && listings < MAX_LISTINGS && !again.contains(&object) {
                     // The source is running, and has completed a newer cut.

@@ -1,12 +1,13 @@
-//! Takes a cut: all brokers hold back new commit markers, wait for the commits that have begun, report their partitions and
-//! groups, and continue. Producers keep appending meanwhile. A cut that meets an election is discarded.
+//! Takes a cut: all brokers hold back new commit markers, wait for the commits that have begun, note the state of their
+//! partitions and groups, and continue. Producers keep appending meanwhile. A cut that meets an election is discarded.
 
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use metadata::ClusterImage;
 use protocol::grpc::v1::{
-    CutPhase, RelayCutReply, RelayCutRequest, TierCut, TierCutPartition, TierCutTopic, TierOpenTransaction,
+    CutPhase, GroupOffsetsBackup, RelayCutReply, RelayCutRequest, TierCut, TierCutPartition, TierCutTopic,
+    TierOpenTransaction,
 };
 use protocol::{BrokerId, CONSUMER_OFFSETS, LeaderEpoch, Offset, TRANSACTION_STATE, TopicId, TopicPartition};
 use replication::FetchIsolation;
@@ -15,12 +16,14 @@ use tokio::time::Instant;
 
 use crate::context::BrokerContext;
 use crate::service::{ServiceError, fan_out};
-use crate::tiered_storage::{snapshot_groups, writes_to_tiered_topic};
+use crate::tiered_storage::{GroupsSnapshot, snapshot_groups, writes_to_tiered_topic};
 
 /// How long a broker waits for the commits that have begun.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest delay of a commit marker.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a broker may take to send its groups, after it has released the markers.
+const GROUPS_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The partitions that must keep their leaders during a cut.
 fn leaders(
@@ -60,15 +63,21 @@ pub(super) async fn take(broker: &BrokerContext) -> anyhow::Result<TierCut> {
     let request = RelayCutRequest {
         id: rand::random(),
         metadata_offset: image.offset.map_or(0, Offset::get),
+        groups_after_release: true,
         ..RelayCutRequest::default()
     };
-    let collected = match call_all(broker, &brokers, &request, CutPhase::Hold).await {
-        Ok(_) => call_all(broker, &brokers, &request, CutPhase::Collect).await,
+    let collected = match call_all(broker, &brokers, &request, CutPhase::Hold, HOLD_TIMEOUT).await {
+        Ok(_) => call_all(broker, &brokers, &request, CutPhase::Collect, HOLD_TIMEOUT).await,
         failed => failed,
     };
-    let released = call_all(broker, &brokers, &request, CutPhase::Release).await;
-    let parts = collected?;
-    released?;
+    let timeout = if collected.is_ok() {
+        GROUPS_TIMEOUT
+    } else {
+        HOLD_TIMEOUT
+    };
+    let released = call_all(broker, &brokers, &request, CutPhase::Release, timeout).await;
+    let mut parts = collected?;
+    parts.extend(released?);
     let after = broker
         .controller
         .current_image()
@@ -88,8 +97,9 @@ async fn call_all(
     brokers: &[BrokerId],
     request: &RelayCutRequest,
     phase: CutPhase,
+    timeout: Duration,
 ) -> anyhow::Result<Vec<RelayCutReply>> {
-    let deadline = Some(Instant::now() + HOLD_TIMEOUT);
+    let deadline = Some(Instant::now() + timeout);
     let replies = fan_out(brokers.iter().copied(), deadline, |id| async move {
         let request = RelayCutRequest {
             hello: Some(broker.peers.hello(id)),
@@ -151,19 +161,32 @@ pub async fn run_phase(broker: &BrokerContext, request: &RelayCutRequest) -> any
                 }
             }
         }
-        CutPhase::Collect => return collect(broker).await,
-        CutPhase::Release => ensure!(broker.commit_hold.release(request.id), "the cut took too long"),
+        CutPhase::Collect => return collect(broker, request).await,
+        CutPhase::Release => {
+            let groups = broker.commit_hold.take_groups(request.id);
+            ensure!(broker.commit_hold.release(request.id), "the cut took too long");
+            if request.groups_after_release {
+                return Ok(RelayCutReply {
+                    groups: copy_offsets(groups.context("the groups were not collected")?).await?,
+                    topics: Vec::new(),
+                });
+            }
+        }
     }
     Ok(RelayCutReply::default())
 }
 
-async fn collect(broker: &BrokerContext) -> anyhow::Result<RelayCutReply> {
+async fn copy_offsets(groups: Vec<GroupsSnapshot>) -> anyhow::Result<Vec<GroupOffsetsBackup>> {
+    let copy = move || groups.into_iter().map(GroupsSnapshot::into_backup).collect();
+    Ok(tokio::task::spawn_blocking(copy).await?)
+}
+
+async fn collect(broker: &BrokerContext, request: &RelayCutRequest) -> anyhow::Result<RelayCutReply> {
     let (image, mut reply) = (broker.images.current(), RelayCutReply::default());
+    let mut snapshots = Vec::new();
     for tp in led(broker, &image, image.topic_ids.get(CONSUMER_OFFSETS).copied()) {
         let groups = snapshot_groups(&broker.groups, &broker.replicas, &image, tp).await;
-        reply
-            .groups
-            .push(groups.context("a group coordinator is loading")?);
+        snapshots.push(groups.context("a group coordinator is loading")?);
     }
     for (&id, topic) in &image.tiering.topics {
         // A partition that is left out fails the cut, if the cut covers its topic.
@@ -174,6 +197,11 @@ async fn collect(broker: &BrokerContext) -> anyhow::Result<RelayCutReply> {
             directory: topic.directory.clone(),
             partitions: partitions.collect(),
         });
+    }
+    if request.groups_after_release {
+        broker.commit_hold.keep_groups(request.id, snapshots);
+    } else {
+        reply.groups = copy_offsets(snapshots).await?;
     }
     Ok(reply)
 }

@@ -36,6 +36,8 @@ pub async fn back_up_groups(broker: Arc<BrokerContext>) {
     let mut uncompared = HashMap::new();
     // The high watermark of each backup that has been written only once.
     let mut unconfirmed = HashMap::new();
+    // The state of the log and the metadata at which each backup was last found to be current.
+    let mut current_at = HashMap::new();
     let (hasher, mut last_round, mut last_rewrite) = (RandomState::new(), Instant::now(), Instant::now());
     loop {
         let settings = BrokerTierSettings::resolve(&broker.images.current(), &broker.config.node_defaults);
@@ -82,10 +84,22 @@ pub async fn back_up_groups(broker: Arc<BrokerContext>) {
                 compared.insert(index, epoch);
                 uncompared.remove(&index);
             }
-            if !is_due {
+            let state = (epoch, view.end, view.high_watermark, image.offset);
+            let is_current =
+                request.is_none() && written.contains_key(&index) && current_at.get(&index) == Some(&state);
+            if !is_due || is_current {
                 continue;
             }
-            let Some(mut backup) = snapshot_groups(&broker.groups, &broker.replicas, &image, tp).await else {
+            let Some(snapshot) = snapshot_groups(&broker.groups, &broker.replicas, &image, tp).await else {
+                request = None;
+                continue;
+            };
+            let content_hasher = hasher.clone();
+            let copied = tokio::task::spawn_blocking(move || {
+                let backup = snapshot.into_backup();
+                (content_hasher.hash_one(backup.encode_to_vec()), backup)
+            });
+            let Ok((content, mut backup)) = copied.await else {
                 request = None;
                 continue;
             };
@@ -93,7 +107,7 @@ pub async fn back_up_groups(broker: Arc<BrokerContext>) {
             // A store that has been replaced lacks the earlier backups.
             let version = (
                 epoch,
-                hasher.hash_one((&image.tiering.store, owner.is_some(), backup.encode_to_vec())),
+                hasher.hash_one((&image.tiering.store, owner.is_some(), content)),
             );
             // The snapshot may be newer than `view`.
             let after = broker
@@ -116,6 +130,7 @@ pub async fn back_up_groups(broker: Arc<BrokerContext>) {
                 .get(&index)
                 .is_some_and(|&known| known < backup.high_watermark);
             if !is_changed && !has_advanced {
+                current_at.insert(index, state);
                 continue;
             }
             if broker
