@@ -22,6 +22,7 @@ _LIMIT = 512 * MIB
 # A JVM needs the rest for its code, classes and threads.
 _JAVA_OPTIONS = ("-Xms320m", "-Xmx320m", "-XX:+ExitOnOutOfMemoryError")
 _ALL_RECORDS = 1 << 60
+_MAX_DISCONNECTS = 10
 
 
 @contextmanager
@@ -49,6 +50,22 @@ def _limited(parent: Path | None) -> Iterator[list[str]]:
         group.rmdir()
 
 
+def _consume_tiered(server: Server, topic: str, seconds: float) -> dict[str, float]:
+    """A broker closes the connection if it evicts a segment while sending it, which ends the load generator.
+
+    The figures are those of the last consumer.
+    """
+    end = time.monotonic() + seconds
+    for disconnects in range(_MAX_DISCONNECTS):
+        try:
+            figures = server.load("consume", topic, newest=_ALL_RECORDS, seconds=max(1, end - time.monotonic()))
+            return {**figures, "disconnects": disconnects}
+        except Failed as error:
+            if "AllBrokersDown" not in str(error) and "BrokerTransportFailure" not in str(error):
+                raise
+    raise Failed(f"the consumer of {topic} was disconnected {_MAX_DISCONNECTS} times")
+
+
 def _load(server: Server, seconds: float) -> dict[str, float]:
     compacted, tiered = (Log(server.data, f"{name}-{now_ms()}") for name in ("compacted", "tiered"))
     keys = int(100_000 * seconds)
@@ -65,7 +82,7 @@ def _load(server: Server, seconds: float) -> dict[str, float]:
         time.sleep(seconds / 2)
         if tiering:
             server.wait_for("an eviction", lambda _: 0 not in tiered.segments(), pause=0.5)
-        cold = server.load("consume", tiered.topic, newest=_ALL_RECORDS, seconds=seconds / 2)
+        cold = _consume_tiered(server, tiered.topic, seconds / 2)
         filled.result()
     if not all(figures["records"] for figures in (produced.result(), old.result(), cold)):
         raise Failed("a client made no progress")
@@ -75,6 +92,7 @@ def _load(server: Server, seconds: float) -> dict[str, float]:
         "failed_records": produced.result()["failed"],
         "consumed_old_mib": old.result()["payload_bytes"] / MIB,
         "consumed_new_mib": cold["payload_bytes"] / MIB,
+        "disconnects": cold["disconnects"],
         "compacted_records": compacted.clean_up_to(),
     }
 
