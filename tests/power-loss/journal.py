@@ -28,6 +28,7 @@ LOG_DIRS = [(broker, f"disk-{disk}") for broker in BROKERS for disk in (1, 2)]
 LOOP_SET_STATUS64, LOOP_GET_STATUS64, LOOP_SIZE_LIMIT_AT = 0x4C04, 0x4C05, 32
 # The topics with one replica show every loss. The others have their replicas on the given brokers.
 power_loss.PARTITIONS.update({"thousand": 1000, "recreated": 12, "truncated": 1, "moved": 1, "failing": 1})
+power_loss.PARTITIONS["checkpointed"] = 3
 power_loss.PATIENCE = TIMEOUT
 ASSIGNMENTS = {"truncated": [[1, 2]], "moved": [[1]], "failing": [[3]]}
 
@@ -72,6 +73,9 @@ class Cluster:
         count = power_loss.PARTITIONS[topic]
         replicas = {"replica_assignment": ASSIGNMENTS[topic]} if topic in ASSIGNMENTS else {"replication_factor": 1}
         config = {"min.insync.replicas": "1", "unclean.leader.election.enable": "true"}
+        if topic == "checkpointed":
+            # Smaller segments get their checkpoints sooner.
+            config["segment.bytes"] = str(8 << 20)
         new = NewTopic(topic, count, config=config, **replicas)
         self.admin.create_topics([new], operation_timeout=TIMEOUT, request_timeout=TIMEOUT)[topic].result()
         self.expected[topic] = {}
@@ -184,6 +188,15 @@ def truncation(cluster, stamp):
     return f"removed {stamp}"
 
 
+def segment_checkpoint(cluster, stamp):
+    """Recovery resumes from checkpoints inside the active segments, and the journal has the records after them."""
+    cluster.write("checkpointed", "x" * 10_000, rounds=100)
+    count = power_loss.PARTITIONS["checkpointed"]
+    wait_until("each has a checkpoint", lambda: len(list(cluster.mounts.glob("*/checkpointed-*/*.summary"))) == count)
+    cluster.write("checkpointed", f"after the checkpoint {stamp}")
+    return f"after the checkpoint {stamp}"
+
+
 def recreation(cluster, stamp):
     cluster.produce("recreated", f"removed {stamp} {'x' * 200}")
     cluster.delete("recreated")
@@ -255,9 +268,9 @@ def passes_on(file_system, folder):
     try:
         cluster.disks.mount()
         cluster.start()
-        for topic in ["thousand", "recreated", *ASSIGNMENTS]:
+        for topic in ["thousand", "checkpointed", "recreated", *ASSIGNMENTS]:
             cluster.create(topic)
-        for scenario in [only_writes, recreation, move, truncation, failed_sync]:
+        for scenario in [only_writes, segment_checkpoint, recreation, move, truncation, failed_sync]:
             wrong = run_scenario(cluster, scenario, f"{file_system}-{scenario.__name__}")
             if any(wrong) or cluster.damage_reports():
                 print("\n".join(cluster.damage_reports() + cluster.nodes.warnings()), file=sys.stderr)

@@ -4,8 +4,8 @@
 #   tests/power-loss/journal.sh [--fs ext4|xfs]…
 #   tests/power-loss/journal.sh --restart-time [--partitions N] [--record-bytes N] [--journal-bytes N]
 #
-# The first form cuts the power under 1,000 partitions, as run.sh does: after plain writes, a topic's re-creation, a move
-# between disks, a truncation and a failed sync. The control discards the journals, and must lose records. It needs root
+# The first form cuts the power under 1,000 partitions, as run.sh does: after plain writes, a checkpoint, a topic's
+# re-creation, a move between disks, a truncation and a failed sync. The control discards the journals, and must lose records. It needs root
 # and loop devices. The second form measures a broker's restart after kill -9, with an empty and with a full journal.
 # OTTLA_BIN names the binary to test; without it, the release binary is built.
 set -euo pipefail
