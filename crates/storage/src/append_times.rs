@@ -1,7 +1,8 @@
 //! When a log's records were first appended, by the cluster time. Ages are derived from this, because clients choose
 //! the records' timestamps and each replica has its own file times.
 //!
-//! [`AppendTimes`] is pure. Its times are upper bounds, so a record can only appear younger than it is.
+//! [`AppendTimes`] is pure. Its times are upper bounds, unless the clock was behind when they were sampled. That can be
+//! long after the append, so they must never decide whether records are deleted.
 
 use protocol::{LeaderEpoch, Offset};
 

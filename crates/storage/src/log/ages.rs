@@ -1,4 +1,4 @@
-//! Keeps a log's [`AppendTimes`] current, and derives the ages of its producers, transactions and segments from them.
+//! Keeps a log's [`AppendTimes`] current, and derives the ages of its producers, transactions and active segment from them.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,9 +8,7 @@ use protocol::{Offset, ProducerId};
 
 use super::Log;
 use crate::append_times::{AppendTimes, Sample};
-use crate::error::StorageError;
 use crate::producers::ExpiredPrefix;
-use crate::segment::Segment;
 
 #[derive(Debug)]
 pub(super) struct LogAges {
@@ -181,12 +179,6 @@ impl Log {
         Duration::from_millis(
             checked_ms.map_or(0, |now_ms| now_ms.abs_diff(self.appended_by(offset, now_ms))),
         )
-    }
-
-    /// The time by which all records of `segment` had been appended. It stands in for missing timestamps.
-    pub(super) fn last_append_ms(&self, segment: &Segment) -> Result<i64, StorageError> {
-        let end = segment.listed_end().unwrap_or_else(|| self.log_end_offset());
-        Ok(self.appended_by(Offset(end.get() - 1).max(segment.base()), segment.modified_ms()?))
     }
 }
 

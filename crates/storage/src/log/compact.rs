@@ -211,7 +211,7 @@ impl Log {
             if config.min_compaction_lag_ms() > 0 {
                 facts.newest_ms = match segment.newest()? {
                     Some((newest, _)) => newest,
-                    None => self.last_append_ms(segment)?,
+                    None => segment.modified_ms()?,
                 };
             }
             if config.max_compaction_lag_ms().is_some() {

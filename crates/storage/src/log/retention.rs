@@ -201,7 +201,7 @@ impl Log {
                 // The search skips records without a timestamp. Those expire with their segment's file.
                 if segment.base() < end
                     && segment.newest()?.is_none()
-                    && now_ms.saturating_sub(self.last_append_ms(segment)?) <= retention_ms
+                    && now_ms.saturating_sub(segment.modified_ms()?) <= retention_ms
                 {
                     end = segment.base();
                 }
@@ -300,7 +300,7 @@ impl Log {
             let newest = match segment.newest()? {
                 Some((timestamp, _)) if follows_damage => timestamp.max(segment.modified_ms()?),
                 Some((timestamp, _)) => timestamp,
-                None => self.last_append_ms(segment)?,
+                None => segment.modified_ms()?,
             };
             if now_ms.saturating_sub(newest) <= retention_ms {
                 break;

@@ -60,7 +60,7 @@ impl Log {
                 };
                 match segment.newest()? {
                     Some((timestamp, _)) => Ok((span, timestamp)),
-                    None => Ok((span, self.last_append_ms(segment)?)),
+                    None => Ok((span, segment.modified_ms()?)),
                 }
             });
             spans.collect()

@@ -127,14 +127,13 @@ fn an_open_transaction_keeps_its_age_and_its_producer() {
 }
 
 #[test]
-fn segments_keep_their_age() {
+fn the_active_segment_keeps_its_age() {
     let log = TestLog::new(LogConfig {
         segment_ms: DAY,
         ..LogConfig::default()
     });
     lead(&log, valued("no timestamp", -1), 1);
     log.expire_producers(DAY_MS, DAY);
-    assert_eq!(copy_of(&log).segment_spans().unwrap()[0].1, DAY_MS);
     let (log, _) = log.reopen(crate::OpenOptions {
         now_ms: 2 * DAY_MS,
         ..unclean()
@@ -157,4 +156,17 @@ fn a_producer_with_an_uncommitted_batch_stays() {
         ..AgeCheck::default()
     };
     assert_eq!(aged().check_ages(check, Offset(4), || 50 * DAY_MS), 0);
+}
+
+#[test]
+fn a_sample_from_a_clock_that_was_behind_deletes_no_records() {
+    let log = TestLog::new(LogConfig::default());
+    lead(&log, valued("no timestamp", -1), 1);
+    let now_ms = protocol::wall_ms();
+    log.roll(now_ms).unwrap();
+    log.flush().unwrap();
+    log.expire_producers(now_ms - 8 * DAY_MS, DAY);
+    assert!(log.segment_spans().unwrap()[0].1 > now_ms - DAY_MS);
+    let deleted_at = |time_ms| log.delete_expired(Some(time_ms), Offset(1)).unwrap();
+    assert_eq!([now_ms, now_ms + 8 * DAY_MS].map(deleted_at), [0, 1]);
 }
