@@ -488,7 +488,13 @@ async fn follow_status(
 ) {
     let mut images = context.images.subscribe();
     loop {
-        let ready = status.borrow_and_update().is_ready();
+        let image = Arc::clone(&images.borrow_and_update());
+        // A heartbeat response can overtake the entry that unfences the broker. The first clients would then not find it in Metadata.
+        let is_listed = image
+            .brokers
+            .get(&context.config.node_id)
+            .is_some_and(|broker| !broker.fenced);
+        let ready = status.borrow_and_update().is_ready() && (is_listed || *open.borrow());
         if ready
             && !*open.borrow()
             && stop
@@ -499,9 +505,8 @@ async fn follow_status(
             return;
         }
         metrics::gauge!(metric_names::BROKER_READY).set(f64::from(u8::from(ready)));
-        let offset = images.borrow_and_update().offset;
         metrics::gauge!(metric_names::METADATA_APPLIED_OFFSET)
-            .set(offset.map_or(-1.0, |offset| offset.get() as f64));
+            .set(image.offset.map_or(-1.0, |offset| offset.get() as f64));
         if ready && !open.send_replace(true) {
             tracing::info!(
                 after_ms = context.started.elapsed().as_millis() as u64,
