@@ -12,7 +12,7 @@ const PRODUCER_ADVICE: &str = "Let applications reuse their producers. To forget
 const TRANSACTION_ADVICE: &str = "Let applications reuse their transactional ids, which `ottla transactions list` shows. To \
     forget unused ones sooner, lower transactional.id.expiration.ms and restart the brokers.";
 const GROUP_ADVICE: &str = "Let applications reuse their group ids. Find unused groups with `ottla groups list`, and remove \
-    them with `ottla groups delete`.";
+    them with `ottla groups delete GROUP`.";
 
 pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     for (id, diagnosis) in cluster.diagnosed() {
