@@ -397,6 +397,25 @@ impl KnownPartitions {
         lags.map(i64::unsigned_abs).fold(0, u64::saturating_add)
     }
 
+    /// Estimates a group's lag in seconds from the partition of each topic in which it has the most unread offsets.
+    pub(super) fn estimate_time_lag(&self, group: &GroupPositions, at: MeasurementTime) -> Option<Duration> {
+        let committed = group.committed.topics().filter_map(|topic| {
+            let known = self.topics.get(topic.name())?;
+            topic
+                .offsets()
+                .filter_map(|(index, offset)| Some((known.get(index.0)?, offset.0)))
+                .max_by_key(|(partition, offset)| partition.records_from(partition.retained(*offset)))
+        });
+        let shared = group.share_offsets.iter().filter_map(|start| {
+            let partition = self.topics.get(&start.topic)?.get(start.partition.partition.0)?;
+            Some((partition, start.start_offset.0))
+        });
+        committed
+            .chain(shared)
+            .filter_map(|(partition, offset)| Some(partition.lag(Some(offset), offset, at)?.behind))
+            .max()
+    }
+
     /// The group's lag in the partitions whose offsets are known.
     pub(super) fn measure(&self, group: &GroupLag, at: MeasurementTime) -> GroupLagMeasurement {
         let mut places = Vec::with_capacity(group.offsets.len());

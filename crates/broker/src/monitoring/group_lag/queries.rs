@@ -1,5 +1,6 @@
 //! Answers requests about lag, from the history of a tracked group or from the positions of an idle one.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,11 +44,29 @@ pub(crate) enum PartialDiagnosis {
 /// What requests have computed since the last measurement, so that more consoles do not cause more work.
 #[derive(Debug, Default)]
 pub(super) struct CachedAnswers {
+    furthest_behind: Option<Arc<[usize]>>,
     summaries: HashMap<GroupId, Option<(GroupLagSummary, PartialDiagnosis)>>,
     groups_by_topic: HashMap<String, Vec<TopicConsumerGroup>>,
 }
 
 impl LagMonitor {
+    /// The indexes of all groups, by descending estimated lag in seconds.
+    fn furthest_behind(&mut self) -> Arc<[usize]> {
+        let order = self.answers.furthest_behind.get_or_insert_with(|| {
+            let mut order: Vec<usize> = (0..self.groups.len()).collect();
+            if let Some(at) = self.measured_at {
+                order.sort_by_cached_key(|&index| {
+                    Reverse(
+                        self.partitions
+                            .estimate_time_lag(&self.groups[index].positions, at),
+                    )
+                });
+            }
+            order.into()
+        });
+        Arc::clone(order)
+    }
+
     fn cached_summary(&mut self, group: &RankedGroup) -> Option<(GroupLagSummary, PartialDiagnosis)> {
         let id = &group.positions.group;
         if let Some(known) = self.answers.summaries.get(id) {
@@ -170,22 +189,25 @@ impl LagHistory {
         self.schedule.refresh().await;
     }
 
-    /// The latest lag of the `visible` groups that have partitions. The most important come first, and at most `max_idle`
-    /// are idle.
+    /// The latest lag of the `visible` groups that have partitions. Of the idle ones, it has only the `max_idle` that are
+    /// furthest behind.
     pub(crate) async fn summaries(
         &self,
         visible: impl Fn(&GroupPositions) -> bool,
         mut max_idle: usize,
     ) -> Vec<(GroupLagSummary, PartialDiagnosis)> {
-        let groups = Arc::clone(&self.monitor.lock().await.groups);
+        let (groups, order) = self
+            .run(|monitor| (Arc::clone(&monitor.groups), monitor.furthest_behind()))
+            .await;
         let mut chosen = Vec::new();
-        for (index, group) in groups.iter().enumerate() {
+        for (step, &index) in order.iter().enumerate() {
+            let group = &groups[index];
             if group.is_tracked || (max_idle > 0 && group.positions.offset_count() > 0) {
                 if visible(&group.positions) {
                     max_idle -= usize::from(!group.is_tracked);
                     chosen.push(index);
                 }
-                if index % GROUPS_PER_STEP == GROUPS_PER_STEP - 1 {
+                if step % GROUPS_PER_STEP == GROUPS_PER_STEP - 1 {
                     tokio::task::yield_now().await;
                 }
             }

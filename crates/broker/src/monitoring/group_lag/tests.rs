@@ -136,7 +136,9 @@ async fn abandoned_groups_have_a_bounded_cost_and_are_still_answered() {
     );
     let listed = history.summaries(|_| true, 2000).await;
     assert!(
-        listed[199].0.seconds >= 324_000.0,
+        listed
+            .iter()
+            .any(|(group, _)| group.group_id == "g200" && group.seconds >= 324_000.0),
         "at least as old as a later record"
     );
     assert_eq!(
@@ -148,6 +150,21 @@ async fn abandoned_groups_have_a_bounded_cost_and_are_still_answered() {
     );
     assert_eq!(history.groups_of("orders".to_owned()).await.len(), 200);
     assert_eq!(history.by_topic().await["orders"], 50 * (1..=200).sum::<u64>());
+}
+
+#[tokio::test(start_paused = true)]
+async fn newer_groups_do_not_displace_the_group_that_is_furthest_behind() {
+    let mut groups: Vec<_> = (0..500)
+        .map(|number| group(&format!("g{number}"), 1, &[(999, 1)]))
+        .collect();
+    groups.push(group("crashed", 2, &[(990, 10)]));
+    let (history, start) = (LagHistory::default(), Instant::now());
+    for round in 0..2 {
+        measure_once(&history, start + INTERVAL * round, &groups);
+    }
+    assert!(history.monitor.lock().await.histories.get("crashed").is_none());
+    let listed = history.summaries(|_| true, 1).await;
+    assert!(listed.iter().any(|(group, _)| group.group_id == "crashed"));
 }
 
 #[test]

@@ -114,9 +114,6 @@ impl CallerScopedBrokerService {
             diagnoses.insert(summary.group_id.clone(), partial);
             listed.groups.push(summary);
         }
-        // A consumer that has just stopped matters more than a group that was abandoned long ago, and is further behind.
-        let with_members = listed.groups.partition_point(|group| group.members > 0);
-        self.truncate_groups(&mut listed, with_members.max(MAX_LISTED_GROUPS));
         self.select_groups(&mut listed);
         for group in &mut listed.groups {
             if let Some(partial) = diagnoses.remove(&group.group_id) {
@@ -162,12 +159,8 @@ impl CallerScopedBrokerService {
                 .then(b.seconds.total_cmp(&a.seconds))
                 .then_with(|| a.group_id.cmp(&b.group_id))
         });
-        self.truncate_groups(listed, MAX_LISTED_GROUPS);
-    }
-
-    fn truncate_groups(&self, listed: &mut ListGroupLagResponse, kept: usize) {
-        if listed.groups.len() > kept {
-            listed.groups.truncate(kept);
+        if listed.groups.len() > MAX_LISTED_GROUPS {
+            listed.groups.truncate(MAX_LISTED_GROUPS);
             let me = self.broker_id();
             listed.unavailable.push(format!(
                 "broker {me}: it lists at most {MAX_LISTED_GROUPS} groups"
