@@ -44,6 +44,8 @@ pub(crate) use queries::PartialDiagnosis;
 
 /// The interval between consumer lag measurements.
 const INTERVAL: Duration = Duration::from_secs(10);
+/// The interval for a partition in which only idle groups have offsets, and for a broker whose many groups have all stopped.
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 /// A topic name and a partition index.
 type TopicNameAndPartition = (Arc<str>, i32);
 /// A partition and the offset committed for it, if any.
@@ -79,10 +81,11 @@ pub async fn measure<F, R, T, C>(
     C: Future<Output = Vec<ConnectedClient>>,
 {
     let (history, find) = (sources.history, &sources.find_offsets);
+    let mut interval = INTERVAL;
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            () = history.schedule.due() => {}
+            () = history.schedule.due(interval) => {}
         }
         let began = (Instant::now(), sources.clock.stamp_ms());
         let shards = sources.groups.inspect_all(GroupShard::positions).await;
@@ -113,8 +116,9 @@ pub async fn measure<F, R, T, C>(
             monitor.throttled = throttled.into();
             // Replaces every series, so those of groups that are gone disappear.
             shown.show(monitor.finish(round, &found, budget, with_kafka_names));
+            selection::interval(&monitor.groups)
         });
-        finished.await;
+        interval = finished.await;
         history.schedule.finished(began.0);
     }
 }

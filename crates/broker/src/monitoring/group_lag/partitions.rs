@@ -16,10 +16,7 @@ use super::history::GroupLagMeasurement;
 use super::intended_waits::subtract_intended_waits;
 use super::membership::Membership;
 use super::unread::{FirstUnreadRecords, SearchPriority};
-use super::{ConsumerLag, INTERVAL, MeasurementTime, TopicNameAndPartition, positions};
-
-/// The interval between lookups of a partition in which only idle groups have offsets.
-const IDLE_INTERVAL: Duration = Duration::from_secs(60);
+use super::{ConsumerLag, IDLE_INTERVAL, INTERVAL, MeasurementTime, TopicNameAndPartition, positions};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TopicMetadata {

@@ -1,4 +1,4 @@
-//! When lag is measured: at a fixed interval, and earlier for a caller who has just changed something and looks at once.
+//! When lag is measured: at an interval, and earlier for a caller who has just changed something and looks at once.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub(super) struct MeasurementSchedule {
 
 impl MeasurementSchedule {
     /// Waits until the next measurement should begin.
-    pub(super) async fn due(&self) {
+    pub(super) async fn due(&self, interval: Duration) {
         let Some(last) = self.last.borrow().clone() else {
             return;
         };
@@ -33,7 +33,7 @@ impl MeasurementSchedule {
             self.requested.notified().await;
         };
         // The timeout is the regular measurement. A pause follows even a slow one.
-        let _ = timeout_at((last.start + INTERVAL).max(last.end + INTERVAL / 2), early).await;
+        let _ = timeout_at((last.start + interval).max(last.end + INTERVAL / 2), early).await;
     }
 
     pub(super) fn finished(&self, began: Instant) {

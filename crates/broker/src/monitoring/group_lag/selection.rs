@@ -8,6 +8,7 @@ use coordinator::group::{GroupId, GroupLag, GroupPositions};
 
 use super::history::COMMIT_PAUSE;
 use super::intended_waits::pass_waiting_retries;
+use super::{IDLE_INTERVAL, INTERVAL};
 
 /// How long a group counts as in use after it had a member or moved an offset. Consumers that assign partitions themselves
 /// are never members.
@@ -59,6 +60,18 @@ impl RankedGroup {
     pub(super) fn unmoved_for(&self, now_ms: i64) -> Option<Duration> {
         let committed_ms = self.positions.committed.committed_ms();
         (committed_ms > 0).then(|| Duration::from_millis(now_ms.saturating_sub(committed_ms).max(0) as u64))
+    }
+}
+
+/// The time until these groups are measured again. It is longer if there are too many to track, and none is consuming.
+pub(super) fn interval(groups: &[RankedGroup]) -> Duration {
+    let consuming = Rank::InUse {
+        idle_ms: COMMIT_PAUSE.as_millis() as i64,
+    };
+    if groups.iter().all(|group| group.is_tracked) || groups.iter().any(|group| group.rank <= consuming) {
+        INTERVAL
+    } else {
+        IDLE_INTERVAL
     }
 }
 

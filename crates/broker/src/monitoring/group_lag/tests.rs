@@ -269,3 +269,17 @@ fn samples_outlast_a_silent_leader_but_not_a_lower_end_offset() {
     );
     assert_eq!(lag(&[Some(500), Some(103)]), (3, 3, 0));
 }
+
+#[test]
+fn only_many_stopped_groups_are_measured_less_often() {
+    let interval = |groups: &[GroupPositions]| {
+        selection::interval(&GroupSelection::default().rank(NOW_MS, vec![groups.to_vec()], 1 << 20))
+    };
+    let mut groups: Vec<_> = (0..100).map(|n| group(&format!("g{n}"), 50, &[(1, 1)])).collect();
+    assert_eq!(
+        [interval(&groups[..10]), interval(&groups)],
+        [INTERVAL, IDLE_INTERVAL]
+    );
+    groups.push(group("consuming", 1, &[(1, 1), (2, 0)]));
+    assert_eq!(interval(&groups), INTERVAL);
+}
