@@ -47,6 +47,7 @@ fn a_gap_below_the_log_start_offset_is_not_damage() {
     lead(&log, sequenced(1, 0, 40), 0);
     let read = try_read(&log, 40, i64::MAX, 1 << 20).expect("read");
     assert_eq!((read.first, read.next_offset.0), (Some(Offset(40)), 41));
+    assert_eq!(log.delete_expired(Some(0), Offset(41)).expect("retention"), 1);
 }
 
 /// The file operations of `body`, each with the affected file name.

@@ -101,19 +101,23 @@ impl Log {
     /// `delete`, and skips time-based retention if `now_ms` is unknown. If the log start offset has reached the log end
     /// offset, the active segment is deleted regardless of the limits.
     pub fn delete_expired(&self, now_ms: Option<i64>, upper: Offset) -> Result<usize, StorageError> {
-        let structure = self.structure.lock();
-        self.check_usable(&self.writer.lock())?;
+        self.check_open()?;
         let config = self.config.load_full();
         if !config.delete {
             return Ok(0);
         }
+        // This search takes the structure lock if it meets damage.
+        let (size, size_limit) = (self.size_bytes(), self.size_limit(now_ms)?);
+        let structure = self.structure.lock();
+        self.check_usable(&self.writer.lock())?;
         // Appends continue while index files are read, because they only add to the end of the list.
-        let segments = self.segments.load_full();
-        let active_size = segments.last().map_or(0, |active| active.size());
-        let expired_by_time = self.count_expired(&segments, config.retention_ms(), now_ms, upper)?;
-        let surplus = self
-            .size_limit(now_ms)?
-            .map_or(0, |limit| self.size_bytes().saturating_sub(limit));
+        let (segments, active_size, expired_by_time) = self.locating_damage(&structure, || {
+            let segments = self.segments.load_full();
+            let active_size = segments.last().map_or(0, |active| active.size());
+            let expired = self.count_expired(&segments, config.retention_ms(), now_ms, upper)?;
+            Ok((segments, active_size, expired))
+        })?;
+        let surplus = size_limit.map_or(0, |limit| self.size_bytes().min(size).saturating_sub(limit));
         let mut expired =
             expired_by_time.max(count_surplus(&segments, surplus, self.log_end_offset(), upper));
         // A segment may have been rolled after the log start offset had reached its end.
@@ -287,6 +291,11 @@ impl Log {
                 .map_or_else(|| self.log_end_offset(), |next| next.base());
             if segment.base() == end || end > upper {
                 break;
+            }
+            // A power loss can bring back a deleted segment without its other files or the next segment.
+            if end <= self.log_start_offset() {
+                expired = i + 1;
+                continue;
             }
             // The timestamps of a damaged range are unknown, but it was written before the next segment's file.
             if self.files.damage.first_in(segment.base()..end).is_some() {
