@@ -5,7 +5,7 @@ use std::{fs::DirEntry, path::Path, sync::Arc};
 use protocol::Offset;
 
 use super::RecoveryReport;
-use super::checkpoint::SegmentPrefix;
+use super::checkpoint::{SegmentPrefix, has_complete_indexes};
 use super::plan::{FilePlan, LastRun};
 use super::scan::{ActiveSegmentState, LogRecovery};
 use super::survey::{DirectorySurvey, batches_confirm_epochs};
@@ -347,9 +347,7 @@ fn forget_unsynced_indexes(below: &[Arc<Segment>], end: Offset, synced: Offset) 
     let Some(last) = below.last().filter(|_| end == synced) else {
         return Ok(());
     };
-    if SegmentPrefix::verify(last, u32::MAX, &EpochCache::default())?
-        .is_some_and(|known| known.size == last.size())
-    {
+    if has_complete_indexes(last)? {
         return Ok(());
     }
     [FileKind::OffsetIndex, FileKind::TimeIndex]

@@ -117,3 +117,30 @@ impl SegmentPrefix {
         }))
     }
 }
+
+/// Whether both index files of a sealed segment end as its roll wrote them.
+pub(super) fn has_complete_indexes(sealed: &Segment) -> Result<bool, StorageError> {
+    let known = SegmentPrefix::verify(sealed, u32::MAX, &EpochCache::default())?;
+    let Some(known) = known.filter(|known| known.size == sealed.size()) else {
+        return Ok(false);
+    };
+    let offsets = file::search(
+        &sealed.path(FileKind::OffsetIndex),
+        Extent::Whole,
+        |_: &OffsetIndexEntry| true,
+    )?;
+    let times = file::search(
+        &sealed.path(FileKind::TimeIndex),
+        Extent::Whole,
+        |_: &TimeIndexEntry| true,
+    )?;
+    Ok(offsets.zip(times).is_some_and(|(offsets, times)| {
+        let newest = times
+            .last
+            .map(|last| (last.timestamp, at(sealed.base(), last.relative)));
+        newest == known.indexes.newest()
+            && offsets
+                .last
+                .is_none_or(|last| (1..known.size).contains(&u64::from(last.position)))
+    }))
+}
