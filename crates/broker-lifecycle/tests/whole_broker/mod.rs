@@ -12,8 +12,8 @@ use metadata::configs::NodeDefaults;
 use protocol::grpc::v1::controller_message::Message;
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::{
-    BrokerState, CommittedEntries, CommittedEntry, InternalHello, MetadataEntry, MetadataRecord,
-    RegisterBrokerRecord, Registered,
+    BrokerChangeRecord, BrokerState, CommittedEntries, CommittedEntry, InternalHello, MetadataEntry,
+    MetadataRecord, RegisterBrokerRecord, Registered,
 };
 use protocol::{BrokerId, LOWEST_INTERNAL_VERSION};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -136,6 +136,15 @@ pub(crate) async fn bring_up(session: &mut SessionPeer, known: Vec<MetadataRecor
     let mut records = known;
     records.push(MetadataRecord {
         record: Some(registration),
+    });
+    let unfenced = BrokerChangeRecord {
+        broker_id: 1,
+        broker_epoch: 1,
+        fenced: Some(false),
+        ..BrokerChangeRecord::default()
+    };
+    records.push(MetadataRecord {
+        record: Some(Record::BrokerChange(unfenced)),
     });
     session
         .send(
