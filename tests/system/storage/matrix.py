@@ -178,9 +178,7 @@ class RoundRunner:
         unwritable = self.workload.write_record(timeout)
         self.record(dict.fromkeys(unwritable, ("unavailable", "a write failed")) | self.workload.check(timeout))
         if not self.cluster.is_running(self.node):
-            log = self.cluster.log(self.node)
-            outcome = "crashed" if "panicked" in log or self.cluster.processes[self.node].returncode < 0 else "reported"
-            self.record(dict.fromkeys(self.workload.topics, (outcome, log.splitlines()[-1])))
+            self.record(dict.fromkeys(self.workload.topics, self.outcome_of_stop()))
             return
         # This does the scrubber's work at once. An older binary does not have the command.
         self.cluster.ottla("partitions", "verify", check=False)
@@ -195,7 +193,16 @@ class RoundRunner:
         self.cluster.kill(2)
         if self.node != BROKER:
             self.cluster.kill(next(node for node in self.cluster.controllers if node != self.node))
-        self.record(self.workload.check(timeout))
+        failures = self.workload.check(timeout)
+        # A controller stops at its first vote after its quorum state was removed.
+        if self.node != BROKER and not self.cluster.is_running(self.node):
+            failures |= {topic: self.outcome_of_stop() for topic, (outcome, _) in failures.items() if outcome == "unavailable"}
+        self.record(failures)
+
+    def outcome_of_stop(self):
+        log = self.cluster.log(self.node)
+        outcome = "crashed" if "panicked" in log or self.cluster.processes[self.node].returncode < 0 else "reported"
+        return outcome, log.splitlines()[-1]
 
     def unrepaired_topics(self):
         states = self.cluster.states()
