@@ -16,7 +16,8 @@ use tokio::time::Instant;
 use crate::error::{self, RestError, RestErrorCode, RestResult};
 
 pub(crate) const EARLIEST: At = At::Earliest(EarliestOffset {});
-pub(crate) const LATEST: At = At::Latest(LatestOffset {});
+/// A consumer's latest offset, which precedes the records that wait for a delivery delay.
+pub(crate) const LATEST: At = At::DeliverableEnd(LatestOffset {});
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves a GET request for metadata.
@@ -65,7 +66,9 @@ pub(crate) async fn describe(
             look_up(service, name, Some(index), Operation::Describe).await?;
             let found = offsets(
                 service,
-                [EARLIEST, LATEST].map(|at| offset_query(name, index, at)).into(),
+                [EARLIEST, At::Latest(LatestOffset {})]
+                    .map(|at| offset_query(name, index, at))
+                    .into(),
             )
             .await?;
             json!({ "beginning_offset": found[0], "end_offset": found[1] })

@@ -144,11 +144,18 @@ impl BrokerConnection {
     }
 
     fn encode<R: Request>(&self, request: &R, version: i16) -> anyhow::Result<BytesMut> {
+        // An Ottla source recognizes by this prefix that the end must include records which wait for a delivery delay.
+        let client_id = if R::KEY == ApiKey::ListOffsets as i16 && !self.client_id.starts_with("ottla-mirror")
+        {
+            wire(&format!("ottla-mirror-{}", self.client_id))
+        } else {
+            self.client_id.clone()
+        };
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
             .with_correlation_id(self.correlation_id)
-            .with_client_id(Some(self.client_id.clone()));
+            .with_client_id(Some(client_id));
         let mut frame = BytesMut::new();
         frame.put_i32(0);
         header.encode(&mut frame, R::header_version(version))?;

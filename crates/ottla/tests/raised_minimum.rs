@@ -201,6 +201,7 @@ fn records_that_an_elr_member_lacks_are_not_acknowledged_under_the_old_min_isr()
         defaults: &defaults,
         replica_limits: ReplicaLimits::none(),
         disks: decisions::DiskUsage::unknown(),
+        stamp_ms: 0,
     };
     let raised = decisions::alter_configs(decide(&before), &raise_minimum());
     let raised = before.speculate(&raised.records).expect("it fits");

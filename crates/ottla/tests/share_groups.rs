@@ -3,7 +3,9 @@
 use harness::{Cluster, attempt, batch, http_get, records_of, wait_until};
 use protocol::ErrorCode;
 
-use harness::kafka_requests::{Producer, TOPIC, commit, committed, delete_records, fetch, leader, produce};
+use harness::kafka_requests::{
+    Producer, TOPIC, commit, committed, delete_records, fetch, leader, list_offset, produce,
+};
 use harness::share_member::{ACCEPT, GROUP, Member, REJECT, configure_group, heartbeat};
 
 const RELEASE: i8 = 2;
@@ -244,6 +246,85 @@ fn a_skip_passes_markers_and_a_delay_applies_to_both_kinds_of_consumer() {
     produce_ten(&cluster);
     let mut member = Member::join(&cluster, "a");
     assert_eq!((member.fetch(20), batches()), (vec![(0, 0, 1), (2, 2, 1)], 1));
+    assert_eq!(list_offset(&cluster, -1), 3, "a consumer's latest offset");
     set_delay(1);
     assert_eq!((member.fetch(20), batches()), (vec![(3, 12, 1)], 2));
+}
+
+#[test]
+fn a_group_that_starts_at_latest_gets_the_waiting_records_and_no_earlier_ones() {
+    let cluster = start(&[1, 101]);
+    let alter = |change: &str| cluster.run(&format!("configs alter --topic {TOPIC} {change}"));
+    (0..3).for_each(|_| produce_ten(&cluster));
+    alter("--set ottla.delivery.delay.ms=1h");
+    assert_eq!(list_offset(&cluster, -1), 30);
+    (0..2).for_each(|_| produce_ten(&cluster));
+    assert_eq!(list_offset(&cluster, -1), 30);
+    alter("--delete ottla.delivery.delay.ms");
+    assert_eq!(list_offset(&cluster, -1), 50);
+
+    let describe = |options: &str| cluster.run(&format!("configs describe --topic {TOPIC} {options}"));
+    let is_kept = |line: &str| line.contains("previous.delay.ms") && line.contains("3600000");
+    assert!(describe("").lines().any(is_kept));
+    assert!(!describe("--changed").contains("previous"));
+    assert!(
+        !cluster
+            .run(&format!("topics describe {TOPIC}"))
+            .contains("previous")
+    );
+    alter("--delete ottla.delivery.previous.delay.ms");
+    assert!(!describe("").lines().any(is_kept));
+}
+
+#[test]
+fn unprocessed_records_are_counted_across_a_restart_until_their_offsets_are_deleted() {
+    let mut cluster = start(&[1, 101]);
+    let shows = |cluster: &Cluster, group: &str, counts: [i64; 3]| {
+        wait_until(&format!("{group} has the counts {counts:?}"), || {
+            let row = &cluster.rows(&format!("groups lag {group}"))[0];
+            ["expired", "given_up", "awaiting_redrive"].map(|name| row[name].as_i64()) == counts.map(Some)
+        });
+    };
+    cluster.run("topics create dlq.jobs -p 1 -r 1 --config errors.deadletterqueue.group.enable=true");
+    configure_group(&cluster, &["share.auto.offset.reset=earliest"]);
+    produce_ten(&cluster);
+    let reset = format!("groups reset-offsets billing --topic {TOPIC} --to-earliest --execute");
+    cluster.run(&reset);
+    let mut member = Member::join(&cluster, "a");
+    assert_eq!(member.fetch(5), [(0, 4, 1)]);
+    assert_eq!(member.acknowledge(&[(0, 1, REJECT)]), ErrorCode::None);
+    configure_group(&cluster, &["errors.deadletterqueue.topic.name=dlq.jobs"]);
+    shows(&cluster, GROUP, [0, 2, 0]);
+    assert_eq!(member.acknowledge(&[(2, 4, REJECT)]), ErrorCode::None);
+    shows(&cluster, GROUP, [0, 2, 3]);
+    cluster.run("groups redrive dlq.jobs --partition 0 --offset 1 --execute");
+    delete_records(&cluster, 0, 9).unwrap();
+    shows(&cluster, "billing", [9, 0, 0]);
+    cluster.run(&reset);
+    assert_eq!(member.fetch(1), [(9, 9, 1)]);
+    assert_eq!(member.acknowledge(&[(9, 9, ACCEPT)]), ErrorCode::None);
+    let delete = |group: &str| format!("groups delete-offsets {group} --topic {TOPIC}");
+    let (succeeded, output) = attempt(&mut cluster.command(&delete(GROUP)));
+    assert!(!succeeded && output.contains("has members"), "{output}");
+    heartbeat(&cluster, "a", -1);
+
+    cluster.kill(&[1]);
+    cluster.start(&[1]);
+    cluster.wait_until_ready(&[1]);
+    shows(&cluster, GROUP, [4, 2, 2]);
+    shows(&cluster, "billing", [9, 0, 0]);
+    let series = format!(r#"unprocessed_records{{group="billing",topic="{TOPIC}",reason="expired"}} 9"#);
+    wait_until("the metric", || {
+        http_get(cluster.address(1), "/metrics")
+            .unwrap()
+            .contains(&series)
+    });
+    for group in [GROUP, "billing"] {
+        cluster.run(&delete(group));
+        let (succeeded, output) = attempt(&mut cluster.command(&delete(group)));
+        assert!(
+            !succeeded && output.contains("has no offset in topic"),
+            "{output}"
+        );
+    }
 }

@@ -22,6 +22,7 @@ use crate::grpc::v1::SupportedFeature;
 /// | 10 | the object store's owner, and restores to a consistent cut |
 /// | 11 | topics' delivery delays, and share groups' retry backoff |
 /// | 12 | Iceberg tables |
+/// | 13 | the retention of a shortened delivery delay; the packed progress of redrives; topics' Protobuf schemas |
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The level of `metadata.version` from which the active controller's log entries have sequence numbers, and the
@@ -80,8 +81,20 @@ pub const DELAYED_DELIVERY: i16 = 11;
 /// The level of `metadata.version` that adds Iceberg tables. An older node cannot read their records.
 pub const ICEBERG_TABLES: i16 = 12;
 
+/// The level of `metadata.version` from which a topic keeps its previous delivery delay for retention. An older broker would
+/// ignore it, and could not restore a backup that has it.
+pub const PREVIOUS_DELIVERY_DELAY: i16 = 13;
+
+/// The level of `metadata.version` from which a redrive's progress may have more than 96 ranges. An older broker cannot read
+/// their packed form, and would send those dead letters again.
+pub const PACKED_REDRIVE_PROGRESS: i16 = 13;
+
+/// The level of `metadata.version` from which a topic can name the schema of Protobuf records without a schema id. An older
+/// broker's searches would miss those records.
+pub const TOPIC_SCHEMAS: i16 = 13;
+
 /// The level of `metadata.version` that new clusters start with.
-pub const NEWEST_METADATA_VERSION: i16 = ICEBERG_TABLES;
+pub const NEWEST_METADATA_VERSION: i16 = PREVIOUS_DELIVERY_DELAY;
 
 /// The level of `metadata.version` from which an ACL's host may be a name. An older node cannot apply such a record.
 pub const ACL_HOST_NAMES: i16 = 10;

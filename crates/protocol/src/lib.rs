@@ -17,6 +17,7 @@ pub mod features;
 pub mod guard;
 pub mod hello;
 pub mod ids;
+mod previous_delay;
 pub mod records;
 mod topic_name;
 mod wall_clock;
@@ -30,6 +31,7 @@ pub use ids::{
     TopicPartition,
 };
 pub use kafka_protocol::messages::ApiKey;
+pub use previous_delay::PreviousDelay;
 pub use protocol_grpc as grpc;
 pub use topic_name::{
     CONSUMER_OFFSETS, InvalidTopicName, REDRIVE_GROUP_PREFIX, TRANSACTION_STATE, TopicName,

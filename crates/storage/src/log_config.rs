@@ -23,6 +23,8 @@ pub struct LogConfig {
     pub retention_bytes: Option<u64>,
     /// `ottla.delivery.delay.ms`: retention and compaction apply to a record only from this age on.
     pub delivery_delay: Duration,
+    /// The longer delay that retention still applies to earlier records.
+    pub previous_delay: protocol::PreviousDelay,
     /// `flush.messages`. With 1 (Ottla's default), a record is synced with fdatasync before it is acknowledged. With
     /// any higher value, a record counts as durable once it is in the page cache, and a flush is due after this many
     /// records. Kafka's default is `u64::MAX`.
@@ -64,6 +66,7 @@ impl Default for LogConfig {
             retention_ms: Some(7 * DAY),
             retention_bytes: None,
             delivery_delay: Duration::ZERO,
+            previous_delay: protocol::PreviousDelay::default(),
             flush_messages: 1,
             flush_ms: None,
             delete: true,
@@ -96,25 +99,27 @@ impl LogConfig {
         millis(self.segment_jitter)
     }
 
-    pub(crate) fn min_compaction_lag_ms(&self) -> i64 {
-        self.after_delay_ms(self.min_compaction_lag)
+    pub(crate) fn min_compaction_lag_ms(&self, now_ms: i64) -> i64 {
+        self.after_delay_ms(self.min_compaction_lag, Some(now_ms))
     }
 
-    pub(crate) fn max_compaction_lag_ms(&self) -> Option<i64> {
-        self.max_compaction_lag.map(|lag| self.after_delay_ms(lag))
+    pub(crate) fn max_compaction_lag_ms(&self, now_ms: i64) -> Option<i64> {
+        self.max_compaction_lag
+            .map(|lag| self.after_delay_ms(lag, Some(now_ms)))
     }
 
     pub(crate) fn delete_retention_ms(&self) -> i64 {
         millis(self.delete_retention)
     }
 
-    pub(crate) fn retention_ms(&self) -> Option<i64> {
-        self.retention_ms.map(|age| self.after_delay_ms(age))
+    pub(crate) fn retention_ms(&self, now_ms: Option<i64>) -> Option<i64> {
+        self.retention_ms.map(|age| self.after_delay_ms(age, now_ms))
     }
 
     /// The age of a record that has been deliverable for `time`.
-    pub(crate) fn after_delay_ms(&self, time: Duration) -> i64 {
-        millis(time.saturating_add(self.delivery_delay))
+    pub(crate) fn after_delay_ms(&self, time: Duration, now_ms: Option<i64>) -> i64 {
+        self.previous_delay
+            .extend(millis(time), millis(self.delivery_delay), now_ms)
     }
 }
 

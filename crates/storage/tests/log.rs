@@ -465,11 +465,18 @@ fn retention_deletes_old_and_surplus_segments_below_the_high_watermark() {
 
 #[test]
 fn retention_keeps_records_that_are_not_deliverable_yet() {
-    for (retention_ms, retention_bytes) in [(Some(std::time::Duration::ZERO), None), (None, Some(0))] {
+    let limits = [(Some(std::time::Duration::ZERO), None), (None, Some(0))];
+    // The delay either still applies, or was removed after the appends.
+    let cases = [(1, 0), (0, 1000)].map(|delays| limits.map(|limits| (limits, delays)));
+    for ((retention_ms, retention_bytes), (delay_s, delay_ms)) in cases.concat() {
         let log = TestLog::new(LogConfig {
             retention_ms,
             retention_bytes,
-            delivery_delay: std::time::Duration::from_secs(1),
+            delivery_delay: std::time::Duration::from_secs(delay_s),
+            previous_delay: protocol::PreviousDelay {
+                delay_ms,
+                until_ms: 39,
+            },
             ..small()
         });
         for append_ms in 0..40 {
@@ -484,6 +491,26 @@ fn retention_keeps_records_that_are_not_deliverable_yet() {
             log.delete_expired(now_ms, Offset(40)).expect("retain");
             assert!(start.contains(&log.log_start_offset().0), "at {now_ms:?}");
         }
+    }
+}
+
+#[test]
+fn a_previous_delay_ends_with_the_records_that_were_appended_under_it() {
+    let log = TestLog::new(LogConfig {
+        retention_bytes: Some(0),
+        previous_delay: protocol::PreviousDelay {
+            delay_ms: 1000,
+            until_ms: 4,
+        },
+        ..small()
+    });
+    for append_ms in 0..40 {
+        lead(&log, valued(&"x".repeat(100), append_ms), 1);
+    }
+    for (deleted_below, start) in [(4, 4), (5, 40)] {
+        log.advance_log_start(Offset(deleted_below)).expect("advance");
+        log.delete_expired(Some(50), Offset(40)).expect("retain");
+        assert_eq!(log.log_start_offset(), Offset(start));
     }
 }
 

@@ -132,7 +132,7 @@ impl TableWriters {
             since.elapsed().as_millis() as u64
         });
         let retention = TopicTierSettings::resolve(image, &topic.name, node)
-            .after_delivery_delay()
+            .after_delivery_delay(Some(protocol::wall_ms()))
             .total;
         let (error, error_ms) = status
             .failure

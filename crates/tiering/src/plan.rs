@@ -66,11 +66,12 @@ impl PartitionPlanner<'_> {
 
     /// The timestamp from which a delivery delay protects records from `retention.bytes`.
     pub(crate) fn kept_from_ms(&self) -> Option<i64> {
-        let delay_ms = Some(self.settings.delivery_delay_ms).filter(|&ms| ms > 0)?;
-        Some(
-            self.now_ms
-                .map_or(i64::MIN, |now_ms| now_ms - delay_ms - DELIVERY_MARGIN_MS),
-        )
+        let settings = &self.settings;
+        let age_ms =
+            settings
+                .previous_delay
+                .extend(DELIVERY_MARGIN_MS, settings.delivery_delay_ms, self.now_ms);
+        (age_ms > DELIVERY_MARGIN_MS).then(|| self.now_ms.map_or(i64::MIN, |now_ms| now_ms - age_ms))
     }
 
     /// The segments that have records at or after `offset`.
@@ -265,6 +266,7 @@ mod tests {
                 uploads: UploadPolicy::Prompt,
                 compaction: None,
                 delivery_delay_ms: 0,
+                previous_delay: protocol::PreviousDelay::default(),
             },
             now_ms: Some(5000),
             urgency: Urgency::default(),
@@ -284,10 +286,15 @@ mod tests {
         for (ms, bytes, now_ms) in [(Some(1), None, 5000), (None, Some(0), 5000 + DELIVERY_MARGIN_MS)] {
             let mut planner = planner(&pointer);
             planner.now_ms = Some(now_ms);
-            planner.settings.total = RetentionLimits { ms, bytes };
-            planner.settings.delivery_delay_ms = 2500;
-            planner.settings = planner.settings.after_delivery_delay();
-            assert_eq!(planner.expired_start(), Some(Offset(20)));
+            for (current_ms, delay_ms, until_ms, start) in
+                [(2500, 0, 0, 20), (0, 2500, 2500, 20), (0, 2500, 1500, 40)]
+            {
+                planner.settings.total = RetentionLimits { ms, bytes };
+                planner.settings.delivery_delay_ms = current_ms;
+                planner.settings.previous_delay = protocol::PreviousDelay { delay_ms, until_ms };
+                planner.settings = planner.settings.after_delivery_delay(planner.now_ms);
+                assert_eq!(planner.expired_start(), Some(Offset(start)));
+            }
         }
     }
 

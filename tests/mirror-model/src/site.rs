@@ -114,6 +114,7 @@ impl Site {
             defaults: &NodeDefaults::default(),
             replica_limits: &ReplicaLimits::default(),
             disks: &DiskUsage::default(),
+            stamp_ms: 0,
         })
     }
 

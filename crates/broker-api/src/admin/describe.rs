@@ -216,7 +216,10 @@ pub(super) fn topic(view: &AuthorizedMetadataView, topic: &Topic) -> TopicDescri
             partition_epoch: partition.partition_epoch.get(),
         });
     let configs = view.configs_of(topic);
+    let [key_schema, value_schema] = view.protobuf_schemas(topic.name.as_str());
     TopicDescription {
+        key_schema,
+        value_schema,
         name: topic.name.to_string(),
         topic_id: topic.id.to_string(),
         error: None,
@@ -224,6 +227,7 @@ pub(super) fn topic(view: &AuthorizedMetadataView, topic: &Topic) -> TopicDescri
         configs: configs
             .into_iter()
             .flatten()
+            .filter(|(key, _)| !metadata::configs::is_previous_delay_key(key))
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect(),
     }

@@ -272,7 +272,11 @@ impl TopicAppender<'_> {
             header_only: self.appender.config.batch_validation_header_only,
             zstd: producing.zstd,
             transactional: producing.transactional,
-            now_ms: self.appender.clock.stamp_ms(),
+            now_ms: if settings.delivery_delay.is_zero() {
+                self.appender.clock.stamp_ms()
+            } else {
+                self.appender.clock.wait_start_ms()
+            },
         }
     }
 }

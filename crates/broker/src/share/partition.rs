@@ -35,7 +35,7 @@ pub(crate) struct SharePartition {
     pub(crate) leader_epoch: LeaderEpoch,
     /// The log's offsets when the first fetch arrived. `latest` refers to them, however long the coordinator takes.
     pub(crate) opened_offsets: PartitionOffsets,
-    opened: Instant,
+    pub(crate) opened: Instant,
     pub(super) state: Mutex<SharePartitionState>,
     /// The latest version of the window that the coordinator has committed, or why the partition is closed.
     stored: watch::Sender<Result<u64, ErrorCode>>,

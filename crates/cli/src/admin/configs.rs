@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::{bail, ensure};
 use protocol::grpc::v1::{AdminAlterConfigsRequest, AdminConfigScope, DescribeConfigsRequest};
 
-use super::{ConnectionArgs, OutputFormat, check, output::OutputTable, response_of, settings};
+use super::{ConnectionArgs, OutputFormat, check, delay_change, output::OutputTable, response_of, settings};
 
 /// Describe and alter configurations.
 #[derive(Debug, clap::Args)]
@@ -122,6 +122,11 @@ impl ConfigsArgs {
                     !set.is_empty() || !delete.is_empty(),
                     "nothing to do: give --set or --delete"
                 );
+                let changes_delay = set
+                    .keys()
+                    .chain(&delete)
+                    .any(|key| key == delay_change::DELAY_KEY);
+                let delayed_topic = changes_delay.then(|| name.clone());
                 let request = AdminAlterConfigsRequest {
                     scope,
                     name,
@@ -136,6 +141,9 @@ impl ConfigsArgs {
                             .as_ref(),
                     )?;
                     format.print_result(if dry_run { "would be accepted" } else { "altered" });
+                    if let Some(topic) = delayed_topic {
+                        delay_change::explain(client, &topic).await;
+                    }
                     Ok(ExitCode::SUCCESS)
                 })
             }

@@ -10,6 +10,7 @@ mod client_config;
 mod client_metrics;
 mod cluster;
 mod configs;
+mod delay_change;
 mod delete_records;
 mod deleted_topics;
 mod denial;

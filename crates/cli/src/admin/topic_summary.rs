@@ -155,7 +155,10 @@ async fn offsets(
     Ok(offsets)
 }
 
-async fn configs(mut admin: AuthenticatedAdminClient, topic: &str) -> anyhow::Result<Vec<ConfigDescription>> {
+pub(super) async fn configs(
+    mut admin: AuthenticatedAdminClient,
+    topic: &str,
+) -> anyhow::Result<Vec<ConfigDescription>> {
     let request = DescribeConfigsRequest {
         scope: AdminConfigScope::Topic.into(),
         name: topic.to_owned(),
@@ -265,7 +268,13 @@ fn retention(configs: &[ConfigDescription]) -> String {
         limit("retention.ms", "ms"),
         limit("retention.bytes", "bytes").map(|size| format!("up to {size} per partition")),
     ];
-    list(rules.into_iter().flatten(), "forever")
+    let rules = list(rules.into_iter().flatten(), "forever");
+    match super::delay_change::previous_delay(configs) {
+        Some(delay) => {
+            format!("{rules}, after an earlier delay of {delay} for the records from before its change")
+        }
+        None => rules,
+    }
 }
 
 fn short(key: &str, value: &str) -> String {

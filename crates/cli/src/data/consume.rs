@@ -81,7 +81,7 @@ pub struct ConsumeArgs {
     pub(crate) until: Option<EndPosition>,
     /// Print only the records that match this filter, as in the console: 'json.status == "PAID" && json.total > 100'.
     /// With --group, the other records are committed too.
-    #[arg(long, value_parser = |text: &str| RecordFilter::parse(text).map(Arc::new))]
+    #[arg(long, value_parser = |text: &str| RecordFilter::parse(text, wall_ms()).map(Arc::new))]
     pub(crate) filter: Option<Arc<RecordFilter>>,
     /// The isolation level. `read_committed` omits records of open and aborted transactions, and is the default unless
     /// a property overrides it.
@@ -140,6 +140,9 @@ impl ConsumeArgs {
             }
             self.exit = true;
             self.from_beginning = self.offset.is_none();
+        }
+        for hint in self.filter.iter().flat_map(|filter| filter.hints()) {
+            eprint_line!("ottla: hint: {hint}");
         }
         if let Some(group) = &self.share_group {
             return super::share::consume(&self, group, self.record_format()?).map(Some);
@@ -218,6 +221,10 @@ impl ConsumeArgs {
         if let StartPosition::Time(_) = start {
             assignment = offsets_at_times(&consumer, assignment)?;
         }
+        if self.exit || matches!(start, StartPosition::Time(_)) {
+            // If a partition has no leader, the consumer waits for one and looks up its own end.
+            let _ = self.resolve_ends(&mut assignment);
+        }
         if let StartPosition::Offset(wanted) = start {
             if hints::offset_as_time(wanted).is_some() {
                 assignment.set_all_offsets(Offset::End)?;
@@ -275,10 +282,15 @@ impl ConsumeArgs {
         let consumer: BaseConsumer<PrintingConsumerContext> = config
             .create_with_context(PrintingConsumerContext::new(format, commits))
             .context("cannot create a consumer")?;
-        if (self.exit || self.count.is_some()) && self.console.is_none() {
-            self.check_topics(&consumer, &config)?;
-        }
+        let mut log_limiter = ErrorRateLimiter::default();
+        let mut is_waiting = (self.exit || self.count > Some(0))
+            && self.console.is_none()
+            && self.lacks_topics(&consumer, &config, &mut log_limiter)?;
         let stop = &watch_signals()?;
+        while is_waiting && !stop.is_cancelled() {
+            thread::sleep(POLL_TIMEOUT);
+            is_waiting = self.lacks_topics(&consumer, &config, &mut log_limiter)?;
+        }
         let topics: Vec<&str> = self.topics.iter().map(String::as_str).collect();
         consumer.subscribe(&topics).context("cannot subscribe")?;
         let consumed = self.print(&consumer, has_contact, stop);
@@ -286,17 +298,20 @@ impl ConsumeArgs {
         consumed
     }
 
-    /// A member would wait forever for a cluster at a wrong address, and KIP-848 reports no error for a missing topic.
-    fn check_topics(
+    /// Whether none of the topics exists yet. KIP-848 then reports no error but an empty assignment, which `--exit` would take
+    /// for the end. It fails for a cluster at a wrong address, for which a member would wait forever.
+    fn lacks_topics(
         &self,
         consumer: &BaseConsumer<PrintingConsumerContext>,
         config: &ClientConfig,
-    ) -> anyhow::Result<()> {
+        log_limiter: &mut ErrorRateLimiter,
+    ) -> anyhow::Result<bool> {
         // The poll lets the library ask for its token. Without one, it could drop an error that is reported only once.
         if config.get(super::token::FILE_PROPERTY).is_some() {
             drop(consumer.poll(Duration::ZERO));
         }
         let creates_topics = config.get("allow.auto.create.topics") == Some("true");
+        let mut missing = 0;
         for topic in self.topics.iter().filter(|topic| !topic.starts_with('^')) {
             let metadata = metadata(consumer, topic, configured_servers(config))?;
             let error = metadata
@@ -304,11 +319,17 @@ impl ConsumeArgs {
                 .first()
                 .and_then(MetadataTopic::error)
                 .filter(|_| !creates_topics);
-            if let Some(mistake) = error.and_then(|error| self.mistake(error.into(), topic)) {
-                return Err(mistake);
+            if let Some(error) = error {
+                self.handle_error(
+                    consumer,
+                    KafkaError::MessageConsumption(error.into()),
+                    topic,
+                    log_limiter,
+                )?;
+                missing += 1;
             }
         }
-        Ok(())
+        Ok(missing == self.topics.len())
     }
 
     fn config(&self) -> anyhow::Result<ClientConfig> {
@@ -390,6 +411,41 @@ impl ConsumeArgs {
         }
     }
 
+    /// A second client, whose end offsets include the records that wait for a delivery delay.
+    fn monitor(&self) -> anyhow::Result<BaseConsumer<PrintingConsumerContext>> {
+        let context = PrintingConsumerContext::new(self.record_format()?, OffsetCommitPolicy::None);
+        let monitor: BaseConsumer<_> = self
+            .config()?
+            .set("client.id", "ottla-monitor")
+            .remove("group.id")
+            .create_with_context(context)
+            .context("cannot create a client for the end offsets")?;
+        // The library asks for its first token by an event.
+        drop(monitor.poll(Duration::ZERO));
+        Ok(monitor)
+    }
+
+    /// Resolves the positions that count from the end. The consumer's own end would precede the records that wait for a delay.
+    fn resolve_ends(&self, assignment: &mut TopicPartitionList) -> anyhow::Result<()> {
+        let (starts, mut ends) = (assignment.to_topic_map(), TopicPartitionList::new());
+        for ((topic, partition), start) in &starts {
+            if matches!(start, Offset::End | Offset::OffsetTail(_)) {
+                ends.add_partition_offset(topic, *partition, Offset::End)?;
+            }
+        }
+        if ends.count() == 0 {
+            return Ok(());
+        }
+        for (place, end) in offsets_at_times(&self.monitor()?, ends)?.to_topic_map() {
+            let start = match (starts[&place], end) {
+                (Offset::OffsetTail(count), Offset::Offset(end)) => Offset::Offset((end - count).max(0)),
+                _ => end,
+            };
+            assignment.set_partition_offset(&place.0, place.1, start)?;
+        }
+        Ok(())
+    }
+
     /// The end offset of each partition, or the offset of `--until` if that is lower.
     fn end_offsets(
         &self,
@@ -403,7 +459,7 @@ impl ConsumeArgs {
             Some(EndPosition::Offset(offset)) => offset,
             _ => i64::MAX,
         };
-        let ends = offsets_at_times(consumer, ends)?;
+        let ends = offsets_at_times(&self.monitor()?, ends)?;
         let ends = ends.elements();
         let offsets = ends.iter().filter_map(|end| match end.offset() {
             Offset::Offset(offset) => Some((end.partition(), offset.min(limit))),
@@ -548,7 +604,9 @@ impl ConsumeArgs {
                 }
                 Some(Err(KafkaError::PartitionEOF(partition))) => printing.reached_end(partition),
                 Some(Err(error)) => {
-                    if let Err(error) = self.handle_error(consumer, error, &mut log_limiter) {
+                    // The error does not say which topic it is about.
+                    let topics = self.topics.join(" or ");
+                    if let Err(error) = self.handle_error(consumer, error, &topics, &mut log_limiter) {
                         // The records that were read so far are still printed and committed.
                         if let Err(commit_error) = commit_before_exit(consumer) {
                             eprint_line!("ottla: {commit_error:#}");

@@ -39,6 +39,7 @@ pub struct ClusterClock {
     /// When the time that a majority of the brokers' clocks have reached was last computed, and how far it was ahead of
     /// [`MonotonicTime`].
     agreed: Option<(MonotonicTime, Option<i64>)>,
+    last_agreed_ms: i64,
 }
 
 impl ClusterClock {
@@ -74,10 +75,16 @@ impl ClusterClock {
                 let agreed_ms = majority_time(clocks, controller_ms);
                 let ahead_ms = agreed_ms.map(|agreed_ms| agreed_ms.saturating_sub_unsigned(now.0));
                 self.agreed = Some((now, ahead_ms));
+                self.last_agreed_ms = agreed_ms.unwrap_or(self.last_agreed_ms);
                 ahead_ms
             }
         };
         ahead_ms.map(|ahead_ms| ahead_ms.saturating_add_unsigned(now.0))
+    }
+
+    /// The cluster time at about the last heartbeat, or 0 if it has never been known.
+    pub fn last_agreed_ms(&self) -> i64 {
+        self.last_agreed_ms
     }
 }
 

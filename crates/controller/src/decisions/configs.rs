@@ -7,8 +7,8 @@ use metadata::{
     configs::{
         CleanerSettings, ConfigError, ConfigScope, ConfigType, DEAD_LETTER_COPY_KEY, DEAD_LETTER_TOPIC_KEY,
         MAX_SUBSCRIPTIONS, NodeDefaults, SCHEMA_REGISTRY_KEY, TopicSettings, check_group_overrides,
-        config_kind, effective_value, is_own_mark, list_items, node_keys, stored_value, subscription_names,
-        topic_keys, validate,
+        config_kind, effective_value, is_own_mark, list_items, node_keys, previous_delay_records,
+        stored_value, subscription_names, topic_keys, validate,
     },
     records,
 };
@@ -198,9 +198,16 @@ fn alter(
         ConfigResource::Topic(name) => {
             TopicSettings::check(&changed.0, name, view.defaults)?;
             internal_topics::check_registry_stays_compacted(view.image, &changed.0, name, view.defaults)?;
-            let tiered = tiering::records_for_config(&changed.0, name, view.defaults)?;
-            changed.0 = changed.0.speculate(&tiered)?;
-            changed.1.extend(tiered);
+            let mut implied = tiering::records_for_config(&changed.0, name, view.defaults)?;
+            implied.extend(previous_delay_records(
+                view.image,
+                &changed.0,
+                name,
+                view.defaults,
+                view.stamp_ms,
+            ));
+            changed.0 = changed.0.speculate(&implied)?;
+            changed.1.extend(implied);
         }
         ConfigResource::ClusterDefault | ConfigResource::Broker(_) => {}
     }

@@ -273,6 +273,7 @@ mod tests {
             defaults: &defaults,
             replica_limits: ReplicaLimits::none(),
             disks: crate::decisions::DiskUsage::unknown(),
+            stamp_ms: 0,
         };
         let survey = (101..).map(BrokerId).zip(nodes.iter().cloned()).collect();
         let outcome = update_features(view, request, &survey);

@@ -112,6 +112,8 @@ pub struct DecisionContext<'a> {
     pub replica_limits: &'a ReplicaLimits,
     /// Replica sizes and free disk space.
     pub disks: &'a DiskUsage,
+    /// The later of this machine's clock and the cluster time, so that a wrong clock shortens no period that begins now.
+    pub stamp_ms: i64,
 }
 
 /// The result of handling a controller request: the metadata records to commit, and the response to send once they are

@@ -85,6 +85,7 @@ impl Cluster {
             defaults: &self.defaults,
             replica_limits: &self.replica_limits,
             disks: &self.disks,
+            stamp_ms: 0,
         }
     }
 

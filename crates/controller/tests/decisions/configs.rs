@@ -480,3 +480,39 @@ fn inconsistent_compaction_lags_are_rejected() {
     let replaced = vec![delete(least), delete(limit)];
     assert_eq!(alter(&mut cluster, topic("t", replaced), false), done);
 }
+
+#[test]
+fn a_shortened_delay_stays_for_retention_until_its_records_have_expired() {
+    let mut cluster = Cluster::with_brokers(&[1], |_| "");
+    cluster.finalize(protocol::features::PREVIOUS_DELIVERY_DELAY);
+    cluster.create("t", &[1], &[]);
+    let name = "t".parse().expect("valid");
+    for (stamp_ms, delay, expected) in [
+        (0, Some("500"), (0, 0)),
+        (1000, Some("50"), (500, 1000)),
+        (1001, Some("60"), (500, 1000)),
+        (1600, Some("30"), (500, 1600)),
+        (2201, None, (30, 2201)),
+        (2202, None, (30, 2201)),
+    ] {
+        let mut configs = vec![change("retention.ms", ConfigOp::Set, Some("100"))];
+        configs.extend(delay.map(|delay| change("ottla.delivery.delay.ms", ConfigOp::Set, Some(delay))));
+        let request = AlterConfigsRequest {
+            resources: topic("t", configs),
+            validate_only: false,
+            replace_all: true,
+        };
+        let outcome = decisions::alter_configs(
+            decisions::DecisionContext {
+                stamp_ms,
+                ..cluster.view()
+            },
+            &request,
+        );
+        cluster.commit(outcome);
+        let view = cluster.view();
+        let previous =
+            metadata::configs::TopicSettings::resolve(view.image, &name, view.defaults).previous_delay;
+        assert_eq!((previous.delay_ms, previous.until_ms), expected, "at {stamp_ms}");
+    }
+}

@@ -2,13 +2,19 @@
 
 use std::time::Duration;
 
-use protocol::TopicName;
-use protocol::features::{DELAYED_DELIVERY, METADATA_VERSION};
+use protocol::features::{DELAYED_DELIVERY, METADATA_VERSION, PREVIOUS_DELIVERY_DELAY};
+use protocol::grpc::v1::MetadataRecord;
+use protocol::{PreviousDelay, TopicName};
 
 use super::group_keys::OTTLA_SHARE_RETRY_BACKOFF_MS;
 use super::group_overrides::group_value;
-use super::topic_keys::{MESSAGE_TIMESTAMP_TYPE, OTTLA_DELIVERY_DELAY_MS};
-use super::{ConfigError, SCHEMAS_TOPIC};
+use super::key::TopicKey;
+use super::topic_keys::{
+    MESSAGE_TIMESTAMP_TYPE, OTTLA_DELIVERY_DELAY_MS, OTTLA_DELIVERY_PREVIOUS_DELAY_MS,
+    OTTLA_DELIVERY_PREVIOUS_UNTIL,
+};
+use super::{ConfigError, NodeDefaults, SCHEMAS_TOPIC, TopicTierSettings};
+use crate::records::config_record;
 use crate::{ClusterImage, ConfigResource};
 
 /// The only `message.timestamp.type` of a topic with a delivery delay.
@@ -16,22 +22,78 @@ pub(super) const APPEND_TIME: &str = "LogAppendTime";
 
 /// The topic's `ottla.delivery.delay.ms`. It has no node default, so all nodes agree on it.
 pub fn delivery_delay(image: &ClusterImage, topic: &TopicName) -> Duration {
-    let key = OTTLA_DELIVERY_DELAY_MS;
-    let value = image.config(&ConfigResource::Topic(topic.clone()), key.name);
-    Duration::from_millis(value.and_then(|value| key.def.parse(value)).unwrap_or(0))
+    Duration::from_millis(number(image, topic, OTTLA_DELIVERY_DELAY_MS).unsigned_abs())
 }
 
-fn check_level(image: &ClusterImage, key: &str) -> Result<(), ConfigError> {
+fn number(image: &ClusterImage, topic: &TopicName, key: TopicKey<i64>) -> i64 {
+    let value = image.config(&ConfigResource::Topic(topic.clone()), key.name);
+    value.and_then(|value| key.def.parse(value)).unwrap_or(0)
+}
+
+pub(super) fn previous_delay(image: &ClusterImage, topic: &TopicName) -> PreviousDelay {
+    PreviousDelay {
+        delay_ms: number(image, topic, OTTLA_DELIVERY_PREVIOUS_DELAY_MS),
+        until_ms: number(image, topic, OTTLA_DELIVERY_PREVIOUS_UNTIL),
+    }
+}
+
+/// Whether the topic key stores the previous delay. Such a key is not listed as an override, because declarative tools delete
+/// the overrides that their files lack.
+pub fn is_previous_delay_key(key: &str) -> bool {
+    key == OTTLA_DELIVERY_PREVIOUS_DELAY_MS.name || key == OTTLA_DELIVERY_PREVIOUS_UNTIL.name
+}
+
+/// The records that store the topic's previous delay, if its delay in `after` is shorter than in `before`.
+pub fn previous_delay_records(
+    before: &ClusterImage,
+    after: &ClusterImage,
+    topic: &TopicName,
+    node: &NodeDefaults,
+    now_ms: i64,
+) -> Vec<MetadataRecord> {
+    let [old_ms, new_ms] = [before, after].map(|image| number(image, topic, OTTLA_DELIVERY_DELAY_MS));
+    if new_ms >= old_ms || before.metadata_version() < PREVIOUS_DELIVERY_DELAY {
+        return Vec::new();
+    }
+    // An even longer delay stays as long as it protects records.
+    let settings = TopicTierSettings::resolve(before, topic, node);
+    let limit_ms = settings
+        .total
+        .ms
+        .max(settings.compaction.map(|it| it.min_lag_ms))
+        .unwrap_or(0);
+    let mut previous = previous_delay(after, topic);
+    if previous.end_ms().saturating_add(limit_ms) < now_ms {
+        previous = PreviousDelay::default();
+    }
+    let values = [
+        (OTTLA_DELIVERY_PREVIOUS_DELAY_MS, previous.delay_ms.max(old_ms)),
+        (OTTLA_DELIVERY_PREVIOUS_UNTIL, now_ms),
+    ];
+    let resource = ConfigResource::Topic(topic.clone());
+    values
+        .map(|(key, value)| config_record(&resource, key.name, Some(&value.to_string())))
+        .into()
+}
+
+fn check_level(image: &ClusterImage, key: &str, needed: i16) -> Result<(), ConfigError> {
     match image.metadata_version() {
-        DELAYED_DELIVERY.. => Ok(()),
+        level if level >= needed => Ok(()),
         level => Err(ConfigError::Conflict(format!(
-            "{key} needs {METADATA_VERSION} {DELAYED_DELIVERY}, and the cluster is at {level}: run `ottla features \
+            "{key} needs {METADATA_VERSION} {needed}, and the cluster is at {level}: run `ottla features \
              upgrade` once every node runs this version"
         ))),
     }
 }
 
 pub(super) fn check_topic(image: &ClusterImage, topic: &TopicName) -> Result<(), ConfigError> {
+    if previous_delay(image, topic) != PreviousDelay::default() {
+        check_level(
+            image,
+            OTTLA_DELIVERY_PREVIOUS_DELAY_MS.name,
+            PREVIOUS_DELIVERY_DELAY,
+        )?;
+    }
     if delivery_delay(image, topic).is_zero() {
         return Ok(());
     }
@@ -47,12 +109,12 @@ pub(super) fn check_topic(image: &ClusterImage, topic: &TopicName) -> Result<(),
              it to {APPEND_TIME}"
         )));
     }
-    check_level(image, OTTLA_DELIVERY_DELAY_MS.name)
+    check_level(image, OTTLA_DELIVERY_DELAY_MS.name, DELAYED_DELIVERY)
 }
 
 pub(super) fn check_group(image: &ClusterImage, group: &str) -> Result<(), ConfigError> {
     match group_value(image, group, OTTLA_SHARE_RETRY_BACKOFF_MS) {
-        Some(1..) => check_level(image, OTTLA_SHARE_RETRY_BACKOFF_MS.name),
+        Some(1..) => check_level(image, OTTLA_SHARE_RETRY_BACKOFF_MS.name, DELAYED_DELIVERY),
         _ => Ok(()),
     }
 }
@@ -60,7 +122,6 @@ pub(super) fn check_group(image: &ClusterImage, group: &str) -> Result<(), Confi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::config_record;
 
     #[test]
     fn a_delay_needs_append_times_an_ordinary_topic_and_the_feature_level() {

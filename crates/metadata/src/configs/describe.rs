@@ -75,6 +75,10 @@ pub fn describe(
                         value: default_min_insync_replicas(image, topic, replication_factor).to_string(),
                     });
                 }
+                if super::is_previous_delay_key(def.name) {
+                    found.truncate(1);
+                    found[0].source = ConfigSource::Default;
+                }
                 described(def, found)
             };
             TOPIC_CONFIGS.iter().map(describe_key).collect()

@@ -64,7 +64,7 @@ pub use client_metrics::{
 pub use connection_limits::{BrokerConnectionLimits, ListenerConnectionLimits, address_connection_rate};
 pub use def::list_items;
 pub use def::{BrokerSynonym, ConfigDef, ConfigError, ConfigType, HIDDEN, UpdateMode, ValidValues};
-pub use delays::delivery_delay;
+pub use delays::{delivery_delay, is_previous_delay_key, previous_delay_records};
 pub use describe::{ConfigSynonym, DescribedConfig, describe, describe_listeners, effective_value};
 pub use different_defaults::{DIFFERENT_DEFAULTS, KafkaDefaultDifference};
 pub use disk_reserve::disk_reserve;
@@ -85,7 +85,8 @@ pub use partition_verification::verifies_partitions;
 pub use replication_rates::{ReplicationThrottleRates, ThrottleSide, is_throttled};
 pub use resolve::{ConfigSource, NodeDefaults, node_setting};
 pub use schema_settings::{
-    SCHEMA_REGISTRY_KEY, SCHEMA_VALIDATION_KEYS, SCHEMAS_TOPIC, SubjectNameStrategy, is_registry_topic,
+    PROTOBUF_SCHEMA_KEYS, SCHEMA_REGISTRY_KEY, SCHEMA_VALIDATION_KEYS, SCHEMAS_TOPIC, SubjectNameStrategy,
+    is_registry_topic, protobuf_schemas,
 };
 pub use scrub::ScrubSettings;
 pub use share_settings::{

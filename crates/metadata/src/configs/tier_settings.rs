@@ -92,6 +92,8 @@ pub struct TopicTierSettings {
     pub compaction: Option<TopicCompaction>,
     /// `ottla.delivery.delay.ms`.
     pub delivery_delay_ms: i64,
+    /// The longer delay that retention still applies to earlier records.
+    pub previous_delay: protocol::PreviousDelay,
 }
 
 /// The local and the total value of a retention key, such as `retention.ms`, with -2 resolved.
@@ -137,6 +139,7 @@ impl TopicTierSettings {
             local: RetentionLimits::new(local_ms, local_bytes),
             uploads,
             delivery_delay_ms: super::delivery_delay(image, topic).as_millis() as i64,
+            previous_delay: super::delays::previous_delay(image, topic),
             compaction: policy
                 .contains(&"compact")
                 .then(|| TopicCompaction::of(&TopicSettings::resolve(image, topic, node))),
@@ -145,9 +148,9 @@ impl TopicTierSettings {
 
     /// Makes the total retention and the compaction lags count from the end of the delivery delay.
     #[must_use]
-    pub fn after_delivery_delay(mut self) -> Self {
-        let delay_ms = self.delivery_delay_ms;
-        let extend = |ms: i64| ms.saturating_add(delay_ms);
+    pub fn after_delivery_delay(mut self, now_ms: Option<i64>) -> Self {
+        let (delay_ms, previous) = (self.delivery_delay_ms, self.previous_delay);
+        let extend = |ms: i64| previous.extend(ms, delay_ms, now_ms);
         self.total.ms = self.total.ms.map(extend);
         if let Some(compaction) = &mut self.compaction {
             compaction.min_lag_ms = extend(compaction.min_lag_ms);

@@ -131,6 +131,15 @@ config_keys! {
     /// `message.timestamp.type=LogAppendTime`. Retention and compaction count from the end of the delay.
     OTTLA_DELIVERY_DELAY_MS: i64 = long("ottla.delivery.delay.ms").default("0").valid(Between(0, 31_536_000_000));
 
+    /// The controller sets this to the earlier value when `ottla.delivery.delay.ms` is lowered, and retention and compaction
+    /// keep adding it for the existing records. Later records expire after those. Delete it to end that. It is not listed as
+    /// an override.
+    OTTLA_DELIVERY_PREVIOUS_DELAY_MS: i64 =
+        long("ottla.delivery.previous.delay.ms").default("0").valid(Between(0, 31_536_000_000));
+
+    /// The time until which records were appended under `ottla.delivery.previous.delay.ms`, in milliseconds since 1970.
+    OTTLA_DELIVERY_PREVIOUS_UNTIL: i64 = long("ottla.delivery.previous.until").default("0").valid(AtLeast(0));
+
     /// Whether the files of the topic's Iceberg table are deleted when the topic is purged.
     OTTLA_ICEBERG_DELETE: bool = boolean("ottla.iceberg.delete").default("true");
 
@@ -146,6 +155,13 @@ config_keys! {
     /// if the topic's retention would otherwise delete them.
     OTTLA_ICEBERG_TARGET_LAG_MS: i64 =
         long("ottla.iceberg.target.lag.ms").default("60000").valid(Between(10, 31_536_000_000));
+
+    /// Like `ottla.protobuf.value.schema`, for keys.
+    OTTLA_PROTOBUF_KEY_SCHEMA: String = string("ottla.protobuf.key.schema").default("");
+
+    /// The schema of Protobuf values that have no schema id, as `SUBJECT` or `SUBJECT#MESSAGE`. The console, filters and
+    /// the command line use the subject's latest version, and by default its first message.
+    OTTLA_PROTOBUF_VALUE_SCHEMA: String = string("ottla.protobuf.value.schema").default("");
 
     /// Whether Ottla's schema registry is the only writer of this topic, which must be `_schemas`. Otherwise the
     /// registry only reads the topic, and clients may write to it.

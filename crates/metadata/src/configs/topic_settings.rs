@@ -50,6 +50,8 @@ pub struct TopicSettings {
     pub delete_retention: Duration,
     /// `ottla.delivery.delay.ms`.
     pub delivery_delay: Duration,
+    /// The longer delay that retention still applies to earlier records.
+    pub previous_delay: protocol::PreviousDelay,
     /// `file.delete.delay.ms`.
     pub file_delete_delay: Duration,
     /// `flush.messages`. With 1, a record is durable only after fdatasync.
@@ -118,6 +120,7 @@ impl TopicSettings {
             compression_level: lookup.compression_level(compression),
             delete_retention: lookup.duration(topic_keys::DELETE_RETENTION_MS),
             delivery_delay: super::delivery_delay(image, topic),
+            previous_delay: super::delays::previous_delay(image, topic),
             file_delete_delay: lookup.duration(topic_keys::FILE_DELETE_DELAY_MS),
             flush_messages: lookup.number(topic_keys::FLUSH_MESSAGES).unsigned_abs(),
             flush_interval: lookup.limit(topic_keys::FLUSH_MS),

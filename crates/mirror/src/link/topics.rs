@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use kafka_client::{BrokerError, ClusterMetadata, ConfigEntry, ConfigSource, TopicMetadata};
 use metadata::configs::{
-    ConfigScope, NodeDefaults, SCHEMA_REGISTRY_KEY, SCHEMA_VALIDATION_KEYS, TIERING_KEY, TopicSettings,
-    is_table_key, is_tiering_key, topic_keys, validate,
+    ConfigScope, NodeDefaults, PROTOBUF_SCHEMA_KEYS, SCHEMA_REGISTRY_KEY, SCHEMA_VALIDATION_KEYS,
+    TIERING_KEY, TopicSettings, is_previous_delay_key, is_table_key, is_tiering_key, topic_keys, validate,
 };
 use metadata::{ClusterImage, ConfigResource, records};
 use protocol::TopicName;
+use protocol::features::TOPIC_SCHEMAS;
 use protocol::grpc::v1::{ConfigEntry as ConfigChange, SyncTopicChange};
 
 use super::{GroupedMessages, LinkSelection, NamePattern};
@@ -350,6 +351,15 @@ impl<'a> TopicPlanner<'a> {
             {
                 continue;
             }
+            // Once the mirror exists, this cluster's controller sets these when the link copies a shorter delay.
+            if is_previous_delay_key(key) {
+                let is_supported =
+                    self.image.metadata_version() >= protocol::features::PREVIOUS_DELIVERY_DELAY;
+                if is_new && is_supported && entry.value.as_deref() != Some("0") {
+                    wanted.insert(key, entry.value.as_deref());
+                }
+                continue;
+            }
             // Each cluster's operator decides whether it writes a table.
             if key == TIMESTAMP_DIFFERENCE_KEY || is_table_key(key) {
                 continue;
@@ -395,6 +405,12 @@ impl<'a> TopicPlanner<'a> {
                     if SCHEMA_VALIDATION_KEYS.contains(&key) && value.trim().eq_ignore_ascii_case("true") =>
                 {
                     format!("set {key}=true once this cluster's registry has the schemas")
+                }
+                Ok(())
+                    if PROTOBUF_SCHEMA_KEYS.contains(&key)
+                        && self.image.metadata_version() < TOPIC_SCHEMAS =>
+                {
+                    format!("{key} needs `ottla features upgrade` in this cluster")
                 }
                 // Operators use it to stop writes at the source before a promotion.
                 Ok(()) if key == topic_keys::MAX_MESSAGE_BYTES.name && value.trim() == "0" => {

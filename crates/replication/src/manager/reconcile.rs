@@ -434,6 +434,7 @@ fn log_config(settings: &TopicSettings, image: &ClusterImage) -> LogConfig {
         retention_ms: settings.retention,
         retention_bytes: settings.retention_bytes,
         delivery_delay: settings.delivery_delay,
+        previous_delay: settings.previous_delay,
         flush_messages: settings.flush_messages,
         flush_ms: settings.flush_interval,
         delete: settings.cleanup_policy.delete,

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::Offset;
 use protocol::batch::{BatchHeader, BatchIterator, TimestampType};
+use protocol::{LeaderEpoch, Offset};
 use storage::{Records, TransferMode};
 use tokio::time::{Instant, sleep_until};
 
@@ -33,12 +33,17 @@ pub(super) struct WithheldRecord {
     wakeup: Instant,
 }
 
-/// The position and header of the first batch that was appended after `cutoff_ms`. A producer's timestamp delays nothing,
-/// because one in the future would block the partition.
+/// Whether the batch was appended after `cutoff_ms`. A producer's timestamp delays nothing, because one in the future would
+/// block the partition.
+fn is_withheld(header: &BatchHeader, cutoff_ms: i64) -> bool {
+    header.timestamp_type() == TimestampType::LogAppendTime && header.max_timestamp > cutoff_ms
+}
+
+/// The position and header of the first batch that is withheld.
 fn first_withheld(batches: Bytes, cutoff_ms: i64) -> Option<(usize, BatchHeader)> {
     let mut position = 0;
     for (header, _) in BatchIterator::new(batches).map_while(Result::ok) {
-        if header.timestamp_type() == TimestampType::LogAppendTime && header.max_timestamp > cutoff_ms {
+        if is_withheld(&header, cutoff_ms) {
             return Some((position, header));
         }
         position += header.size;
@@ -47,6 +52,93 @@ fn first_withheld(batches: Bytes, cutoff_ms: i64) -> Option<(usize, BatchHeader)
 }
 
 impl Partition {
+    /// A consumer's latest offset and its leader epoch: the first record that waits for the delay, or else
+    /// [`Partition::latest`]. Where that cannot be determined exactly, the result is earlier, so no record is skipped.
+    pub async fn deliverable_end(
+        &self,
+        requested: Option<LeaderEpoch>,
+        isolation: FetchIsolation,
+    ) -> Result<(Offset, Option<LeaderEpoch>), PartitionReadError> {
+        self.deliverable_end_before(Duration::ZERO, requested, isolation)
+            .await
+    }
+
+    /// Like [`Partition::deliverable_end`], but the records that became deliverable in the last `elapsed` count as waiting.
+    pub async fn deliverable_end_before(
+        &self,
+        elapsed: Duration,
+        requested: Option<LeaderEpoch>,
+        isolation: FetchIsolation,
+    ) -> Result<(Offset, Option<LeaderEpoch>), PartitionReadError> {
+        let (end, epoch) = self.latest(requested, isolation)?;
+        let delay = self.log.load().config().delivery_delay;
+        if !delay.is_zero() {
+            let cutoff_ms = self.shared.logs.cluster_ms() - (delay + elapsed).as_millis() as i64;
+            let first = Box::pin(self.first_waiting(cutoff_ms, end, epoch)).await?;
+            if first < end {
+                return Ok((first, self.log.load().epoch_at(first)));
+            }
+        }
+        Ok((end, Some(epoch)))
+    }
+
+    async fn first_waiting(
+        &self,
+        cutoff_ms: i64,
+        mut end: Offset,
+        epoch: LeaderEpoch,
+    ) -> Result<Offset, PartitionReadError> {
+        let (timestamp, isolation) = ((cutoff_ms + 1).max(0), FetchIsolation::ReadUncommitted);
+        let local_start = self.log.load().log_start_offset();
+        // The object store may be slow or down, and is needed only if waiting records have been evicted.
+        let mut found = self
+            .search(Some(epoch), isolation, move |log| {
+                log.offset_for_timestamp(timestamp)
+            })
+            .await;
+        if self.tier_pointer().is_some() && !self.is_deliverable(local_start, cutoff_ms, epoch).await {
+            found = self.offset_for_timestamp(timestamp, Some(epoch), isolation).await;
+        }
+        let mut start = match found {
+            Ok(found) => found.map_or(end, |found| found.offset),
+            Err(PartitionReadError::Corrupt { end: intact }) => intact,
+            Err(error) => return Err(error),
+        };
+        // That record usually waits. If it has a producer's timestamp, a binary search finds where the append times begin.
+        let mut probe = start;
+        while start < end {
+            if self.is_deliverable(probe, cutoff_ms, epoch).await {
+                start = probe.next();
+            } else {
+                end = probe;
+            }
+            probe = Offset(start.0.midpoint(end.0));
+        }
+        Ok(end)
+    }
+
+    /// Whether the next batch of records at or after `from` is known not to wait. It downloads nothing from tiered storage.
+    async fn is_deliverable(&self, from: Offset, cutoff_ms: i64, epoch: LeaderEpoch) -> bool {
+        if self.is_only_remote(from) {
+            return false;
+        }
+        let request = ClientReadRequest {
+            from,
+            max_bytes: FIRST_READ_BYTES,
+            min_one_batch: true,
+            isolation: FetchIsolation::ReadUncommitted,
+            current_leader_epoch: Some(epoch),
+            last_fetched_epoch: None,
+            from_follower_ok: false,
+        };
+        self.read(request).await.is_ok_and(|found| {
+            let mut batches = BatchIterator::new(found.records).map_while(Result::ok);
+            batches
+                .find(|(header, _)| !header.is_control())
+                .is_some_and(|(header, _)| !is_withheld(&header, cutoff_ms))
+        })
+    }
+
     /// Fetches the records that were appended at least `delay` ago.
     pub(super) async fn fetch_delayed(
         &self,

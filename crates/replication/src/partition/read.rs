@@ -414,8 +414,8 @@ impl Partition {
         Ok((start, log.epoch_at(start)))
     }
 
-    /// Returns the latest offset that is visible to consumers, and the leader epoch. Fails until a new leader's high
-    /// watermark has reached the start of its epoch.
+    /// Returns the end offset at this isolation level, regardless of a delivery delay, and the leader epoch. Fails until a
+    /// new leader's high watermark has reached the start of its epoch.
     pub fn latest(
         &self,
         requested: Option<LeaderEpoch>,
@@ -467,7 +467,7 @@ impl Partition {
         }
     }
 
-    async fn search(
+    pub(super) async fn search(
         &self,
         requested: Option<LeaderEpoch>,
         isolation: FetchIsolation,

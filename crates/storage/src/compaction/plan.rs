@@ -138,7 +138,7 @@ pub(crate) fn assess(
     let first_dirty = bounds.first_dirty();
     let dirty = || sealed[bounds.dirty(sealed)].iter();
     let mut limit = bounds.stable.min(bounds.active);
-    let min_lag = config.min_compaction_lag_ms();
+    let min_lag = config.min_compaction_lag_ms(now_ms);
     if min_lag > 0
         && let Some(young) = dirty().find(|segment| segment.newest_ms > now_ms.saturating_sub(min_lag))
     {
@@ -152,7 +152,7 @@ pub(crate) fn assess(
     let below = |segment: &&SegmentInfo| segment.base < first_uncleanable;
     let oldest = dirty().filter_map(|segment| segment.first_ms).min();
     let overdue = config
-        .max_compaction_lag_ms()
+        .max_compaction_lag_ms(now_ms)
         .zip(oldest)
         .is_some_and(|(lag, oldest)| oldest < now_ms.saturating_sub(lag));
     DirtyStats {

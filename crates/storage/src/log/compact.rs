@@ -193,7 +193,7 @@ impl Log {
 
     fn dirtiness_at(&self, generation: u64, stable: Offset, now_ms: i64) -> Result<DirtyStats, StorageError> {
         self.check_undamaged()?;
-        let config = self.config();
+        let config = self.retention_config();
         let segments = self.segments.load_full();
         let (active, sealed) = segments.split_last().expect("a log has an active segment");
         let bounds = CleanableBounds {
@@ -208,13 +208,13 @@ impl Log {
         let mut facts: Vec<_> = sealed.iter().map(unread).collect();
         for at in bounds.dirty(&facts) {
             let (segment, facts) = (&sealed[at], &mut facts[at]);
-            if config.min_compaction_lag_ms() > 0 {
+            if config.min_compaction_lag_ms(now_ms) > 0 {
                 facts.newest_ms = match segment.newest()? {
                     Some((newest, _)) => newest,
                     None => segment.modified_ms()?,
                 };
             }
-            if config.max_compaction_lag_ms().is_some() {
+            if config.max_compaction_lag_ms(now_ms).is_some() {
                 let file = segment.file()?;
                 let first = BatchScanner::new(&file, 0, segment.stored_size()?).next_header();
                 let first = first.map_err(|error| segment.scan_error(error, 0))?;

@@ -31,6 +31,7 @@ use crate::error::StorageError;
 use crate::format::{DELETED_SUFFIX, FileKind};
 use crate::fs::disk;
 use crate::gradual_removal;
+use crate::log_config::LogConfig;
 use crate::scan::BatchScanner;
 use crate::segment::Segment;
 
@@ -102,19 +103,19 @@ impl Log {
     /// offset, the active segment is deleted regardless of the limits.
     pub fn delete_expired(&self, now_ms: Option<i64>, upper: Offset) -> Result<usize, StorageError> {
         self.check_open()?;
-        let config = self.config.load_full();
+        let config = self.retention_config();
         if !config.delete {
             return Ok(0);
         }
         // This search takes the structure lock if it meets damage.
-        let (size, size_limit) = (self.size_bytes(), self.size_limit(now_ms)?);
+        let (size, size_limit) = (self.size_bytes(), self.size_limit(&config, now_ms)?);
         let structure = self.structure.lock();
         self.check_usable(&self.writer.lock())?;
         // Appends continue while index files are read, because they only add to the end of the list.
         let (segments, active_size, expired_by_time) = self.locating_damage(&structure, || {
             let segments = self.segments.load_full();
             let active_size = segments.last().map_or(0, |active| active.size());
-            let expired = self.count_expired(&segments, config.retention_ms(), now_ms, upper)?;
+            let expired = self.count_expired(&segments, config.retention_ms(now_ms), now_ms, upper)?;
             Ok((segments, active_size, expired))
         })?;
         let surplus = size_limit.map_or(0, |limit| self.size_bytes().min(size).saturating_sub(limit));
@@ -173,32 +174,48 @@ impl Log {
         Ok(())
     }
 
+    /// The settings, without a previous delivery delay under which none of the log's records was appended. The caller must not
+    /// hold the structure lock.
+    pub(super) fn retention_config(&self) -> Arc<LogConfig> {
+        let mut config = self.config.load_full();
+        if config.previous_delay.delay_ms > 0
+            && let Ok(Some(oldest)) = self.offset_for_timestamp(0)
+            && oldest.timestamp > config.previous_delay.until_ms
+        {
+            Arc::make_mut(&mut config).previous_delay.delay_ms = 0;
+        }
+        config
+    }
+
     /// The size down to which the log may be deleted: `retention.bytes`, plus the records that are not deliverable yet.
-    fn size_limit(&self, now_ms: Option<i64>) -> Result<Option<u64>, StorageError> {
-        let config = self.config.load_full();
-        if config.delivery_delay.is_zero() {
+    fn size_limit(&self, config: &LogConfig, now_ms: Option<i64>) -> Result<Option<u64>, StorageError> {
+        let delay_ms = config.after_delay_ms(Duration::ZERO, now_ms);
+        if delay_ms == 0 {
             return Ok(config.retention_bytes);
         }
         let Some((limit, now_ms)) = config.retention_bytes.zip(now_ms) else {
             return Ok(None);
         };
-        let cutoff_ms = now_ms.saturating_sub(config.after_delay_ms(Duration::ZERO));
-        let delayed = match self.offset_for_timestamp(cutoff_ms.max(0))? {
-            Some(first) => bytes_from(&self.segments.load_full(), first.offset)?,
-            None => 0,
+        let cutoff_ms = now_ms.saturating_sub(delay_ms);
+        let delayed = match self.offset_for_timestamp(cutoff_ms.max(0)) {
+            Ok(Some(first)) => bytes_from(&self.segments.load_full(), first.offset)?,
+            Ok(None) => 0,
+            // The damaged records may still wait. `retention.ms` removes them in the end.
+            Err(StorageError::Damaged { .. }) => return Ok(None),
+            Err(error) => return Err(error),
         };
         Ok(Some(limit.saturating_add(delayed)))
     }
 
     /// The highest offset, at most `upper`, below which retention has expired all records.
     fn expired_below(&self, now_ms: Option<i64>, upper: Offset) -> Result<Offset, StorageError> {
-        let config = self.config.load_full();
+        let config = self.retention_config();
         let mut expired = self.log_start_offset().min(upper);
         if !config.delete {
             return Ok(expired);
         }
         let segments = self.segments.load_full();
-        if let Some((retention_ms, now_ms)) = config.retention_ms().zip(now_ms) {
+        if let Some((retention_ms, now_ms)) = config.retention_ms(now_ms).zip(now_ms) {
             let first_kept = self.offset_for_timestamp(now_ms.saturating_sub(retention_ms).max(0))?;
             let mut end = first_kept.map_or(upper, |found| found.offset.min(upper));
             for segment in segments.iter() {
@@ -212,7 +229,7 @@ impl Log {
             }
             expired = expired.max(end);
         }
-        if let Some(limit) = self.size_limit(now_ms)? {
+        if let Some(limit) = self.size_limit(&config, now_ms)? {
             // Binary search for the last offset from which the log still has `limit` bytes.
             let mut most = upper;
             while expired < most {

@@ -228,8 +228,8 @@ impl PartitionArchiver {
             {
                 return Ok(false);
             }
-            let mut settings =
-                TopicTierSettings::resolve(&image, &known.name, &tier.node).after_delivery_delay();
+            let mut settings = TopicTierSettings::resolve(&image, &known.name, &tier.node)
+                .after_delivery_delay(tier.clock.now_ms());
             if image.mirrors.follows_source_retention(known.id) {
                 settings.total = RetentionLimits::default();
             }

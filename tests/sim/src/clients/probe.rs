@@ -1,5 +1,6 @@
 //! A client for one partition, which a script drives step by step. Its records are not in the ledger, so they may be lost.
 
+mod delayed;
 mod service;
 
 use std::collections::{BTreeMap, BTreeSet};

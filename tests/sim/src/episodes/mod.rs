@@ -3,6 +3,7 @@
 
 mod availability;
 mod damage;
+mod delays;
 mod disks;
 mod elections;
 mod isr;
@@ -39,6 +40,7 @@ macro_rules! episodes {
 
 /// These depend on short timers and a fast environment.
 pub(crate) const BAD_MOMENTS: &[(&str, Episode)] = &episodes![
+    delays::delay_records,
     disks::interrupt_large_write,
     elections::bring_back_former_leader,
     elections::crash_during_truncation,

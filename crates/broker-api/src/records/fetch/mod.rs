@@ -207,7 +207,7 @@ fn starts(
 
     let otherwise = match request.start {
         Some(OfRequest::Earliest(_)) => FetchStartPosition::Find(At::Earliest(EarliestOffset {})),
-        Some(OfRequest::Latest(_)) | None => FetchStartPosition::Find(At::Latest(LatestOffset {})),
+        Some(OfRequest::Latest(_)) | None => FetchStartPosition::Find(At::DeliverableEnd(LatestOffset {})),
         Some(OfRequest::Offset(offset)) => at(offset)?,
         Some(OfRequest::TimestampMs(time)) => FetchStartPosition::Find(At::TimestampMs(time)),
     };
@@ -229,7 +229,7 @@ fn starts(
         let start = match wanted.start {
             None => otherwise,
             Some(OfPartition::Earliest(_)) => FetchStartPosition::Find(At::Earliest(EarliestOffset {})),
-            Some(OfPartition::Latest(_)) => FetchStartPosition::Find(At::Latest(LatestOffset {})),
+            Some(OfPartition::Latest(_)) => FetchStartPosition::Find(At::DeliverableEnd(LatestOffset {})),
             Some(OfPartition::Offset(offset)) => at(offset)?,
             Some(OfPartition::TimestampMs(time)) => FetchStartPosition::Find(At::TimestampMs(time)),
         };

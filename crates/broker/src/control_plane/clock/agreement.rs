@@ -104,6 +104,15 @@ impl ClusterTimeEstimate {
         self.cluster_ms(moment)
             .map_or(wall_ms, |cluster_ms| wall_ms.max(cluster_ms))
     }
+
+    /// The time at which a wait begins that will end by the cluster time. It is the local clock only while that is about right,
+    /// because the estimate lags by a heartbeat's round trip, and can go back a little.
+    pub(super) fn wait_start_ms(&self, wall_ms: i64, moment: u64) -> i64 {
+        const TOLERANCE_MS: u64 = 1000;
+        self.cluster_ms(moment).map_or(wall_ms, |cluster_ms| {
+            wall_ms.clamp(cluster_ms, later(cluster_ms, TOLERANCE_MS))
+        })
+    }
 }
 
 fn later(time_ms: i64, passed: u64) -> i64 {
@@ -141,6 +150,8 @@ mod tests {
         clock.on_message(T, 0);
         assert_eq!(clock.deletion_ms(wrong + 100, 100), Some(T + 100));
         assert_eq!(clock.stamp_ms(wrong + 100, 100), wrong + 100);
+        let starts = [wrong, T + 105, T - DAY].map(|wall_ms| clock.wait_start_ms(wall_ms, 100) - T);
+        assert_eq!(starts, [1100, 105, 100]);
     }
 
     #[test]

@@ -116,6 +116,12 @@ impl ClusterClock {
         self.0.state.lock().agreement.stamp_ms(wall_ms(), moment)
     }
 
+    /// The append time of a record that waits for a delivery delay. It is within a second of the cluster time.
+    pub fn wait_start_ms(&self) -> i64 {
+        let moment = self.moment();
+        self.0.state.lock().agreement.wait_start_ms(wall_ms(), moment)
+    }
+
     /// Whether enough time has passed since the last clock warning to log another.
     fn may_log(&self) -> bool {
         let mut state = self.0.state.lock();

@@ -169,7 +169,11 @@ async fn start_window(broker: Arc<BrokerContext>, partition: Arc<SharePartition>
             let ranges = Vec::new();
             return partition.loaded(
                 state_epoch,
-                &StoredShareWindow { start_offset, ranges },
+                &StoredShareWindow {
+                    start_offset,
+                    ranges,
+                    loss: None,
+                },
                 broker.clock.cluster_ms(),
             );
         }
@@ -192,7 +196,12 @@ async fn initial_offset(
         FetchIsolation::ReadCommitted => partition.opened_offsets.last_stable,
     };
     let offset = match settings.configured.auto_offset_reset {
-        ShareOffsetReset::Latest => end,
+        ShareOffsetReset::Latest => end.min(
+            replica
+                .deliverable_end_before(partition.opened.elapsed(), epoch, settings.isolation)
+                .await?
+                .0,
+        ),
         ShareOffsetReset::Earliest => replica.earliest(epoch)?.0,
         ShareOffsetReset::ByDuration(age) => {
             let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);

@@ -9,7 +9,12 @@ use replication::{FetchIsolation, PartitionReadError, TimestampedOffset};
 use security::acl::Operation;
 use tokio::time::{Instant, timeout_at};
 
+use super::fetch::MIRROR_CLIENT_ID;
 use crate::service::{CallerScopedBrokerService, TopicRef};
+
+/// For the client ids that begin with one of these, the latest offset includes the records that wait for a delivery delay.
+/// ListOffsets has no other field that tells a consumer from a tool.
+const TRUE_END_CLIENT_IDS: [&str; 2] = [MIRROR_CLIENT_ID, "ottla-monitor"];
 
 /// The offset to look up.
 #[derive(Clone, Copy, Debug)]
@@ -22,7 +27,8 @@ pub enum OffsetSpec {
     LatestTiered,
     /// The first offset of a tiered partition that has not been uploaded yet.
     EarliestPendingUpload,
-    /// The high watermark or last stable offset, depending on the isolation level.
+    /// The high watermark or last stable offset, depending on the isolation level. For a consumer, it is at most the first
+    /// record that waits for a delivery delay.
     Latest,
     /// The log start offset of this replica, which may be a follower.
     LogStart,
@@ -77,6 +83,9 @@ impl CallerScopedBrokerService {
                 epoch,
             })
         };
+        let is_consumer = !TRUE_END_CLIENT_IDS
+            .iter()
+            .any(|id| self.caller().client_id.starts_with(id));
         let lookup = async {
             match at {
                 OffsetSpec::EarliestLocal => replica.earliest(current).map(|(start, _)| {
@@ -97,6 +106,9 @@ impl CallerScopedBrokerService {
                     position((pending, replica.log().epoch_at(pending)))
                 }),
                 OffsetSpec::Earliest => replica.earliest(current).map(position),
+                OffsetSpec::Latest if is_consumer => {
+                    replica.deliverable_end(current, isolation).await.map(position)
+                }
                 OffsetSpec::Latest => replica
                     .latest(current, isolation)
                     .map(|(offset, epoch)| position((offset, Some(epoch)))),
@@ -118,8 +130,10 @@ impl CallerScopedBrokerService {
                     .map(|found| found.map(Into::into)),
             }
         };
-        let found = if matches!(at, OffsetSpec::MaxTimestamp | OffsetSpec::Timestamp(_))
-            && replica.tier_pointer().is_some()
+        let found = if matches!(
+            at,
+            OffsetSpec::Latest | OffsetSpec::MaxTimestamp | OffsetSpec::Timestamp(_)
+        ) && replica.tier_pointer().is_some()
         {
             let node = &self.broker(topic.grant).config.node_defaults;
             let timeout = timeout

@@ -195,6 +195,10 @@ impl LeaderOffsetLookup<'_> {
                 None => replica.earliest(None).map(|(offset, _)| Some(offset)),
             },
             Some(At::Latest(_)) | None => replica.latest(None, isolation).map(|(offset, _)| Some(offset)),
+            Some(At::DeliverableEnd(_)) => replica
+                .deliverable_end(None, isolation)
+                .await
+                .map(|(offset, _)| Some(offset)),
             Some(At::TimestampMs(time)) => replica
                 .offset_for_timestamp(time, None, isolation)
                 .await

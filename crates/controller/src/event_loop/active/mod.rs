@@ -315,6 +315,7 @@ impl ActiveControllerState {
             defaults: &self.defaults,
             replica_limits: &self.replica_limits,
             disks: &self.disks,
+            stamp_ms: protocol::wall_ms().max(self.clocks.last_agreed_ms()),
         }
     }
 
