@@ -456,6 +456,16 @@ tests:
       - {expr: *firing, eval_time: 20m, exp_samples: []}
       - {expr: *firing, eval_time: 21m, exp_samples: [{labels: '{alertname="ConsumerBehind"}', value: 1}]}
 
+  - name: records expire, the coordinator changes, and more records expire
+    interval: 1m
+    input_series:
+      - {series: 'ottla_group_unprocessed_records{job="a", instance="b1"}', values: 500x70 stale}
+      - {series: 'ottla_group_unprocessed_records{job="a", instance="b2"}', values: _x73 500x70 600x20}
+    promql_expr_test:
+      - {expr: &unprocessed 'count(ALERTS{alertname="RecordsNotProcessed", alertstate="firing"})', eval_time: 6m, exp_samples: [{value: 1}]}
+      - {expr: *unprocessed, eval_time: 85m, exp_samples: []}
+      - {expr: *unprocessed, eval_time: 155m, exp_samples: [{value: 1}]}
+
   - name: a group is far behind and catches up
     interval: 1m
     input_series:

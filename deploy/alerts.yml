@@ -324,3 +324,15 @@ groups:
         annotations:
           summary: "Consumer group {{ $labels.group }} has a lag of {{ $value | humanizeDuration }} on topic {{ $labels.topic }}."
           runbook: docs/operations.md#consumerbehind
+
+      - alert: RecordsNotProcessed
+        # The count has appeared or risen. The range bridges a change of coordinator.
+        expr: >-
+          max by (job, group, topic, reason) (ottla_group_unprocessed_records)
+          unless max by (job, group, topic, reason) (ottla_group_unprocessed_records)
+          <= max by (job, group, topic, reason) (max_over_time(ottla_group_unprocessed_records[15m] offset 1h))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} has not processed {{ $value }} records of topic {{ $labels.topic }} ({{ $labels.reason }})."
+          runbook: docs/operations.md#recordsnotprocessed

@@ -112,6 +112,7 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         expire_timestamp_ms: None,
         topic_id: None,
         origin: None,
+        loss: None,
     };
     let brief = OffsetValue {
         leader_epoch: None,
@@ -281,6 +282,7 @@ fn share_group() -> Vec<Vec<u8>> {
         window: Some(StoredShareWindow {
             start_offset: 300,
             ranges: vec![range],
+            loss: None,
         }),
     };
     let changes = [

@@ -8,8 +8,10 @@ const GROUP = "ship\u202Eping";
 
 before(async () => {
   await createTopic("parcels", 3);
+  // A group has a cause only once its records are overdue.
+  const timestampMs = String(Date.now() - 60_000);
   const records = [0, 1, 2].flatMap((partition) =>
-    Array.from({ length: 20 }, (_, at) => ({ partition, value: base64(`parcel ${at}`) })),
+    Array.from({ length: 20 }, (_, at) => ({ partition, timestampMs, value: base64(`parcel ${at}`) })),
   );
   await call("Produce", { topic: "parcels", records });
   const offsets = [0, 1, 2].map((partition) => ({ topic: "parcels", partition, offset: String(10 + partition) }));
@@ -59,4 +61,22 @@ test("a group's page names the cause of its lag, and skips one record", async ()
   });
   const { offsets } = await call("Committed", { groupId: "sorting" });
   assert.equal(offsets[0].offset, "5");
+});
+
+test("a group's page counts expired records, and deletes the offsets in one topic", async () => {
+  await createTopic("letters", 1);
+  await call("Produce", { topic: "letters", records: ["a", "b", "c"].map((text) => ({ value: base64(text) })) });
+  const offsets = ["letters", "parcels"].map((topic) => ({ topic, partition: 0, offset: "0" }));
+  await call("Commit", { groupId: "post", offsets });
+  ottla("topics", "delete-records", "letters", "--all", "--yes");
+  await call("DescribeGroupLag", { groupId: "post", refresh: true });
+  await visit("/groups/post", async (page) => {
+    await page.getByText("deleted 3 records of letters").waitFor();
+    await picture(page, "unprocessed");
+    await page.getByRole("button", { name: "Delete offsets in letters" }).click();
+    await page.getByRole("dialog").getByRole("button", { name: "Delete", exact: true }).click();
+    await page.getByText("Deleted the offsets in letters").waitFor();
+  });
+  const left = await call("Committed", { groupId: "post" });
+  assert.equal(left.offsets.map(({ topic }) => topic).join(), "parcels");
 });

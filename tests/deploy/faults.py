@@ -288,6 +288,14 @@ def consumer_stopped(cluster: Cluster) -> None:
     _keep_sending(leader, _produce_request("orders"))
 
 
+@fires("RecordsNotProcessed")
+def unread_records_deleted(cluster: Cluster) -> None:
+    for _ in range(3):
+        _send(cluster.first_partition("orders")["leader"], _produce_request("orders"))
+    cluster.ottla("groups reset-offsets billing --topic orders --to-earliest --execute")
+    cluster.ottla("topics delete-records orders --all --yes")
+
+
 @fires("MirrorStalled")
 def mirror_source_killed(cluster: Cluster) -> None:
     port = client_port(9)

@@ -12,6 +12,7 @@ import type {
   LagDiagnosis,
   LagSample,
   PartitionLag,
+  UnprocessedRecords,
 } from "../api/proto.ts";
 import { clock, count, counted, duration, ranges, zone } from "../lib/format.ts";
 import { go, type Query, to, toRecord } from "../lib/route.ts";
@@ -19,13 +20,14 @@ import { Configs } from "../parts/configs.tsx";
 import { Dialog, Form } from "../parts/dialog.tsx";
 import { Title } from "../parts/frame.tsx";
 import { ChangeButton } from "../parts/inputs.tsx";
-import { causeTone } from "../parts/lag.tsx";
+import { causeTone, isLoss, unprocessedTitle } from "../parts/lag.tsx";
 import { Empty, QueryResult } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { Icon, Trend } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Tabs } from "../parts/tabs.tsx";
 import { Prose, Text } from "../parts/text.tsx";
+import { DeleteOffsetsButton } from "./delete_offsets.tsx";
 import { InFlight, Tasks } from "./group_work.tsx";
 import { GroupState } from "./groups.tsx";
 import { Reset } from "./reset.tsx";
@@ -108,6 +110,8 @@ interface Row extends GroupOffset {
   measured?: PartitionLag | undefined;
   groupId: string;
   member?: GroupMember | undefined;
+  /** Whether it is the first row of a topic whose offsets can be deleted. */
+  offersDeletion: boolean;
 }
 
 const hostOf = (member: GroupMember | undefined): string => member?.clientHost.replace(/^\//, "") ?? "–";
@@ -129,7 +133,10 @@ const COLUMNS: Column<Row>[] = [
     title: "Time lag",
     kind: "number",
     by: (row) => row.measured?.seconds ?? 0,
-    cell: (row) => (row.measured ? duration(row.lag === "0" ? 0 : Math.round(row.measured.seconds)) : "…"),
+    cell: ({ measured, lag }) => {
+      if (measured?.leftOver) return <span class="soft">left over</span>;
+      return measured ? duration(lag === "0" ? 0 : Math.round(measured.seconds)) : "…";
+    },
   },
   {
     name: "records",
@@ -169,7 +176,12 @@ const COLUMNS: Column<Row>[] = [
   {
     name: "skip",
     title: <span class="hidden">Actions</span>,
-    cell: ({ groupId, topic, partition, lag }) => lag !== "0" && <SkipButton at={{ groupId, topic, partition }} />,
+    cell: ({ groupId, topic, partition, lag, measured, offersDeletion }) => (
+      <>
+        {lag !== "0" && !measured?.leftOver && <SkipButton at={{ groupId, topic, partition }} />}{" "}
+        {offersDeletion && <DeleteOffsetsButton groupId={groupId} topic={topic} />}
+      </>
+    ),
   },
 ];
 
@@ -184,8 +196,11 @@ function Lag({ group, query }: { group: DescribeGroupResponse; query: Query }) {
   const members = new Map(group.members.map((member) => [member.memberId, member]));
   const isShare = group.groupType === "share";
   const measured = new Map(lag.data?.partitions.map((each) => [`${each.topic}/${each.partition}`, each]));
-  const rows: Row[] = group.offsets.map((offset) => ({
+  const leftOver = new Set(lag.data?.partitions.filter((each) => each.leftOver).map((each) => each.topic));
+  const isDeletable = (topic: string): boolean => members.size === 0 || (!isShare && leftOver.has(topic));
+  const rows: Row[] = group.offsets.map((offset, at) => ({
     ...offset,
+    offersDeletion: group.offsets[at - 1]?.topic !== offset.topic && isDeletable(offset.topic),
     groupId,
     member: members.get(offset.memberId),
     measured: measured.get(`${offset.topic}/${offset.partition}`),
@@ -232,6 +247,12 @@ function Hour({ of }: { of: DescribeGroupLagResponse }) {
           </>
         )}
       </p>
+      {of.usualWaitSeconds > 0 && (
+        <p class="soft">The group usually catches up after {duration(of.usualWaitSeconds)}.</p>
+      )}
+      {of.unprocessed.map((records) => (
+        <Unprocessed key={`${records.reason}/${records.topic}`} of={records} />
+      ))}
       {of.diagnosis && <Diagnosis groupId={of.groupId} of={of.diagnosis} />}
       {of.samples.length > 1 && <Chart samples={of.samples} />}
       {of.samples.length > 1 && (
@@ -241,6 +262,27 @@ function Hour({ of }: { of: DescribeGroupLagResponse }) {
         </details>
       )}
     </section>
+  );
+}
+
+function Unprocessed({ of }: { of: UnprocessedRecords }) {
+  const tone = isLoss(of) ? "bad" : "warn";
+  return (
+    <div class={`diagnosis ${tone}`}>
+      <Icon tone={tone} />
+      <div>
+        <h2>Not processed: {unprocessedTitle(of)}</h2>
+        <p>{of.explanation}</p>
+        <p>
+          <Prose of={of.nextStep} />
+        </p>
+        <div class="buttons">
+          <a class="button" href={to(["topics", of.topic, "records"])}>
+            Show the topic
+          </a>
+        </div>
+      </div>
+    </div>
   );
 }
 
@@ -270,9 +312,7 @@ function Diagnosis({ groupId, of }: { groupId: string; of: LagDiagnosis }) {
               </a>
             )
           )}
-          {cause === "STUCK_PARTITION" && topic && (
-            <SkipButton at={{ groupId, topic, partition }}>Skip this record…</SkipButton>
-          )}
+          {of.suggestsSkip && <SkipButton at={{ groupId, topic, partition }}>Skip this record…</SkipButton>}
         </div>
       </div>
     </div>

@@ -7,7 +7,7 @@ import { to, useRoute } from "../lib/route.ts";
 import { sizeOf } from "../lib/topic_summary.ts";
 import { type Figure, Figures } from "../parts/figures.tsx";
 import { Title } from "../parts/frame.tsx";
-import { LAG_COLUMNS } from "../parts/lag.tsx";
+import { isLoss, LAG_COLUMNS } from "../parts/lag.tsx";
 import { Command, Empty, Missing, QueryResult } from "../parts/notice.tsx";
 import { PartitionMap } from "../parts/partition_map.tsx";
 import { Icon, toneOf } from "../parts/state.tsx";
@@ -21,11 +21,24 @@ const isOwn = ({ name }: TopicSummary): boolean => !name.startsWith("__");
 /** The number of groups that the overview lists. */
 const MAX_GROUPS = 7;
 
-const hasCause = ({ diagnosis }: GroupLagSummary): boolean => Boolean(diagnosis?.title);
+const hasCause = ({ diagnosis, unprocessed }: GroupLagSummary): boolean =>
+  Boolean(diagnosis?.title) || unprocessed.length > 0;
 
 /** As in `ottla doctor`, a group that may be unused is listed, but does not change the headline. */
 const isBehind = ({ diagnosis }: GroupLagSummary): boolean =>
   diagnosis !== undefined && !["NO_MEMBER", "CAUSE_UNKNOWN"].includes(diagnosis.cause);
+
+/** The end of the headline of a healthy cluster, or an empty string. */
+function groupTrouble(groups: GroupLagSummary[]): string {
+  const say = (some: GroupLagSummary[], one: string, several: string): string => {
+    if (some.length > 1) return `${count(some.length)} groups ${several}`;
+    return some[0] ? `group ${some[0].groupId.slice(0, 80)} ${one}` : "";
+  };
+  const losing = groups.filter(({ unprocessed }) => unprocessed.some(isLoss));
+  return (
+    say(groups.filter(isBehind), "is behind", "are behind") || say(losing, "has lost records", "have lost records")
+  );
+}
 
 export function Overview() {
   return useMay()("DESCRIBE", "cluster") === false ? <ApplicationOverview /> : <ClusterOverview />;
@@ -83,13 +96,11 @@ function GroupLags() {
 function ClusterOverview() {
   const health = useHealth();
   const topics = useTopics();
-  const behind = useGroupLags().data?.groups.filter(isBehind) ?? [];
-  const who =
-    behind.length === 1 ? `group ${behind[0]?.groupId.slice(0, 80)} is` : `${count(behind.length)} groups are`;
-  const isOnlyLag = health.data?.level === "OK" && behind.length > 0;
+  const trouble = groupTrouble(useGroupLags().data?.groups ?? []);
+  const isOnlyLag = health.data?.level === "OK" && trouble !== "";
   // The broker's summary of a healthy cluster counts internal topics, which the figures below do not.
   const title = (data: DescribeHealthResponse): string =>
-    data.level === "OK" ? `The cluster is healthy${isOnlyLag ? `, but ${who} behind` : ""}.` : headline(data);
+    data.level === "OK" ? `The cluster is healthy${isOnlyLag ? `, but ${trouble}` : ""}.` : headline(data);
   const tone = health.data ? toneOf(health.data.level) : "none";
   return (
     <>
@@ -129,6 +140,7 @@ function FirstTopic() {
 }
 
 function TopicsAtWork({ all, own }: { all: TopicSummary[]; own: TopicSummary[] }) {
+  const isMeasured = own.some((topic) => topic.figures?.bytesInPerSecond !== undefined);
   const hasChoiceOfLeaders = useHealth().data?.brokers !== 1;
   return (
     <>
@@ -139,7 +151,7 @@ function TopicsAtWork({ all, own }: { all: TopicSummary[]; own: TopicSummary[] }
           topics={own}
           by={(topic) => (topic.figures?.bytesInPerSecond ?? 0) + (topic.figures?.bytesOutPerSecond ?? 0)}
           shown={(value) => perSecond(value, "bytes")}
-          none="No topic has traffic at the moment."
+          none={isMeasured ? "No topic has traffic at the moment." : "The traffic has not been measured yet."}
         />
         <Ranking title="Largest topics" topics={own} by={sizeOf} shown={bytes} none="No records are stored yet." />
       </div>

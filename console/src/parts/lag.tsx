@@ -1,5 +1,5 @@
 // How lists show a group's lag and the cause that its coordinator names.
-import type { GroupLagSummary, LagDiagnosis } from "../api/proto.ts";
+import type { GroupLagSummary, LagDiagnosis, UnprocessedRecords } from "../api/proto.ts";
 import { count, duration } from "../lib/format.ts";
 import { to } from "../lib/route.ts";
 import { State, type Tone, Trend } from "./state.tsx";
@@ -14,7 +14,28 @@ export function causeTone({ cause }: LagDiagnosis): Tone {
   return cause === "STUCK_PARTITION" || cause === "OPEN_TRANSACTION" ? "bad" : "warn";
 }
 
+const REASONS: Record<string, string> = {
+  expired: "records expired",
+  given_up: "records given up",
+  awaiting_redrive: "dead letters",
+};
+
+export const unprocessedTitle = ({ reason }: UnprocessedRecords): string => REASONS[reason] ?? reason;
+export const isLoss = ({ reason }: UnprocessedRecords): boolean => reason !== "awaiting_redrive";
+
 function Progress({ of }: { of: GroupLagSummary }) {
+  const [worst] = of.unprocessed;
+  if (!worst) return <Cause of={of} />;
+  return (
+    <>
+      <State tone={isLoss(worst) ? "bad" : "warn"}>{unprocessedTitle(worst)}</State>{" "}
+      {of.diagnosis?.title && <Cause of={of} />}
+    </>
+  );
+}
+
+function Cause({ of }: { of: GroupLagSummary }) {
+  if (of.diagnosis?.status) return <State tone="none">{of.diagnosis.status}</State>;
   if (!of.diagnosis || (!of.diagnosis.title && of.seconds <= MAX_HEALTHY_SECONDS))
     return <State tone="ok">keeping up</State>;
   return of.diagnosis.title ? (
@@ -44,7 +65,7 @@ export const LAG_COLUMNS: Column<GroupWithLag>[] = [
   {
     name: "progress",
     title: "Progress",
-    by: ({ lag }) => lag?.diagnosis?.title ?? "",
+    by: ({ lag }) => lag?.unprocessed[0]?.reason ?? lag?.diagnosis?.title ?? "",
     cell: ({ lag }) => (lag ? <Progress of={lag} /> : <span class="soft">not measured</span>),
   },
   {

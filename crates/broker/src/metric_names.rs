@@ -84,6 +84,11 @@ pub const GROUP_LAG_HELP: &str = "Records between a group's committed offset and
 pub const GROUP_LAG_SECONDS: &str = "ottla_group_lag_seconds";
 /// The Prometheus `# HELP` text of the metric for consumer lag in seconds.
 pub const GROUP_LAG_SECONDS_HELP: &str = "Age of the oldest record that a group has not yet committed";
+/// Records that a group will not process, by `group`, `topic` and `reason` (`expired`, `given_up` or `awaiting_redrive`).
+/// A series exists only while it is above zero.
+pub const GROUP_UNPROCESSED: &str = "ottla_group_unprocessed_records";
+/// The Prometheus `# HELP` text of the metric for unprocessed records.
+pub const GROUP_UNPROCESSED_HELP: &str = "Records that expired unread, were given up or await a redrive";
 /// The age of the oldest open transaction in a partition that this broker leads, or 0 if there is none.
 pub const OLDEST_TRANSACTION: &str = "ottla_partition_oldest_transaction_seconds";
 /// Transactions in partitions that this broker leads which no coordinator will end.

@@ -76,7 +76,7 @@ run() {
       ;;
     scripts/test.sh*) echo "(this is the command that runs this test)" ;;
     "ottla consume "*--exit) expect 2 '^(hello|world)$' "$1" ;;
-    "ottla groups lag readers") expect 1 'readers +greetings +0 +2 +2 +0' "$1" ;;
+    "ottla groups lag readers") diff -b <(sed -n '/^ GROUP /,/^readers:/p' docs/quickstart.md) <(eval "$1") || fail "$1: the page shows other output" ;;
     "ottla consume "*--decode*) expect 1 '"quantity":' "$1" ;;
     "kcat -C "*orders*) expect 1 '^0 key value$' "$1" ;;
     "ottla consume "*) open_terminal "exec $1" && open_terminal "exec $1" ;;

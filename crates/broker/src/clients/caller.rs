@@ -114,10 +114,19 @@ impl Caller {
 
     /// Creates the caller for a request that broker `id` sent to the inter-broker listener.
     pub fn broker<T>(id: BrokerId, request: &Request<T>) -> Self {
+        Self::broker_at(id, peer_address(request))
+    }
+
+    /// Creates the caller for a background task of this broker.
+    pub(crate) fn local_broker(id: BrokerId) -> Self {
+        Self::broker_at(id, (std::net::Ipv4Addr::LOCALHOST, 0).into())
+    }
+
+    fn broker_at(id: BrokerId, address: SocketAddr) -> Self {
         Self {
             connection: Arc::new(ClientConnection {
                 listener: Arc::from(INTERNAL_PORT),
-                address: peer_address(request),
+                address,
                 identity: CallerIdentity::Broker(id),
                 is_token_login: false,
                 software: Arc::default(),

@@ -10,6 +10,7 @@
 
 mod assigned;
 mod cause;
+mod dead_letters;
 mod end_offsets;
 mod history;
 mod intended_waits;
@@ -22,21 +23,25 @@ mod schedule;
 mod selection;
 #[cfg(test)]
 mod tests;
+mod unprocessed;
 mod unread;
+mod usual_wait;
+#[cfg(test)]
+mod verdict_tests;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::group::{GroupLag, GroupShard};
+use coordinator::group::record_loss::LogStartOffsets;
+use coordinator::group::{AuthorizedTopicsFilter, GroupLag, GroupRequest, GroupShard, RequestingClientInfo};
+use kafka_protocol::protocol::StrBytes;
 use metadata::configs::delivery_delay;
-use protocol::grpc::v1::{ConnectedClient, OffsetAnswer, OffsetQuery};
 use server::http::{RemovableMetricSeries, SeriesBudget};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::control_plane::clock::ClusterClock;
-use crate::control_plane::session::MetadataImageStore;
-use crate::coordinators::GroupCoordinator;
+use crate::context::BrokerContext;
+use crate::service::{ForwardingPolicy, LeaderOffsetLookup, throttled_consumers};
 pub(crate) use cause::diagnose;
 use partitions::TopicMetadata;
 pub use queries::LagHistory;
@@ -53,43 +58,26 @@ type CommittedPosition = (TopicNameAndPartition, Option<i64>);
 /// A moment on the monotonic clock, and in milliseconds since 1970.
 type MeasurementTime = (Instant, i64);
 
-/// The broker components that a lag measurement uses.
-#[expect(missing_debug_implementations, reason = "it holds a closure")]
-pub struct LagMeasurementDependencies<'a, F, T> {
-    pub groups: &'a GroupCoordinator,
-    pub clock: &'a ClusterClock,
-    pub images: &'a MetadataImageStore,
-    pub history: &'a LagHistory,
-    /// Looks up offsets at the partitions' leaders, and returns one result per query.
-    pub find_offsets: F,
-    /// Lists the clients whose fetches any broker throttles.
-    pub throttled_consumers: T,
-}
-
 /// Periodically measures consumer lag until `stop` is cancelled, and publishes each result to the metric series
 /// `shown`. `with_kafka_names` adds kafka_exporter's series.
-pub async fn measure<F, R, T, C>(
-    sources: LagMeasurementDependencies<'_, F, T>,
+pub async fn measure(
+    broker: Arc<BrokerContext>,
     shown: RemovableMetricSeries,
     budget: SeriesBudget,
     with_kafka_names: bool,
     stop: CancellationToken,
-) where
-    F: Fn(Vec<OffsetQuery>) -> R,
-    R: Future<Output = Vec<OffsetAnswer>>,
-    T: Fn() -> C,
-    C: Future<Output = Vec<ConnectedClient>>,
-{
-    let (history, find) = (sources.history, &sources.find_offsets);
+) {
+    let history = &broker.lag_history;
+    let find = |queries| LeaderOffsetLookup(&broker).find_offsets(queries, ForwardingPolicy::Cluster);
     let mut interval = INTERVAL;
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
             () = history.schedule.due(interval) => {}
         }
-        let began = (Instant::now(), sources.clock.stamp_ms());
-        let shards = sources.groups.inspect_all(GroupShard::positions).await;
-        let image = sources.images.current();
+        let began = (Instant::now(), broker.clock.stamp_ms());
+        let shards = broker.groups.inspect_all(GroupShard::positions).await;
+        let image = broker.images.current();
         let topics = move |name: &str| {
             image.topic(name).map(|topic| TopicMetadata {
                 id: topic.id,
@@ -105,15 +93,27 @@ pub async fn measure<F, R, T, C>(
             find(starts),
             find(ends),
             find(stable),
-            (sources.throttled_consumers)()
+            throttled_consumers(&broker)
         );
-        round.at = (Instant::now(), sources.clock.stamp_ms());
+        round.at = (Instant::now(), broker.clock.stamp_ms());
         let planned =
             history.run(move |monitor| (monitor.plan_searches(&mut round, [starts, ends, stable]), round));
         let (searches, round) = planned.await;
-        let (found, shown) = (find(searches).await, shown.clone());
+        let (config, image) = (Arc::clone(&broker.config), broker.images.current());
+        let prepared = history.run(move |monitor| {
+            let topics = monitor.dead_letters.follow(&round.groups, &config, &image);
+            (topics, monitor.partitions.log_starts(), round)
+        });
+        let (dead_letter_topics, log_starts, round) = prepared.await;
+        let (found, dead_letters, ()) = tokio::join!(
+            find(searches),
+            dead_letters::count(&broker, dead_letter_topics),
+            note_log_starts(&broker, log_starts)
+        );
+        let shown = shown.clone();
         let finished = history.run(move |monitor| {
             monitor.throttled = throttled.into();
+            monitor.dead_letters.record(dead_letters);
             // Replaces every series, so those of groups that are gone disappear.
             shown.show(monitor.finish(round, &found, budget, with_kafka_names));
             selection::interval(&monitor.groups)
@@ -121,6 +121,19 @@ pub async fn measure<F, R, T, C>(
         interval = finished.await;
         history.schedule.finished(began.0);
     }
+}
+
+async fn note_log_starts(broker: &BrokerContext, starts: LogStartOffsets) {
+    let caller = RequestingClientInfo {
+        client_id: StrBytes::default(),
+        client_host: StrBytes::default(),
+        api_version: 0,
+        topics: AuthorizedTopicsFilter::All,
+    };
+    broker
+        .groups
+        .call_all(&caller, &GroupRequest::NoteLogStarts(Arc::new(starts)))
+        .await;
 }
 
 /// The group's committed offset, if any, in each partition that it has committed for or is assigned.
@@ -148,4 +161,14 @@ struct ConsumerLag {
     open_transaction: Option<i64>,
     /// The topic's delivery delay.
     delay: Duration,
+    /// Whether a share group's first unfinished records wait for a retry.
+    awaits_retry: bool,
+    /// Whether the last lookup at the leader failed.
+    is_offline: bool,
+    /// Whether the members no longer subscribe to the topic. `None` while their subscriptions are unknown.
+    left_over: Option<bool>,
+    /// The records that were deleted before the group committed them.
+    expired: u64,
+    /// The records that a share group has given up without a dead letter.
+    given_up: u64,
 }

@@ -159,7 +159,7 @@ impl SharePartition {
             return Step::Stop;
         };
         let version = window.version();
-        window.skip_deleted(log.start);
+        window.skip_deleted(log.start, Instant::now());
         let (next, window_end) = (window.next_offset(floor, settings.rules), window.end());
         if window.version() != version {
             self.queue_locked(&mut state);

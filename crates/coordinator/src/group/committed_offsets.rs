@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId, grpc::v1::RecordLoss};
 
 use super::records::{OffsetValue, PositionOrigin};
 
@@ -39,6 +39,7 @@ struct OffsetDetails {
     expire_timestamp_ms: Option<i64>,
     topic_id: Option<TopicId>,
     origin: Option<Box<PositionOrigin>>,
+    loss: Option<Box<RecordLoss>>,
 }
 
 impl PartitionOffset {
@@ -51,6 +52,7 @@ impl PartitionOffset {
             expire_timestamp_ms: self.details.expire_timestamp_ms,
             topic_id: self.details.topic_id,
             origin: self.details.origin.clone(),
+            loss: self.details.loss.clone(),
         }
     }
 }
@@ -72,6 +74,13 @@ impl TopicOffsets {
     pub fn offsets(&self) -> impl Iterator<Item = (PartitionIndex, Offset)> {
         let valid = self.partitions.iter().filter(|stored| stored.offset.0 >= 0);
         valid.map(|stored| (stored.partition, stored.offset))
+    }
+
+    /// The counts of the partitions in which the group has moved past unprocessed records.
+    pub(super) fn losses(&self) -> impl Iterator<Item = (PartitionIndex, RecordLoss)> {
+        self.partitions
+            .iter()
+            .filter_map(|stored| Some((stored.partition, *stored.details.loss.as_deref()?)))
     }
 
     /// The ids that the topic had at the commits. An id may occur more than once.
@@ -130,6 +139,7 @@ impl CommittedOffsets {
             expire_timestamp_ms,
             topic_id,
             origin,
+            loss,
         } = value;
         let found = self.find(topic);
         let topics = Arc::make_mut(&mut self.topics);
@@ -151,6 +161,7 @@ impl CommittedOffsets {
             expire_timestamp_ms,
             topic_id,
             origin,
+            loss,
         };
         let mut adjacent = (at.saturating_sub(1)..=at + 1).filter_map(|at| partitions.get(at));
         let details = match adjacent.find(|other| *other.details == details) {
@@ -219,6 +230,7 @@ mod tests {
             expire_timestamp_ms: (number == 3).then_some(9),
             topic_id: (number > 4).then_some(TopicId::ZERO),
             origin: None,
+            loss: None,
         }
     }
 

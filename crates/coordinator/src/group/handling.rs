@@ -1,5 +1,7 @@
 //! Dispatches requests to their groups and builds the responses.
 
+use std::sync::Arc;
+
 use kafka_protocol::{
     messages::{
         self, JoinGroupRequest, LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest,
@@ -17,7 +19,7 @@ use super::{
     effects::GroupEventContext,
     ids::GroupId,
     offsets::{self, GroupOffsets, PendingTransactionalOffsetPolicy},
-    record_bounds,
+    record_bounds, record_loss,
     records::GroupStateChange,
     replies,
     request::{GroupCoordinatorResult, GroupReply, GroupRequest, RequestingClientInfo},
@@ -192,6 +194,10 @@ impl GroupRequestHandler<'_> {
             GroupRequest::Import(import) if import.share_group => self.import_share_group(&import),
             GroupRequest::Import(import) => self.import(&import),
             GroupRequest::ScanPositions(scan) => self.scan_positions(&scan),
+            GroupRequest::NoteLogStarts(starts) => {
+                self.shard.log_starts = starts;
+                self.respond_now(GroupReply::NoteLogStarts);
+            }
         }
     }
 
@@ -281,6 +287,7 @@ impl GroupRequestHandler<'_> {
         for topic in &body.topics {
             self.shard.deleted.note_offset_in(&topic.name);
         }
+        let log_starts = Arc::clone(&self.shard.log_starts);
         let (entry, mut fx) = self.group_or_new(group_id);
         let allowed = match &entry.group {
             Group::Classic(group) => group.check_commit(body, &mut fx),
@@ -291,7 +298,8 @@ impl GroupRequestHandler<'_> {
         if let Err(error) = allowed {
             return fx.respond_now(token, replies::commit_error(body, error));
         }
-        let (changes, reply) = offsets::commit(&group_id.into(), fx.config, &fx.topics.view, now, body);
+        let (mut changes, reply) = offsets::commit(&group_id.into(), fx.config, &fx.topics.view, now, body);
+        record_loss::count_in_commits(&mut changes, &entry.offsets, &log_starts);
         let records: Vec<_> = changes.iter().map(GroupStateChange::encode).collect();
         let size: usize = records.iter().map(CoordinatorRecord::size).sum();
         if size > fx.config.max_records_bytes {

@@ -203,6 +203,7 @@ impl GroupWithOffsets {
                     expire_timestamp_ms: None,
                     topic_id: fx.topics.view.topic_by_name(&new.topic).map(|topic| topic.id),
                     origin: origin.map(Box::new),
+                    loss: None,
                 },
                 (ImportAction::Mark(origin), Some(old)) if old.expire_timestamp_ms.is_none() => {
                     reports.kept(position, new);

@@ -31,6 +31,7 @@ mod offsets;
 mod pending_offsets;
 mod positions;
 mod record_bounds;
+pub mod record_loss;
 pub mod records;
 mod replies;
 mod request;

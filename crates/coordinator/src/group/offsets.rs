@@ -300,6 +300,7 @@ impl CommitValidator<'_> {
                 .filter(|_| self.expire_timestamp_ms.is_none())
                 .map(|topic| topic.id),
             origin: None,
+            loss: None,
         };
         Ok(GroupStateChange::Offset(key, Some(value)))
     }

@@ -94,6 +94,7 @@ fn needs_group_id(request: &GroupRequest) -> bool {
         | GroupRequest::Describe(_)
         | GroupRequest::List(_)
         | GroupRequest::ScanPositions(_)
+        | GroupRequest::NoteLogStarts(_)
         | GroupRequest::Import(_)
         | GroupRequest::Delete(_) => false,
     }

@@ -30,6 +30,7 @@ use uuid::Uuid;
 
 use super::streams::{self, StreamsHeartbeatReply};
 use super::{
+    record_loss::LogStartOffsets,
     replies,
     share::{ShareOffset, refusals},
 };
@@ -163,6 +164,8 @@ pub enum GroupRequest {
     Import(ImportedGroup),
     /// Lowers and lists all groups' positions in mirror topics. The response is [`GroupReply::Import`].
     ScanPositions(Arc<GroupPositionScan>),
+    /// Tells the shard where the logs start, so that commits count the deleted records that they move past.
+    NoteLogStarts(Arc<LogStartOffsets>),
 }
 
 /// The response to the [`GroupRequest`] variant of the same name.
@@ -212,6 +215,8 @@ pub enum GroupReply {
     DescribeStreams(DescribedStreamsGroup),
     /// The positions that an import has left unchanged, or that a scan has found.
     Import(Result<Vec<GroupPositionReport>, ErrorCode>),
+    /// It has no error, because the next lag measurement repeats the request.
+    NoteLogStarts,
 }
 
 impl GroupRequest {
@@ -242,6 +247,7 @@ impl GroupRequest {
             Self::StreamsHeartbeat(_) => streams::heartbeat_error(error, None),
             Self::DescribeStreams(group) => streams::describe_error(group, error, None),
             Self::Import(_) | Self::ScanPositions(_) => GroupReply::Import(Err(error)),
+            Self::NoteLogStarts(_) => GroupReply::NoteLogStarts,
         }
     }
 
@@ -291,7 +297,7 @@ impl GroupRequest {
             Self::StreamsHeartbeat(body) => Some(&body.group_id),
             Self::DescribeStreams(group) => Some(group),
             Self::Import(import) => Some(&import.group_id),
-            Self::List(_) | Self::ScanPositions(_) => None,
+            Self::List(_) | Self::ScanPositions(_) | Self::NoteLogStarts(_) => None,
         }
     }
 
@@ -320,6 +326,7 @@ impl GroupRequest {
             | Self::DescribeShare(_)
             | Self::DescribeStreams(_)
             | Self::DescribeShareOffsets(_)
+            | Self::NoteLogStarts(_)
             | Self::List(_) => false,
         }
     }

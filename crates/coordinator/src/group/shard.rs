@@ -16,6 +16,7 @@ use super::{
     effects::{GroupEventContext, VersionedTopicsSnapshot},
     ids::{GroupId, MemberId},
     offsets::GroupOffsets,
+    record_loss::LogStartOffsets,
     records::{GroupStateChange, OffsetKey, RecordError},
     request::{DeferredGroupResponse, GroupCoordinatorResult},
     share::{ShareGroup, StateEpochs},
@@ -232,6 +233,8 @@ pub struct GroupShard {
     /// When the shard first stored a link's import with origins, in milliseconds since 1970.
     pub(super) origins_since_ms: Option<i64>,
     pub(super) deleted: DeletedTopicOffsets,
+    /// As of the last lag measurement.
+    pub(super) log_starts: Arc<LogStartOffsets>,
 }
 
 impl GroupShard {
@@ -248,6 +251,7 @@ impl GroupShard {
             has_had_share_groups: false,
             origins_since_ms: None,
             deleted: DeletedTopicOffsets::default(),
+            log_starts: Arc::default(),
         }
     }
 

@@ -9,7 +9,7 @@ use protocol::{ErrorCode, Offset, ProducerId, batch::TransactionOutcome};
 
 use super::{
     handling::GroupRequestHandler,
-    offsets,
+    offsets, record_loss,
     records::{GroupStateChange, RecordError},
     replies,
     shard::{Group, GroupShard},
@@ -83,11 +83,18 @@ impl GroupRequestHandler<'_> {
             Err(ErrorCode::StaleMemberEpoch) if !knows_newer_errors => Err(ErrorCode::IllegalGeneration),
             allowed => allowed,
         };
-        let mut fx = self.fx();
         if let Err(error) = allowed {
-            return fx.respond_now(token, replies::transactional_commit_error(body, error));
+            return self
+                .fx()
+                .respond_now(token, replies::transactional_commit_error(body, error));
         }
-        let (changes, reply) = offsets::commit_in_transaction(fx.config, &fx.topics.view, now, body);
+        let shard = &*self.shard;
+        let (mut changes, reply) =
+            offsets::commit_in_transaction(&shard.config, &shard.topics.view, now, body);
+        if let Some(entry) = shard.groups.get(body.group_id.as_str()) {
+            record_loss::count_in_commits(&mut changes, &entry.offsets, &shard.log_starts);
+        }
+        let mut fx = self.fx();
         let records: Vec<_> = changes.iter().map(GroupStateChange::encode).collect();
         let size: usize = records.iter().map(CoordinatorRecord::framed_size).sum();
         if size > fx.config.max_records_bytes {

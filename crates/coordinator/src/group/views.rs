@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use protocol::{Offset, PartitionIndex, ProducerId};
+use protocol::{Offset, PartitionIndex, ProducerId, grpc::v1::RecordLoss};
 
 use super::{
     committed_offsets::CommittedOffsets,
@@ -93,6 +93,7 @@ pub struct GroupPositions {
     pub share_offsets: Vec<ShareOffset>,
     epoch: Option<i32>,
     assigned: PartitionsByTopicName,
+    left_over: Option<BTreeSet<Arc<str>>>,
 }
 
 impl GroupPositions {
@@ -124,8 +125,13 @@ impl GroupPositions {
             finished: BTreeMap::new(),
             due_times: Vec::new(),
             uncommitted: Vec::new(),
+            losses: BTreeMap::new(),
+            left_over: self.left_over.clone(),
         };
         for topic in self.committed.topics() {
+            for (partition, loss) in topic.losses() {
+                lag.losses.insert((Arc::clone(topic.name()), partition), loss);
+            }
             lag.offsets.extend(
                 topic
                     .offsets()
@@ -147,6 +153,11 @@ impl GroupPositions {
             let partition = offset.partition.partition;
             lag.finished
                 .insert((Arc::clone(&offset.topic), partition), offset.finished);
+            lag.losses.extend(
+                offset
+                    .loss
+                    .map(|loss| ((Arc::clone(&offset.topic), partition), loss)),
+            );
             lag.due_times.push(offset.due_times.clone());
             lag.offsets
                 .push((Arc::clone(&offset.topic), partition, offset.start_offset));
@@ -183,6 +194,10 @@ pub struct GroupLag {
     pub due_times: Vec<Vec<(i64, i64)>>,
     /// Existing partitions that are assigned to a member and have no committed offset.
     pub uncommitted: Vec<(Arc<str>, PartitionIndex)>,
+    /// The stored counts of the records that it has moved past without processing them.
+    pub losses: BTreeMap<(Arc<str>, PartitionIndex), RecordLoss>,
+    /// The topics in which it has offsets, but to which no member subscribes. Only a stable group knows them.
+    pub left_over: Option<BTreeSet<Arc<str>>>,
 }
 
 /// The persistent state of all groups in one `__consumer_offsets` partition, which replaying its records reproduces.
@@ -223,6 +238,20 @@ pub struct PendingTransactionalOffset {
 }
 
 impl Group {
+    /// Whether a member subscribes to a topic, or has a subscription that the coordinator cannot read.
+    fn may_subscribe_to(&self, topic: &str) -> bool {
+        match self {
+            Self::Classic(group) => !group.has_consumer_protocol() || group.is_subscribed_to(topic),
+            Self::Consumer(group) => group.is_subscribed_to(topic),
+            Self::Streams(group) => group.is_subscribed_to(topic),
+            Self::Share(group) => group
+                .records()
+                .members
+                .values()
+                .any(|member| member.topics.contains(topic)),
+        }
+    }
+
     /// The existing partitions that members consume. A classic group keeps its last assignment during a rebalance.
     fn assigned(&self, topics: &TopicsView) -> PartitionsByTopicName {
         let mut assigned = PartitionsByTopicName::new();
@@ -258,7 +287,7 @@ impl GroupShard {
     pub fn positions(&self) -> Vec<GroupPositions> {
         let groups = self.groups.iter().map(|(id, entry)| {
             let group = &entry.group;
-            GroupPositions {
+            let mut positions = GroupPositions {
                 group: id.clone(),
                 kind: group.kind(),
                 state: group.state_name(),
@@ -283,7 +312,15 @@ impl GroupShard {
                 } else {
                     group.assigned(&self.topics.view)
                 },
+                left_over: None,
+            };
+            if positions.state == "Stable" {
+                let unread = positions.topics().filter(|&topic| {
+                    !positions.assigned.contains_key(topic) && !group.may_subscribe_to(topic)
+                });
+                positions.left_over = Some(unread.map(Arc::from).collect());
             }
+            positions
         });
         groups.collect()
     }

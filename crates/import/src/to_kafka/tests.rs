@@ -254,6 +254,7 @@ fn group_records_lose_the_epochs_and_histories_that_kafka_does_not_know() {
             // Kafka knows neither the epoch nor the id of a topic that was created in Ottla.
             topic_id: epoch.map(|epoch| if epoch == EPOCH { ORDERS } else { TopicId::random() }),
             origin: None,
+            loss: None,
         };
         GroupStateChange::Offset(key, Some(value))
     };

@@ -18,13 +18,14 @@ const KAFKA_METRICS: &str = include_str!("../../../../docs/kafka-metrics.md");
 const DASHBOARD: &str = include_str!("../../../../deploy/monitoring/dashboard.json");
 
 /// Series that appear only with a fault, a certificate, a mirror link or a measured group. `tests/deploy/run.sh alerts` covers them.
-const CONDITIONAL: [&str; 8] = [
+const CONDITIONAL: [&str; 9] = [
     metric_names::MIRROR_STALLED_PARTITIONS,
     metric_names::MIRROR_SYNC_PROBLEMS,
     metric_names::STRAY_BYTES,
     server::metric_names::CERTIFICATE_EXPIRY,
     metric_names::GROUP_LAG,
     metric_names::GROUP_LAG_SECONDS,
+    metric_names::GROUP_UNPROCESSED,
     storage::metric_names::FLUSH_FAILURES_TOTAL,
     "ottla_controller_metadata_errors_total",
 ];

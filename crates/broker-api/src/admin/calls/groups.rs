@@ -2,9 +2,10 @@
 
 use protocol::grpc::v1::{
     AdminDeleteGroupsRequest, AdminDeleteGroupsResponse, AdminListOffsetsRequest, AdminListOffsetsResponse,
-    DescribeGroupLagRequest, DescribeGroupLagResponse, DescribeGroupRequest, DescribeGroupResponse,
-    ListGroupLagRequest, ListGroupLagResponse, ListGroupsRequest, ListGroupsResponse,
-    ResetGroupOffsetsRequest, ResetGroupOffsetsResponse, SkipRecordRequest, SkipRecordResponse,
+    DeleteGroupOffsetsRequest, DeleteGroupOffsetsResponse, DescribeGroupLagRequest, DescribeGroupLagResponse,
+    DescribeGroupRequest, DescribeGroupResponse, ListGroupLagRequest, ListGroupLagResponse,
+    ListGroupsRequest, ListGroupsResponse, ResetGroupOffsetsRequest, ResetGroupOffsetsResponse,
+    SkipRecordRequest, SkipRecordResponse,
 };
 use tonic::{Request, Response, Status};
 
@@ -104,5 +105,17 @@ pub(super) async fn skip_record(
     let (service, forwarding) = (admin.service(&request), admin.forwarding(&request));
     service.known_view()?;
     let response = service.skip_record(request.into_inner(), forwarding).await;
+    Ok(Response::new(response))
+}
+
+pub(super) async fn delete_group_offsets(
+    admin: &AdminService,
+    request: Request<DeleteGroupOffsetsRequest>,
+) -> Result<Response<DeleteGroupOffsetsResponse>, Status> {
+    let (service, forwarding) = (admin.service(&request), admin.forwarding(&request));
+    service.known_view()?;
+    let response = service
+        .delete_group_offsets(request.into_inner(), forwarding)
+        .await;
     Ok(Response::new(response))
 }

@@ -75,6 +75,7 @@ route! {
     cluster::admin_update_features(AdminUpdateFeaturesRequest).await -> AdminUpdateFeaturesResponse;
 
     configs::describe_configs(DescribeConfigsRequest).await -> DescribeConfigsResponse;
+    configs::list_configured_groups(ListConfiguredGroupsRequest) -> ListConfiguredGroupsResponse;
     configs::admin_alter_configs(AdminAlterConfigsRequest).await -> AdminAlterConfigsResponse;
 
     groups::list_groups(ListGroupsRequest).await -> ListGroupsResponse;
@@ -83,6 +84,7 @@ route! {
     groups::list_group_lag(ListGroupLagRequest).await -> ListGroupLagResponse;
     groups::admin_delete_groups(AdminDeleteGroupsRequest).await -> AdminDeleteGroupsResponse;
     groups::reset_group_offsets(ResetGroupOffsetsRequest).await -> ResetGroupOffsetsResponse;
+    groups::delete_group_offsets(DeleteGroupOffsetsRequest).await -> DeleteGroupOffsetsResponse;
     groups::skip_record(SkipRecordRequest).await -> SkipRecordResponse;
     groups::admin_list_offsets(AdminListOffsetsRequest).await -> AdminListOffsetsResponse;
 

@@ -4,19 +4,25 @@
 //! rules therefore run from the most specific evidence to the least.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::grpc::v1::{ConnectedClient, DescribeGroupResponse, GroupMember, LagCause, LagDiagnosis};
 
-use super::history::{MAX_HEALTHY_TIME_LAG, STUCK_THRESHOLD};
+use super::usual_wait::MIN_ALLOWED_WAIT;
 use crate::clients::caller::printable;
 
+/// The least time for which records wait at an unchanged committed offset before their partition is stuck.
+const STUCK_THRESHOLD: Duration = Duration::from_secs(90);
+/// How long a reader's backlog in other partitions can explain an unchanged offset.
+const MAX_BUSY_TIME: Duration = Duration::from_secs(600);
 /// The number of rebalances that count as repeated.
 const MIN_REBALANCES: usize = 3;
 /// How long a single rebalance may take. It exceeds the default session timeout, which a crashed member causes.
 const MAX_REBALANCE_TIME: Duration = Duration::from_secs(60);
+/// How long the rebalances of a rolling deployment may continue.
+const MAX_DEPLOYMENT_TIME: Duration = Duration::from_secs(300);
 /// A partition is hot if it gets this many times the median of its topic's other partitions.
 const HOT_FACTOR: f64 = 3.0;
 /// A group that will have caught up within this many seconds needs no attention.
@@ -26,12 +32,14 @@ const MAX_CATCH_UP_SECONDS: f64 = 120.0;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LagEvidence {
     pub(super) members: usize,
-    /// Whether consumers that assign partitions themselves commit under this group id.
-    pub(super) commits_without_members: bool,
+    /// How long records usually wait before the group catches up, or zero.
+    pub(super) usual_wait: Duration,
+    /// Whether an offset has advanced within the allowed wait. Consumers that assign partitions themselves are no members.
+    pub(super) is_advancing: bool,
     /// How long ago each rebalance was since the group last kept up, oldest first.
     pub(super) rebalances: Vec<Duration>,
     pub(super) rebalancing_for: Duration,
-    /// Whether the lag is so recent that infrequent commits explain it.
+    /// Whether the lag is too recent for the rates to describe it.
     pub(super) kept_up_recently: bool,
     pub(super) partitions: Vec<PartitionEvidence>,
     pub(super) throttled: Arc<[ConnectedClient]>,
@@ -53,8 +61,12 @@ pub(super) struct PartitionEvidence {
     pub(super) open_transaction: Option<i64>,
     /// `None` until the partition has been measured for long enough.
     pub(super) rates: Option<Rates>,
-    /// Whether the partition is behind, and its offset advances.
-    pub(super) is_reading_backlog: bool,
+    /// How long the committed offset has been unchanged.
+    pub(super) unmoved: Duration,
+    /// Whether a share group has finished records after the first unread one.
+    pub(super) has_finished_later_records: bool,
+    pub(super) awaits_retry: bool,
+    pub(super) is_offline: bool,
     /// The topic's delivery delay, if the partition has lag.
     pub(super) delay: Duration,
 }
@@ -69,15 +81,42 @@ pub(super) struct Rates {
 impl LagEvidence {
     /// Whether the diagnosis depends on the members' assignments, which cost a request to the coordinator.
     pub(crate) fn needs_members(&self) -> bool {
-        self.members > 0 && self.partitions.iter().any(PartitionEvidence::is_behind)
+        self.members > 0 && self.behind().next().is_some()
+    }
+
+    fn behind(&self) -> impl Iterator<Item = &PartitionEvidence> {
+        self.partitions
+            .iter()
+            .filter(|partition| partition.unread > 0 && partition.age > allowed_wait(self.usual_wait))
+    }
+
+    /// Without any commit, the consumers' progress is unknown.
+    pub(super) fn has_commits(&self) -> bool {
+        self.partitions.iter().any(|partition| partition.has_commit)
+    }
+
+    /// Whether a partition is stuck even if one consumer reads them all.
+    pub(super) fn is_stuck(&self) -> bool {
+        let rules = Rules {
+            evidence: self,
+            owners: BTreeMap::new(),
+            behind: self.behind().collect(),
+        };
+        !rules.stopped_for(stuck_after(self.usual_wait)).is_empty()
     }
 }
 
-impl PartitionEvidence {
-    fn is_behind(&self) -> bool {
-        self.unread > 0 && self.age > MAX_HEALTHY_TIME_LAG
-    }
+/// The age of its oldest unread record above which a partition is behind.
+pub(super) fn allowed_wait(usual: Duration) -> Duration {
+    usual.saturating_mul(2).max(MIN_ALLOWED_WAIT)
+}
 
+/// How long records may wait at an unchanged committed offset.
+pub(super) fn stuck_after(usual: Duration) -> Duration {
+    allowed_wait(usual).max(STUCK_THRESHOLD)
+}
+
+impl PartitionEvidence {
     fn oldest_record(&self) -> String {
         format!(
             "The oldest unread record is offset {} of {}.",
@@ -104,42 +143,31 @@ pub(crate) fn diagnose(evidence: &LagEvidence, group: &DescribeGroupResponse) ->
             }
         }
     }
-    let mut behind: Vec<_> = evidence
-        .partitions
-        .iter()
-        .filter(|partition| partition.is_behind())
-        .collect();
+    let mut behind: Vec<_> = evidence.behind().collect();
     behind.sort_by_key(|partition| Reverse((partition.age, partition.unread)));
-    // Assignments are incomplete during a rebalance.
-    let (behind, unassigned) = behind.into_iter().partition(|partition| {
-        group.state != "Stable" || owners.contains_key(&(&*partition.topic, partition.partition))
-    });
     let rules = Rules {
         evidence,
         owners,
         behind,
-        unassigned,
     };
     rules
         .rebalances()
         .or_else(|| rules.no_member())
         .or_else(|| rules.open_transaction())
         .or_else(|| rules.quota())
+        .or_else(|| rules.no_commit())
         .or_else(|| rules.stuck_partition(group.group_type == "share"))
         .or_else(|| rules.speed())
-        .or_else(|| rules.unassigned_partition())
+        .or_else(|| rules.retries())
         .or_else(|| rules.delivery_delay())
-        .or_else(|| rules.no_commit())
 }
 
 struct Rules<'a> {
     evidence: &'a LagEvidence,
     /// The members that read each partition. Only a share group has several.
     owners: BTreeMap<(&'a str, i32), Vec<&'a GroupMember>>,
-    /// The partitions that are behind and may have a reader, oldest record first.
+    /// The partitions that are behind, oldest record first.
     behind: Vec<&'a PartitionEvidence>,
-    /// The partitions that are behind and have no reader.
-    unassigned: Vec<&'a PartitionEvidence>,
 }
 
 impl<'a> Rules<'a> {
@@ -157,21 +185,44 @@ impl<'a> Rules<'a> {
         }
     }
 
+    fn reader_id(&self, partition: &'a PartitionEvidence) -> Option<&'a str> {
+        self.owners_of(partition)
+            .first()
+            .map(|member| member.member_id.as_str())
+    }
+
     /// The partitions whose offsets have not moved for this long. Clients work through one partition's fetched records
-    /// before the next one's, so a partition does not count while its reader is busy with another backlog.
+    /// before the next one's, so a partition does not count while its reader is busy with records from before it stopped.
     fn stopped_for(&self, duration: Duration) -> Vec<&'a PartitionEvidence> {
-        let reader = |partition: &'a PartitionEvidence| {
-            self.owners_of(partition).first().map(|member| &member.member_id)
-        };
-        let behind = self.behind.iter().copied();
-        let busy: BTreeSet<_> = behind
-            .clone()
-            .filter(|partition| partition.is_reading_backlog && partition.waiting < duration)
-            .map(reader)
-            .collect();
-        behind
-            .filter(|&partition| partition.waiting >= duration && !busy.contains(&reader(partition)))
-            .collect()
+        let mut oldest_being_read = BTreeMap::<_, Duration>::new();
+        for &partition in &self.behind {
+            if partition.waiting < duration && partition.rates.is_none_or(|rates| rates.consumed > 0.0) {
+                let age = oldest_being_read.entry(self.reader_id(partition)).or_default();
+                *age = partition.age.max(*age);
+            }
+        }
+        let stopped = self.behind.iter().copied().filter(|&partition| {
+            let busy_for = oldest_being_read
+                .get(&self.reader_id(partition))
+                .map_or(Duration::ZERO, |&age| (age + MIN_ALLOWED_WAIT).min(MAX_BUSY_TIME));
+            partition.waiting >= duration.max(busy_for)
+        });
+        stopped.collect()
+    }
+
+    /// Whether the partition's reader processes records that arrived after it stopped. A consumer that hangs, or that
+    /// commits rarely, stops in all its partitions.
+    fn has_failing_record(&self, stuck: &'a PartitionEvidence) -> bool {
+        if stuck.is_offline || self.reader_id(stuck).is_none() {
+            return false;
+        }
+        let mut partitions = self.evidence.partitions.iter();
+        stuck.has_finished_later_records
+            || partitions.any(|other| {
+                other.has_commit
+                    && other.unmoved.max(other.age) + MIN_ALLOWED_WAIT < stuck.waiting
+                    && self.reader_id(other) == self.reader_id(stuck)
+            })
     }
 
     fn rebalances(&self) -> Option<LagDiagnosis> {
@@ -188,6 +239,10 @@ impl<'a> Rules<'a> {
             )
         } else {
             let (&first, &last, count) = (rebalances.first()?, rebalances.last()?, rebalances.len());
+            // A group without commits always seems to be behind, so its rebalances may do no harm.
+            if !self.evidence.has_commits() && first.saturating_sub(last) < MAX_DEPLOYMENT_TIME {
+                return None;
+            }
             // The rebalances have stopped if the next one is long overdue.
             if count < MIN_REBALANCES || last > first.saturating_sub(last) * 2 / (count as u32 - 1) {
                 return None;
@@ -210,13 +265,8 @@ impl<'a> Rules<'a> {
     }
 
     fn no_member(&self) -> Option<LagDiagnosis> {
-        let unread = self
-            .evidence
-            .partitions
-            .iter()
-            .filter(|partition| partition.unread > 0);
-        let oldest = unread.max_by_key(|partition| partition.age)?;
-        (self.evidence.members == 0 && !self.evidence.commits_without_members).then(|| {
+        let oldest = *self.behind.first()?;
+        (self.evidence.members == 0 && !self.evidence.is_advancing).then(|| {
             diagnosis(
                 LagCause::NoMember,
                 Some((oldest, oldest.first_unread)),
@@ -261,25 +311,36 @@ impl<'a> Rules<'a> {
     }
 
     fn stuck_partition(&self, is_share_group: bool) -> Option<LagDiagnosis> {
-        let stuck = self.stopped_for(STUCK_THRESHOLD);
+        let stuck = self.stopped_for(stuck_after(self.evidence.usual_wait));
         let partition = *stuck.first()?;
         let others = match stuck.len() {
             1 => String::new(),
             count => format!(" In all, {count} partitions are stuck."),
         };
-        Some(diagnosis(
-            LagCause::StuckPartition,
-            // Without a commit, the consumer's position is unknown.
-            partition
-                .has_commit
-                .then_some((partition, partition.first_unread)),
-            format!("{}{others}", self.unmoved(partition)),
-            if is_share_group {
+        let suggests_skip = partition.has_commit && self.has_failing_record(partition);
+        let next_step = match (is_share_group, suggests_skip) {
+            (true, true) => {
                 "`ottla groups in-flight` shows who holds this record, and `ottla groups skip` rejects it."
-            } else {
+            }
+            (true, false) => {
+                "Read the consumers' logs. `ottla groups in-flight` shows which records they hold."
+            }
+            (false, true) => {
                 "Read the consumer's log. If it cannot process this record, `ottla groups skip` moves past it."
-            },
-        ))
+            }
+            (false, false) => "Read the consumer's log. It may hang, retry a record, or commit rarely.",
+        };
+        // Without a commit, the consumer's position is unknown.
+        let record = partition
+            .has_commit
+            .then_some((partition, partition.first_unread));
+        let explanation = format!("{}{others}", self.unmoved(partition));
+        let mut found = diagnosis(LagCause::StuckPartition, record, explanation, next_step);
+        found.suggests_skip = suggests_skip;
+        if !partition.has_commit {
+            "never committed".clone_into(&mut found.title);
+        }
+        Some(found)
     }
 
     fn unmoved(&self, partition: &'a PartitionEvidence) -> String {
@@ -301,10 +362,13 @@ impl<'a> Rules<'a> {
         let undecided = |explanation, next_step: &str| {
             Some(diagnosis(LagCause::CauseUnknown, None, explanation, next_step))
         };
-        if let Some(&oldest) = self.stopped_for(MAX_HEALTHY_TIME_LAG * 2).first() {
+        if let Some(&oldest) = self
+            .stopped_for(allowed_wait(self.evidence.usual_wait) + MIN_ALLOWED_WAIT)
+            .first()
+        {
             let next_step = format!(
                 "It counts as stuck after {}.",
-                time(STUCK_THRESHOLD.as_secs_f64())
+                time(stuck_after(self.evidence.usual_wait).as_secs_f64())
             );
             return undecided(self.unmoved(oldest), &next_step);
         }
@@ -383,16 +447,20 @@ impl<'a> Rules<'a> {
         })
     }
 
-    fn unassigned_partition(&self) -> Option<LagDiagnosis> {
-        let partition = *self.unassigned.first()?;
-        Some(diagnosis(
-            LagCause::NoMember,
-            Some((partition, partition.first_unread)),
-            format!(
-                "The group has an offset for {}, but no member is assigned that partition.",
-                partition.name()
-            ),
-            "Check the consumers' subscriptions. The offset expires if they no longer read this topic.",
+    fn retries(&self) -> Option<LagDiagnosis> {
+        let partition = self
+            .evidence
+            .partitions
+            .iter()
+            .find(|partition| partition.awaits_retry)?;
+        let explanation = format!(
+            "Records of {} have failed, and wait for a retry.",
+            partition.topic
+        );
+        Some(status(
+            "waiting for retries",
+            explanation,
+            "`ottla groups in-flight` shows how many, and for how long.",
         ))
     }
 
@@ -407,25 +475,26 @@ impl<'a> Rules<'a> {
         Some(diagnosis(LagCause::CauseUnknown, None, explanation, ""))
     }
 
-    /// A consumer that hangs on its first records looks the same as one that has started at the end of an idle topic.
+    /// A consumer that hangs on its first records looks the same as a cache, or one that has started at the end.
     fn no_commit(&self) -> Option<LagDiagnosis> {
-        let partitions = &self.evidence.partitions;
-        let partition = partitions
+        let has_records = self
+            .evidence
+            .partitions
             .iter()
-            .find(|partition| !partition.has_commit && partition.retained > partition.unread)?;
-        let mut found = diagnosis(
-            LagCause::CauseUnknown,
-            None,
-            format!(
-                "The group has committed no offset for {}, so all its records count as lag.",
-                partition.name()
-            ),
-            "Unless the consumer has started at the end (auto.offset.reset=latest), read its log: it may hang.",
-        );
-        if partition.waiting >= STUCK_THRESHOLD && !partitions.iter().any(|partition| partition.has_commit) {
-            "never committed".clone_into(&mut found.title);
-        }
-        Some(found)
+            .any(|partition| partition.retained > 0);
+        (has_records && !self.evidence.has_commits()).then(|| status(
+            "no commits",
+            "The group has committed no offset, so its progress is unknown and all records count as lag.".to_owned(),
+            "That is normal for a consumer that never commits, or has started at the end. Otherwise read its log.",
+        ))
+    }
+}
+
+/// Explains lag that is no fault.
+fn status(status: &str, explanation: String, next_step: &str) -> LagDiagnosis {
+    LagDiagnosis {
+        status: status.to_owned(),
+        ..diagnosis(LagCause::CauseUnknown, None, explanation, next_step)
     }
 }
 
@@ -455,6 +524,7 @@ fn diagnosis(
             .unwrap_or_default(),
         partition: record.map_or(0, |(partition, _)| partition.partition),
         offset: record.map_or(0, |(_, offset)| offset),
+        ..LagDiagnosis::default()
     }
 }
 

@@ -7,13 +7,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use coordinator::group::record_loss;
 use protocol::grpc::v1::{
-    ConnectedClient, DescribeGroupLagResponse, GroupLagSummary, LagSample, LagTrend, PartitionLag,
+    ConnectedClient, DescribeGroupLagResponse, GroupLagSummary, LagSample, LagTrend, PartitionLag, RecordLoss,
 };
 use tokio::time::Instant;
 
-use super::cause::{LagEvidence, PartitionEvidence, Rates};
+use super::cause::{LagEvidence, PartitionEvidence, Rates, allowed_wait, stuck_after};
 use super::membership::{Membership, MembershipHistory};
+use super::usual_wait::{MIN_ALLOWED_WAIT, UsualWait};
 use super::{ConsumerLag, INTERVAL, MeasurementTime, TopicNameAndPartition};
 
 /// The interval between the samples that are kept in a group's lag history.
@@ -22,14 +24,6 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
 const SAMPLES: usize = 120;
 /// The time window over which a group's lag trend is computed.
 const TREND_WINDOW: Duration = Duration::from_secs(300);
-/// A consumer counts as stuck if records have waited this long at an unchanged committed offset.
-pub(super) const STUCK_THRESHOLD: Duration = Duration::from_secs(90);
-/// The maximum time lag at which a group still counts as keeping up. Clients commit every five seconds by default, and
-/// the lag in seconds is an estimate.
-pub(super) const MAX_HEALTHY_TIME_LAG: Duration = Duration::from_secs(15);
-/// How long a group still counts as keeping up after it was last measured as caught up. This allows for groups that
-/// commit rarely.
-pub(super) const COMMIT_PAUSE: Duration = Duration::from_secs(60);
 /// The change in lag must exceed both this fraction of the lag and this number of records to count as a trend.
 const MIN_TREND_CHANGE: (f64, f64) = (0.1, 10.0);
 /// Rates are averaged over one to two of these periods, and are unknown for the first quarter of one.
@@ -54,8 +48,14 @@ pub(super) struct GroupHistory {
     /// later than the one before it.
     samples: VecDeque<GroupLagSample>,
     places: BTreeMap<TopicNameAndPartition, PartitionProgress>,
-    /// The time of the last measurement at which the group's lag was within [`MAX_HEALTHY_TIME_LAG`].
+    /// The time of the last measurement at which the group's lag was within its allowed wait.
     kept_up_at: Option<Instant>,
+    /// When one of its offsets last advanced.
+    advanced_at: Option<Instant>,
+    /// When the number of expired records last rose.
+    expired_at: Option<Instant>,
+    /// The longest usual wait of its partitions.
+    usual_wait: Duration,
     membership: MembershipHistory,
     /// Whether it comes from [`Self::of_idle`], so that no further samples will follow.
     is_idle: bool,
@@ -79,29 +79,39 @@ struct PartitionProgress {
     /// Since when records have been waiting at this committed offset.
     waiting_since: Option<Instant>,
     lag: ConsumerLag,
-    /// The measurements that began the previous and the current [`RATE_PERIOD`].
-    periods: [(Instant, ConsumerLag); 2],
+    /// The time, the end offset and the unread offsets at the start of the previous and the current [`RATE_PERIOD`].
+    periods: [(Instant, i64, i64); 2],
+    usual_wait: UsualWait,
+    /// The sum of [`Self::expired_and_passed`], which the commits could not count.
+    unstored_loss: Option<RecordLoss>,
 }
 
 impl PartitionProgress {
-    fn has_stopped(&self, now: Instant) -> bool {
-        self.waiting_since
-            .is_some_and(|since| now - since >= STUCK_THRESHOLD)
+    fn is_left_over(&self) -> bool {
+        self.lag.left_over == Some(true)
     }
 
-    /// Whether a consumer is working through old records of this partition.
-    fn is_reading_backlog(&self, now: Instant) -> bool {
-        self.lag.behind > MAX_HEALTHY_TIME_LAG
-            && !self.has_stopped(now)
-            && self.rates(now).is_none_or(|rates| rates.consumed > 0.0)
+    /// The records that were deleted ahead of a slow consumer, if it has also reset and committed since this measurement.
+    /// They must be more than it can have read, because applications such as Kafka Streams delete what they have processed.
+    fn expired_and_passed(
+        &self,
+        committed: Option<i64>,
+        start: i64,
+        now: Instant,
+        usual_wait: Duration,
+    ) -> Option<i64> {
+        let deleted = record_loss::expired_from(self.committed?.max(self.lag.start), start);
+        let readable = self.rates(now)?.consumed * 2.0 * RATE_PERIOD.as_secs_f64();
+        let is_slow = readable > 0.0 && self.lag.behind > stuck_after(usual_wait);
+        (is_slow && committed? >= start && deleted as f64 > readable).then_some(deleted)
     }
 
     fn rates(&self, now: Instant) -> Option<Rates> {
-        let (since, earlier) = self.periods[0];
-        let (produced, seconds) = (self.lag.end - earlier.end, (now - since).as_secs_f64());
+        let (since, end, unread) = self.periods[0];
+        let (produced, seconds) = (self.lag.end - end, (now - since).as_secs_f64());
         (now - since >= RATE_PERIOD / 4).then(|| Rates {
             produced: produced as f64 / seconds,
-            consumed: (produced + earlier.unread - self.lag.unread).max(0) as f64 / seconds,
+            consumed: (produced + unread - self.lag.unread).max(0) as f64 / seconds,
         })
     }
 }
@@ -124,11 +134,6 @@ impl GroupHistories {
 
     pub(super) fn get(&self, group: &str) -> Option<&GroupHistory> {
         self.0.get(group)
-    }
-
-    /// The lag history of a group, or `None` if it is not tracked.
-    pub(super) fn of(&self, group: &str) -> Option<DescribeGroupLagResponse> {
-        Some(self.get(group)?.describe(group))
     }
 }
 
@@ -154,6 +159,21 @@ impl GroupHistory {
         history
     }
 
+    /// The partitions by which the group is judged.
+    fn subscribed(&self) -> impl Iterator<Item = (&TopicNameAndPartition, &PartitionProgress)> {
+        self.places.iter().filter(|(_, place)| !place.is_left_over())
+    }
+
+    /// Whether consumers still commit. A commit from before the last member left says less than one made without members.
+    fn is_advancing(&self, now: Instant) -> bool {
+        let limit = if self.advanced_at > self.membership.occupancy_changed_at {
+            stuck_after(self.usual_wait)
+        } else {
+            allowed_wait(self.usual_wait)
+        };
+        self.advanced_at.is_some_and(|at| now - at <= limit)
+    }
+
     /// The latest lag in each partition, with the topic's name.
     pub(super) fn lags(&self) -> impl Iterator<Item = (&Arc<str>, &ConsumerLag)> {
         self.places.iter().map(|((topic, _), place)| (topic, &place.lag))
@@ -172,6 +192,7 @@ impl GroupHistory {
             seconds: latest.behind.as_secs_f64(),
             trend: self.trend().into(),
             diagnosis: None,
+            unprocessed: Vec::new(),
         })
     }
 
@@ -193,12 +214,17 @@ impl GroupHistory {
                 records: status.lag.records.unsigned_abs(),
                 seconds: status.lag.behind.as_secs_f64(),
                 unmoved_seconds: (now - status.since).as_secs_f64(),
+                expired: status.lag.expired,
+                given_up: status.lag.given_up,
+                left_over: status.is_left_over(),
             });
         DescribeGroupLagResponse {
             error: None,
             diagnosis: None,
+            unprocessed: Vec::new(),
             group_id: group.to_owned(),
             trend: self.trend().into(),
+            usual_wait_seconds: self.usual_wait.as_secs_f64(),
             samples: samples.collect(),
             partitions: partitions.collect(),
         }
@@ -212,22 +238,47 @@ impl GroupHistory {
         places: Vec<(TopicNameAndPartition, Option<i64>, ConsumerLag)>,
     ) {
         let mut before = std::mem::take(&mut self.places);
-        let mut has_advanced = false;
-        for (place, committed, lag) in places {
+        for (place, committed, mut lag) in places {
             let known = before.remove(&place);
-            has_advanced |= known.is_some_and(|known| known.committed < committed);
+            let has_advanced = known.is_some_and(|known| known.committed < committed);
+            if has_advanced {
+                self.advanced_at = Some(now);
+            }
+            let mut usual_wait = known.map(|known| known.usual_wait).unwrap_or_default();
+            usual_wait.take(lag.behind, has_advanced);
+            // A subscription outlasts a rebalance and the usual pause of a batch job. A group that has stopped is judged by
+            // all its offsets, because its members may have left one topic at a time.
+            if lag.left_over.is_none() && !has_advanced && (membership.members > 0 || self.is_advancing(now))
+            {
+                lag.left_over = known.and_then(|known| known.lag.left_over);
+            }
+            if lag.left_over == Some(true) {
+                let unwanted = committed.map_or(0, |offset| record_loss::expired_from(offset, lag.start));
+                lag.expired = lag.expired.saturating_sub(unwanted.unsigned_abs());
+            }
+            let unstored_loss = known.and_then(|known| {
+                let passed = known.expired_and_passed(committed, lag.start, now, self.usual_wait);
+                record_loss::add(known.unstored_loss, passed.unwrap_or(0), 0, now_ms)
+            });
+            lag.expired += unstored_loss.map_or(0, |loss| loss.expired.unsigned_abs());
+            if known.is_some_and(|known| known.lag.expired < lag.expired) {
+                self.expired_at = Some(now);
+            }
             // A reset, a first commit or a new log moves the position back, and earlier measurements give no rate.
             // Neither does the time for which a partition was stuck.
             let continued = known.filter(|known| {
-                let resumes = known.committed != committed && known.has_stopped(now);
+                let resumes = known.committed != committed
+                    && known
+                        .waiting_since
+                        .is_some_and(|since| now - since >= stuck_after(self.usual_wait));
                 !resumes
                     && known.lag.end <= lag.end
                     && known.lag.end - known.lag.unread <= lag.end - lag.unread
             });
             let periods = match continued.map(|known| known.periods) {
-                Some([_, current]) if now - current.0 >= RATE_PERIOD => [current, (now, lag)],
+                Some([_, current]) if now - current.0 >= RATE_PERIOD => [current, (now, lag.end, lag.unread)],
                 Some(periods) => periods,
-                None => [(now, lag); 2],
+                None => [(now, lag.end, lag.unread); 2],
             };
             let known = known.filter(|known| known.committed == committed);
             let since = known.map_or(now, |known| known.since);
@@ -240,10 +291,17 @@ impl GroupHistory {
                     waiting_since: (lag.unread > 0).then_some(waiting_since),
                     lag,
                     periods,
+                    usual_wait,
+                    unstored_loss,
                 },
             );
         }
-        self.membership.take(now, membership, has_advanced);
+        self.membership.take(now, membership);
+        self.usual_wait = self
+            .subscribed()
+            .map(|(_, place)| place.usual_wait.get())
+            .max()
+            .unwrap_or_default();
         let sample = GroupLagSample {
             at: now,
             at_ms: now_ms,
@@ -253,19 +311,25 @@ impl GroupHistory {
                 .map(|place| place.lag.records.unsigned_abs())
                 .sum(),
             unread: self
-                .places
-                .values()
-                .map(|place| place.lag.unread.unsigned_abs())
+                .subscribed()
+                .map(|(_, place)| place.lag.unread.unsigned_abs())
                 .sum(),
             behind: self
-                .places
-                .values()
-                .map(|place| place.lag.behind)
+                .subscribed()
+                .map(|(_, place)| place.lag.behind)
                 .max()
                 .unwrap_or_default(),
         };
-        if sample.behind <= MAX_HEALTHY_TIME_LAG {
+        if sample.behind <= allowed_wait(self.usual_wait) {
             self.kept_up_at = Some(now);
+        }
+        if let Some(last) = self.samples.back()
+            && sample.behind <= MIN_ALLOWED_WAIT
+            && self.advanced_at == Some(now)
+        {
+            for place in self.places.values_mut() {
+                place.usual_wait.keep_up(now - last.at);
+            }
         }
         let mut newest = self.samples.iter().rev();
         if let (Some(last), Some(settled)) = (newest.next(), newest.next())
@@ -283,8 +347,7 @@ impl GroupHistory {
         let (now, membership) = (self.samples.back()?.at, &self.membership);
         let elapsed = |since: Option<Instant>| now - since.unwrap_or(now);
         let partitions = self
-            .places
-            .iter()
+            .subscribed()
             .map(|((topic, partition), progress)| PartitionEvidence {
                 topic: Arc::clone(topic),
                 partition: *partition,
@@ -297,7 +360,10 @@ impl GroupHistory {
                 waiting: elapsed(progress.waiting_since.max(membership.occupancy_changed_at)),
                 open_transaction: progress.lag.open_transaction,
                 rates: progress.rates(now),
-                is_reading_backlog: progress.is_reading_backlog(now),
+                unmoved: now - progress.since,
+                has_finished_later_records: progress.lag.records < progress.lag.unread,
+                is_offline: progress.lag.is_offline,
+                awaits_retry: progress.lag.awaits_retry,
                 delay: if progress.lag.records > 0 {
                     progress.lag.delay
                 } else {
@@ -310,25 +376,24 @@ impl GroupHistory {
             .filter(|&&at| Some(at) > self.kept_up_at);
         Some(LagEvidence {
             members: membership.latest.members,
-            commits_without_members: matches!(membership.commits_while_empty, [Some(_), Some(last)] if now - last < STUCK_THRESHOLD),
+            usual_wait: self.usual_wait,
+            is_advancing: self.is_advancing(now),
             rebalances: rebalances.map(|&at| now - at).collect(),
             rebalancing_for: elapsed(membership.rebalancing_since),
-            kept_up_recently: self.kept_up_at.is_some_and(|at| now - at <= COMMIT_PAUSE),
+            kept_up_recently: self.kept_up_at.is_some_and(|at| now - at <= RATE_PERIOD),
             partitions: partitions.collect(),
             throttled,
         })
     }
 
     fn trend(&self) -> LagTrend {
-        let Some(last) = self.samples.back() else {
+        let Some((last, evidence)) = self.samples.back().zip(self.evidence(Arc::default())) else {
             return LagTrend::TrendUnknown;
         };
-        if self.places.values().any(|place| place.has_stopped(last.at))
-            && !self
-                .places
-                .values()
-                .any(|place| place.is_reading_backlog(last.at))
-        {
+        if !evidence.has_commits() && last.unread > 0 {
+            return LagTrend::TrendUnknown;
+        }
+        if evidence.is_stuck() {
             return LagTrend::Stuck;
         }
         if self.is_idle {
@@ -352,17 +417,19 @@ impl GroupHistory {
         };
         // More traffic raises the lag in records of any consumer. It falls behind only if records also wait longer.
         let (earlier_seconds, later_seconds) = halves(|sample| sample.behind.as_secs_f64());
-        let keeps_up = self.kept_up_at.is_some_and(|at| last.at - at <= COMMIT_PAUSE)
-            || later_seconds - earlier_seconds < INTERVAL.as_secs_f64() / 2.0;
+        let keeps_up =
+            evidence.kept_up_recently || later_seconds - earlier_seconds < INTERVAL.as_secs_f64() / 2.0;
         // A first commit turns a partition's backlog into unread records, although the lag has not grown.
         let (earlier_records, later_records) = halves(|sample| sample.records as f64);
         let (earlier, later) = halves(|sample| sample.unread as f64);
         let threshold = (earlier.max(later) * MIN_TREND_CHANGE.0).max(MIN_TREND_CHANGE.1);
+        // Unread records also become fewer when they expire.
+        let has_expired = self.expired_at.is_some_and(|at| last.at - at <= TREND_WINDOW);
         match later - earlier {
             more if more > threshold && !keeps_up && later_records > earlier_records => {
                 LagTrend::FallingBehind
             }
-            less if less < -threshold => LagTrend::CatchingUp,
+            less if less < -threshold && !has_expired => LagTrend::CatchingUp,
             _ => LagTrend::Steady,
         }
     }
@@ -405,7 +472,7 @@ mod tests {
     /// Checks the trend after each of the first 60 measurements.
     fn never_alarms(case: &str, round: fn(i64) -> (ConsumerLag, i64)) {
         for count in 1..=60 {
-            let trend = history((0..count).map(round)).of("g").expect("measured").trend();
+            let trend = history((0..count).map(round)).get("g").expect("measured").trend();
             let alarms = matches!(trend, LagTrend::FallingBehind | LagTrend::Stuck);
             assert!(!alarms, "{case}: {trend:?} after {count} measurements");
         }
@@ -444,7 +511,7 @@ mod tests {
     }
 
     fn trend(rounds: impl IntoIterator<Item = (i64, i64)>) -> LagTrend {
-        course(rounds).of("g").expect("it was measured").trend()
+        course(rounds).get("g").expect("it was measured").trend()
     }
 
     #[test]
@@ -464,7 +531,7 @@ mod tests {
             "a few records"
         );
         assert_eq!(trend([(7, 1)]), LagTrend::TrendUnknown);
-        assert_eq!(trend((0..40).map(|_| (5, 17))), LagTrend::Stuck);
+        assert_eq!(trend((0..40).map(|_| (500, 17))), LagTrend::Stuck);
         assert_eq!(
             trend((0..40).map(|_| (0, 17))),
             LagTrend::Steady,
@@ -508,7 +575,7 @@ mod tests {
     fn the_cause_follows_from_the_measurements() {
         assert_eq!(cause(|at| (1, 1, 50 * at)), "too slow");
         assert_eq!(cause(|at| (0, 0, 50 * at)), "too slow", "manual assignment");
-        assert_eq!(cause(|at| (0, 0, at / 29)), "no member", "one reset");
+        assert_eq!(cause(|at| (0, 0, at / 20)), "no member", "one reset");
         assert_eq!(cause(|_| (1, 1, 7)), "stuck partition");
         assert_eq!(cause(|at| (usize::from(at > 28), 1, 7)), "", "just started");
         assert_eq!(cause(|at| (1, at / 3, 7)), "repeated rebalances");
@@ -518,7 +585,7 @@ mod tests {
     #[test]
     fn the_history_covers_one_hour_and_includes_the_newest_sample() {
         let mut history = course((0..1000).map(|round| (round, round)));
-        let known = history.of("g").expect("it was measured");
+        let known = history.get("g").expect("it was measured").describe("g");
         assert_eq!(known.samples.len(), SAMPLES);
         let last = known.samples.last().expect("samples");
         assert_eq!((last.records, last.timestamp_ms), (999, 9_990_000));
@@ -532,6 +599,6 @@ mod tests {
             "{apart:?}"
         );
         history.take(Instant::now(), 0, Vec::new());
-        assert!(history.of("g").is_none(), "it is another broker's by now");
+        assert!(history.get("g").is_none(), "it is another broker's by now");
     }
 }

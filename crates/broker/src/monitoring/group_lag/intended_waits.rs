@@ -36,6 +36,10 @@ pub(super) fn subtract_intended_waits(
     for group in measured {
         let is_redrive = group.group.starts_with(REDRIVE_GROUP_PREFIX);
         for ((topic, _), _, lag) in &mut group.places {
+            if is_redrive {
+                // Deleting dead letters is how an operator discards them.
+                lag.expired = 0;
+            }
             lag.delay = delay_of(topic);
             match lag.behind.checked_sub(lag.delay) {
                 Some(overdue) if !is_redrive => lag.behind = overdue,
@@ -87,6 +91,8 @@ mod tests {
                 finished: [(("t".into(), PartitionIndex(0)), 6)].into(),
                 due_times: vec![vec![(3, 500_000), (10, 0)]],
                 uncommitted: Vec::new(),
+                losses: [].into(),
+                left_over: None,
             }];
             pass_waiting_retries(&mut groups, now_ms);
             let position = groups[0].offsets[0].2.get();

@@ -81,6 +81,8 @@ mod tests {
                 ("t".into(), PartitionIndex(1), Offset(i64::MAX)),
             ],
             finished: BTreeMap::new(),
+            losses: BTreeMap::new(),
+            left_over: None,
             uncommitted: vec![("t".into(), PartitionIndex(2)), ("new".into(), PartitionIndex(0))],
         };
         let groups = [

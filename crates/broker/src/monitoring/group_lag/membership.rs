@@ -28,12 +28,10 @@ pub(super) struct MembershipHistory {
     pub(super) rebalancing_since: Option<Instant>,
     /// When the group last became empty or got its first member.
     pub(super) occupancy_changed_at: Option<Instant>,
-    /// The last two measurements at which offsets had advanced in an empty group. One alone may be an offset reset.
-    pub(super) commits_while_empty: [Option<Instant>; 2],
 }
 
 impl MembershipHistory {
-    pub(super) fn take(&mut self, now: Instant, current: Membership, has_advanced: bool) {
+    pub(super) fn take(&mut self, now: Instant, current: Membership) {
         let before = std::mem::replace(&mut self.latest, current);
         let has_new_epoch = before.epoch.is_some() && before.epoch != current.epoch;
         if has_new_epoch && self.rebalances.back().is_none_or(|&at| now - at >= INTERVAL / 2) {
@@ -44,9 +42,6 @@ impl MembershipHistory {
         self.rebalancing_since = current.is_rebalancing.then_some(since.unwrap_or(now));
         if (before.members == 0) != (current.members == 0) {
             self.occupancy_changed_at = Some(now);
-            self.commits_while_empty = [None; 2];
-        } else if current.members == 0 && has_advanced && !has_new_epoch {
-            self.commits_while_empty = [self.commits_while_empty[1], Some(now)];
         }
     }
 }

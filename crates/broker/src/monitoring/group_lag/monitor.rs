@@ -9,11 +9,12 @@ use coordinator::group::{GROUP_STATES, GroupCounts, GroupId, GroupKind, GroupLag
 use protocol::grpc::v1::{ConnectedClient, OffsetAnswer, OffsetQuery};
 use server::http::{BoundedSeries, MetricFamily, RenderedSeries, SeriesBudget, label_value};
 
+use super::dead_letters::DeadLetters;
 use super::history::{GroupHistories, GroupLagMeasurement};
 use super::partitions::{KnownPartitions, Search, TopicMetadata, lookups};
 use super::queries::CachedAnswers;
 use super::selection::{GroupSelection, RankedGroup};
-use super::{MeasurementTime, TopicNameAndPartition, kafka_exporter};
+use super::{MeasurementTime, TopicNameAndPartition, kafka_exporter, unprocessed};
 use crate::metric_names;
 
 /// The most searches for first unread records, for the tracked groups in one measurement, or for one request.
@@ -26,6 +27,7 @@ pub(super) struct LagMonitor {
     selection: GroupSelection,
     pub(super) partitions: KnownPartitions,
     pub(super) histories: GroupHistories,
+    pub(super) dead_letters: DeadLetters,
     /// The groups of the last measurement, the most important first.
     pub(super) groups: Arc<Vec<RankedGroup>>,
     /// The index of each group in `groups`, once a request has needed it.
@@ -44,7 +46,7 @@ pub(super) struct LagMonitor {
 pub(super) struct Measurement {
     pub(super) at: MeasurementTime,
     pub(super) counts: GroupCounts,
-    groups: Vec<RankedGroup>,
+    pub(super) groups: Vec<RankedGroup>,
     tracked: Vec<GroupLag>,
     places: Vec<TopicNameAndPartition>,
     searches: Vec<Search>,
@@ -127,7 +129,9 @@ impl LagMonitor {
             }
             self.shown += 1;
             let group = group.to_lag(now_ms);
-            render(&mut series, &self.partitions.measure(&group, round.at));
+            let measured = self.partitions.measure(&group, round.at);
+            self.render_unprocessed(&mut series, &measured);
+            render(&mut series, &measured);
             if with_kafka_names {
                 kafka_exporter::render(&mut series, &group, |place, offset| {
                     self.partitions.records_from(place, offset)
@@ -135,6 +139,27 @@ impl LagMonitor {
             }
         }
         series.finish()
+    }
+
+    fn render_unprocessed(&self, series: &mut BoundedSeries, group: &GroupLagMeasurement) {
+        let family = MetricFamily::gauge(
+            metric_names::GROUP_UNPROCESSED,
+            metric_names::GROUP_UNPROCESSED_HELP,
+        );
+        let dead_letters = self.dead_letters.of(&group.group);
+        // Only a history leaves out the topics that the group no longer reads.
+        let totals = match self.histories.get(&group.group) {
+            Some(history) => unprocessed::totals(history.lags(), dead_letters),
+            None => unprocessed::totals(
+                group.places.iter().map(|((topic, _), _, lag)| (topic, lag)),
+                dead_letters,
+            ),
+        };
+        for ((reason, topic), records) in totals {
+            let (name, topic, reason) = (label_value(&group.group), label_value(topic), reason.name());
+            let labels = format!(r#"{{group="{name}",topic="{topic}",reason="{reason}"}}"#);
+            series.add(family, &labels, records);
+        }
     }
 
     /// Finds a group of the last measurement.

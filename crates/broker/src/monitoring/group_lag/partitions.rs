@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coordinator::group::record_loss::{self, LogStartOffsets};
 use coordinator::group::{GroupLag, GroupPositions};
 use protocol::grpc::v1::offset_query::At;
 use protocol::grpc::v1::{EarliestOffset, LatestOffset, OffsetAnswer, OffsetQuery};
-use protocol::{PartitionIndex, TopicId};
+use protocol::{Offset, PartitionIndex, TopicId, TopicPartition};
 use tokio::time::Instant;
 
 use super::assigned::EndOffsetsAtAssignment;
@@ -158,6 +159,7 @@ impl KnownPartition {
         Some(ConsumerLag {
             records: self.records_from(committed.or(self.start)?)?,
             start: self.start.unwrap_or(0),
+            is_offline: self.responded_at.is_none(),
             open_transaction: self.last_stable.filter(|&stable| stable < lag.end),
             ..lag
         })
@@ -374,6 +376,19 @@ impl KnownPartitions {
         copy
     }
 
+    pub(super) fn log_starts(&self) -> LogStartOffsets {
+        let starts = self.topics.values().flat_map(|topic| {
+            (0..).zip(&topic.partitions).filter_map(|(index, known)| {
+                let start = known.as_ref()?.start.filter(|&start| start > 0)?;
+                Some((
+                    TopicPartition::new(topic.metadata.id, PartitionIndex(index)),
+                    Offset(start),
+                ))
+            })
+        });
+        starts.collect()
+    }
+
     /// The number of offsets from `offset` to the partition's end, if that is known.
     pub(super) fn records_from(&self, place: &TopicNameAndPartition, offset: i64) -> Option<i64> {
         self.get(place)?.records_from(offset)
@@ -416,16 +431,21 @@ impl KnownPartitions {
     /// The group's lag in the partitions whose offsets are known.
     pub(super) fn measure(&self, group: &GroupLag, at: MeasurementTime) -> GroupLagMeasurement {
         let mut places = Vec::with_capacity(group.offsets.len());
-        places.extend(positions(group).filter_map(|position| {
+        places.extend(positions(group).enumerate().filter_map(|(index, position)| {
             let unread_from = self.assigned.unread_from(group, &position)?;
             let (place, committed) = position;
             let mut lag = self.get(&place)?.lag(committed, unread_from, at)?;
-            if let Some(finished) = group
-                .finished
-                .get(&(Arc::clone(&place.0), PartitionIndex(place.1)))
-            {
-                lag.records = (lag.records - finished).max(0);
+            let key = (Arc::clone(&place.0), PartitionIndex(place.1));
+            let finished = group.finished.get(&key).copied().unwrap_or(0);
+            lag.records = (lag.records - finished).max(0);
+            let expired = committed.map_or(0, |offset| {
+                record_loss::expired_from(offset.saturating_add(finished), lag.start)
+            });
+            if let Some(loss) = record_loss::add(group.losses.get(&key).copied(), expired, 0, at.1) {
+                (lag.expired, lag.given_up) = (loss.expired.unsigned_abs(), loss.given_up.unsigned_abs());
             }
+            lag.awaits_retry = group.due_times.get(index).is_some_and(|due| due.len() > 1);
+            lag.left_over = group.left_over.as_ref().map(|topics| topics.contains(&place.0));
             Some((place, committed, lag))
         }));
         let mut measured = GroupLagMeasurement {

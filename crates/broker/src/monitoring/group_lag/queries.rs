@@ -8,7 +8,7 @@ use std::time::Duration;
 use coordinator::group::{GroupCounts, GroupId, GroupPositions};
 use protocol::grpc::v1::{
     DescribeGroupLagResponse, DescribeGroupResponse, GroupLagSummary, LagDiagnosis, OffsetAnswer,
-    OffsetQuery, TopicConsumerGroup,
+    OffsetQuery, TopicConsumerGroup, UnprocessedRecords,
 };
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
@@ -19,7 +19,7 @@ use super::monitor::{LagMonitor, MAX_SEARCHES};
 use super::partitions::{Search, lookups};
 use super::schedule::MeasurementSchedule;
 use super::selection::RankedGroup;
-use super::{ConsumerLag, positions};
+use super::{ConsumerLag, positions, unprocessed};
 
 /// How long a request for an idle group waits for the partitions' leaders. The lag is an estimate without them.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -97,7 +97,26 @@ impl LagMonitor {
                 group.unmoved_for(at.1),
             ),
         };
-        Some((history.summary(id)?, self.diagnose(history)))
+        let summary = GroupLagSummary {
+            unprocessed: self.unprocessed(id, history),
+            ..history.summary(id)?
+        };
+        Some((summary, self.diagnose(history)))
+    }
+
+    fn describe(&self, id: &str, history: &GroupHistory) -> (DescribeGroupLagResponse, PartialDiagnosis) {
+        let described = DescribeGroupLagResponse {
+            unprocessed: self.unprocessed(id, history),
+            ..history.describe(id)
+        };
+        (described, self.diagnose(history))
+    }
+
+    fn unprocessed(&self, id: &str, history: &GroupHistory) -> Vec<UnprocessedRecords> {
+        let totals = unprocessed::totals(history.lags(), self.dead_letters.of(id)).into_iter();
+        totals
+            .map(|((reason, topic), records)| reason.explain(topic, records))
+            .collect()
     }
 
     fn lag_in(&self, group: &RankedGroup, topic: &str) -> Option<TopicConsumerGroup> {
@@ -254,12 +273,7 @@ impl LagHistory {
         find_offsets: impl Fn(Vec<OffsetQuery>) -> R,
     ) -> Option<(DescribeGroupLagResponse, PartialDiagnosis)> {
         let id = group.to_owned();
-        let tracked = self.run(move |monitor| {
-            Some((
-                monitor.histories.of(&id)?,
-                monitor.diagnose(monitor.histories.get(&id)?),
-            ))
-        });
+        let tracked = self.run(move |monitor| Some(monitor.describe(&id, monitor.histories.get(&id)?)));
         if let Some(tracked) = tracked.await {
             return Some(tracked);
         }
@@ -288,7 +302,7 @@ impl LagHistory {
         let described = self.run(move |monitor| {
             partitions.record(at.0, &searches, &found);
             let history = GroupHistory::of_idle(partitions.measure(&lag, at), at, unmoved_for);
-            (history.describe(lag.group.as_str()), monitor.diagnose(&history))
+            monitor.describe(lag.group.as_str(), &history)
         });
         Some(described.await)
     }

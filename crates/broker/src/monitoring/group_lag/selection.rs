@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use coordinator::group::{GroupId, GroupLag, GroupPositions};
 
-use super::history::COMMIT_PAUSE;
 use super::intended_waits::pass_waiting_retries;
 use super::{IDLE_INTERVAL, INTERVAL};
 
@@ -66,7 +65,7 @@ impl RankedGroup {
 /// The time until these groups are measured again. It is longer if there are too many to track, and none is consuming.
 pub(super) fn interval(groups: &[RankedGroup]) -> Duration {
     let consuming = Rank::InUse {
-        idle_ms: COMMIT_PAUSE.as_millis() as i64,
+        idle_ms: IDLE_INTERVAL.as_millis() as i64,
     };
     if groups.iter().all(|group| group.is_tracked) || groups.iter().any(|group| group.rank <= consuming) {
         INTERVAL
@@ -115,7 +114,7 @@ impl GroupSelection {
             } else if now_ms.saturating_sub(used_ms) < IN_USE_MS {
                 // Groups that keep committing must not change places at each measurement.
                 Rank::InUse {
-                    idle_ms: idle_ms.max(COMMIT_PAUSE.as_millis() as i64),
+                    idle_ms: idle_ms.max(IDLE_INTERVAL.as_millis() as i64),
                 }
             } else {
                 Rank::Unused { idle_ms }

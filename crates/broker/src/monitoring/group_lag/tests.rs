@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use coordinator::group::records::{GroupStateChange, OffsetKey, OffsetValue};
 use coordinator::group::{GroupConfig, GroupKind, GroupPositions};
-use protocol::grpc::v1::{LagCause, LagTrend, offset_query::At};
+use protocol::grpc::v1::{LagCause, LagTrend, OffsetAnswer, OffsetQuery, offset_query::At};
 use protocol::{Offset, PartitionIndex, TopicId};
 use server::http::{RenderedSeries, SeriesKind};
 
@@ -47,6 +47,7 @@ fn group(id: &str, partitions: i32, commits: &[(i64, i64)]) -> GroupPositions {
                 expire_timestamp_ms: None,
                 topic_id: None,
                 origin: None,
+                loss: None,
             };
             let record = GroupStateChange::Offset(key, Some(value)).encode();
             shard.replay(&record.key, record.value.as_deref()).unwrap();
@@ -210,6 +211,8 @@ fn lag_after(
         epoch: None,
         offsets: Vec::from_iter(committed.map(|offset| (Arc::clone(&topic), index, Offset(offset)))),
         finished: BTreeMap::new(),
+        losses: BTreeMap::new(),
+        left_over: None,
         due_times: Vec::new(),
         uncommitted: Vec::from_iter(committed.is_none().then_some((topic, index))),
     }];

@@ -7,8 +7,8 @@ use std::time::Duration;
 use crate::peers::admin::PeerAdminClient;
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
-    AdminGroupResult, DescribeGroupLagResponse, DescribeGroupResponse, KafkaError, ResetGroupOffsetsResponse,
-    SkipRecordResponse,
+    AdminGroupResult, DeleteGroupOffsetsResponse, DescribeGroupLagResponse, DescribeGroupResponse,
+    KafkaError, ResetGroupOffsetsResponse, SkipRecordResponse,
 };
 use security::acl::Operation;
 use tokio::time::Instant;
@@ -39,6 +39,7 @@ macro_rules! group_responses {
                 self.error.as_ref()
             }
 
+            #[allow(clippy::needless_update, reason = "one of the responses has no other field")]
             fn failed(error: KafkaError) -> Self {
                 Self { error: Some(error), ..Self::default() }
             }
@@ -47,6 +48,7 @@ macro_rules! group_responses {
 }
 
 group_responses!(
+    DeleteGroupOffsetsResponse,
     DescribeGroupResponse,
     DescribeGroupLagResponse,
     ResetGroupOffsetsResponse,

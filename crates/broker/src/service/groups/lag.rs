@@ -152,10 +152,17 @@ impl CallerScopedBrokerService {
                     .all(|topic| view.may_with_topic(topic, Operation::Describe))
                 && seen.insert(group.group_id.clone())
         });
+        // A dead-letter topic is not among its group's topics.
+        for group in &mut listed.groups {
+            group
+                .unprocessed
+                .retain(|records| view.may_with_topic(&records.topic, Operation::Describe));
+        }
         let is_empty = |group: &GroupLagSummary| group.members == 0;
         listed.groups.sort_by(|a, b| {
             is_empty(a)
                 .cmp(&is_empty(b))
+                .then(a.unprocessed.is_empty().cmp(&b.unprocessed.is_empty()))
                 .then(b.seconds.total_cmp(&a.seconds))
                 .then_with(|| a.group_id.cmp(&b.group_id))
         });
@@ -183,6 +190,7 @@ impl CallerScopedBrokerService {
 /// Removes the partitions of topics that are not `visible`. The history, trend and diagnosis include those partitions,
 /// so they are replaced by a single sample of the visible partitions.
 fn hide_topics(lag: &mut DescribeGroupLagResponse, visible: impl Fn(&str) -> bool) {
+    lag.unprocessed.retain(|records| visible(&records.topic));
     let all = lag.partitions.len();
     lag.partitions.retain(|partition| visible(&partition.topic));
     if lag.partitions.len() == all {
@@ -202,6 +210,7 @@ fn hide_topics(lag: &mut DescribeGroupLagResponse, visible: impl Fn(&str) -> boo
     lag.samples = newest.into_iter().collect();
     lag.set_trend(LagTrend::TrendUnknown);
     lag.diagnosis = None;
+    lag.usual_wait_seconds = 0.0;
 }
 
 #[cfg(test)]

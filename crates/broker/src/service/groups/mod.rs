@@ -6,6 +6,7 @@ mod assignment;
 mod consumer;
 mod coordinator_lookup;
 mod delete;
+mod delete_offsets;
 mod describe;
 mod grpc_offsets;
 mod lag;
@@ -291,6 +292,7 @@ fn required_operation(requested: &GroupRequest) -> Operation {
         | GroupRequest::DeleteOffsets(_)
         | GroupRequest::DeleteShareOffsets(_)
         | GroupRequest::ScanPositions(_)
+        | GroupRequest::NoteLogStarts(_)
         | GroupRequest::Import(_) => Operation::Delete,
     }
 }

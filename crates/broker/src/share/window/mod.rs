@@ -14,9 +14,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coordinator::group::record_loss;
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
-    OldestShareRecord, ShareRange, ShareRecordState, ShareWindowStatus, StoredShareWindow,
+    OldestShareRecord, RecordLoss, ShareRange, ShareRecordState, ShareWindowStatus, StoredShareWindow,
 };
 
 pub(crate) use self::acquire::AcquiredRange;
@@ -140,6 +141,8 @@ pub(super) struct ShareWindow {
     loaded: ClockReading,
     /// The offsets that an operator has skipped. Acknowledging one succeeds, so that its holder's other acknowledgements do.
     skipped: BTreeSet<i64>,
+    /// Dead letters and the records that an operator skips are not counted.
+    loss: Option<RecordLoss>,
 }
 
 impl ShareWindow {
@@ -157,6 +160,7 @@ impl ShareWindow {
             version: 1,
             loaded: now,
             skipped: BTreeSet::new(),
+            loss: stored.loss,
         };
         for range in &stored.ranges {
             let (first, last) = (
@@ -227,6 +231,14 @@ impl ShareWindow {
         StoredShareWindow {
             start_offset: self.start,
             ranges,
+            loss: self.loss,
+        }
+    }
+
+    /// The caller raises the version if a count is above zero.
+    fn count_loss(&mut self, expired: i64, given_up: i64, now: Instant) {
+        if expired > 0 || given_up > 0 {
+            self.loss = record_loss::add(self.loss, expired, given_up, self.loaded.wall_ms_at(now));
         }
     }
 
@@ -287,7 +299,7 @@ impl ShareWindow {
         now: Instant,
     ) -> Result<(), ShareError> {
         let mut changes = Vec::with_capacity(acknowledgements.len());
-        let mut must_store = false;
+        let (mut must_store, mut given_up) = (false, 0);
         for &Acknowledgement { first, last, kind } in acknowledgements {
             if last >= self.end() {
                 // As in Kafka, the code depends on whether any record is in flight.
@@ -333,10 +345,14 @@ impl ShareWindow {
                     RecordState::Acquired { expires, .. } => *expires = now + rules.lock_duration,
                     _ => must_store = true,
                 }
+                if state == RecordState::Archived && kind != AcknowledgeType::Gap {
+                    given_up += last - first + 1;
+                }
                 changes.push(Span { first, last, state });
             }
         }
         self.overwrite(changes);
+        self.count_loss(0, given_up, now);
         self.version += u64::from(must_store);
         Ok(())
     }
@@ -356,12 +372,17 @@ impl ShareWindow {
     }
 
     fn release(&mut self, rules: DeliveryRules, now: Instant, selects: impl Fn(&RecordState) -> bool) -> i64 {
-        let mut released = 0;
+        let (mut released, mut given_up) = (0, 0);
         for span in self.spans.iter_mut().filter(|span| selects(&span.state)) {
             span.state = RecordState::released(span.state.to_wire().1, rules, now);
-            released += span.last - span.first + 1;
+            let records = span.last - span.first + 1;
+            released += records;
+            if span.state == RecordState::Archived {
+                given_up += records;
+            }
         }
         if released > 0 {
+            self.count_loss(0, given_up, now);
             self.normalize();
             self.version += 1;
         }
@@ -370,7 +391,7 @@ impl ShareWindow {
 
     /// Archives the available offsets below the log start offset. A consumer may still acknowledge the records that it
     /// holds, and dead letters are still written.
-    pub(super) fn skip_deleted(&mut self, log_start: i64) {
+    pub(super) fn skip_deleted(&mut self, log_start: i64, now: Instant) {
         if log_start <= self.start {
             return;
         }
@@ -389,6 +410,12 @@ impl ShareWindow {
             })
             .collect();
         if !changes.is_empty() || self.end() < log_start {
+            let in_window: i64 = changes.iter().map(|span| span.last - span.first + 1).sum();
+            self.count_loss(
+                in_window + record_loss::expired_from(self.end(), log_start),
+                0,
+                now,
+            );
             self.extend_to(log_start, RecordState::Archived);
             self.overwrite(changes);
             self.version += 1;

@@ -36,6 +36,7 @@ pub(super) enum CheckKind {
     ShareGroup,
     GroupLag,
     IdleGroup,
+    UnprocessedRecords,
 }
 
 impl CheckKind {
@@ -66,6 +67,7 @@ impl CheckKind {
             Self::ShareGroup => "share-group",
             Self::GroupLag => "group-lag",
             Self::IdleGroup => "idle-group",
+            Self::UnprocessedRecords => "unprocessed-records",
             Self::Balance => "balance",
         }
     }
@@ -208,6 +210,14 @@ impl fmt::Display for DoctorReport {
                 if self.notes.iter().any(|note| note.check == CheckKind::GroupLag) =>
             {
                 write!(f, "The cluster is healthy, but consumers are behind.")
+            }
+            (HealthVerdict::Healthy, _)
+                if self
+                    .notes
+                    .iter()
+                    .any(|note| note.check == CheckKind::UnprocessedRecords) =>
+            {
+                write!(f, "The cluster is healthy, but groups have unprocessed records.")
             }
             (HealthVerdict::Healthy, _) => write!(f, "No problems found."),
             (HealthVerdict::Unknown, _) => write!(f, "No problems found in what could be checked."),

@@ -1,6 +1,6 @@
 //! `ottla groups lag`: each partition's lag and reader, then each group's trend and the cause that its coordinator names.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use futures::future::join_all;
@@ -16,7 +16,17 @@ use crate::admin::{AuthenticatedAdminClient, OutputFormat, failure, or_none, uni
 use crate::printable::{eprint_line, printable};
 
 /// The columns that a table leaves out, because the lines below it or `ottla groups describe` show them.
-const JSON_ONLY: [&str; 5] = ["member", "trend", "cause", "explanation", "next step"];
+const JSON_ONLY: [&str; 9] = [
+    "member",
+    "trend",
+    "cause",
+    "explanation",
+    "next step",
+    "expired",
+    "given up",
+    "awaiting redrive",
+    "left over",
+];
 
 pub(super) async fn print(
     client: &AuthenticatedAdminClient,
@@ -40,15 +50,28 @@ pub(super) async fn print(
         "cause",
         "explanation",
         "next step",
+        "expired",
+        "given up",
+        "awaiting redrive",
+        "left over",
     ]);
     for (group, lag) in groups.iter().zip(&measured) {
-        let ages = lag
+        let partitions = lag
             .partitions
             .iter()
-            .map(|found| ((&found.topic, found.partition), found.seconds));
-        let ages: BTreeMap<_, _> = ages.collect();
-        let diagnosis = lag.diagnosis.clone().unwrap_or_default();
+            .map(|found| ((&found.topic, found.partition), found));
+        let partitions: BTreeMap<_, _> = partitions.collect();
+        let mut diagnosis = lag.diagnosis.clone().unwrap_or_default();
+        if let (None, Some(records)) = (&lag.diagnosis, lag.unprocessed.first()) {
+            diagnosis.explanation.clone_from(&records.explanation);
+            diagnosis.next_step.clone_from(&records.next_step);
+        }
+        let dead_letters = lag
+            .unprocessed
+            .iter()
+            .find(|records| records.reason == "awaiting_redrive");
         for offset in &group.offsets {
+            let partition = partitions.get(&(&offset.topic, offset.partition));
             let delivery = offset.delivery.as_ref();
             if let Some(delivery) = delivery.filter(|delivery| delivery.full) {
                 eprint_line!(
@@ -71,11 +94,7 @@ pub(super) async fn print(
                 offset.end_offset.into(),
                 offset.lag.into(),
                 or_none(offset.member_id.clone()),
-                age(
-                    offset,
-                    ages.get(&(&offset.topic, offset.partition)).copied(),
-                    format,
-                ),
+                age(offset, partition.map(|found| found.seconds), format),
                 reader.map(|member| member.client_id.as_str()).into(),
                 reader
                     .map(|member| member.client_host.trim_start_matches('/'))
@@ -84,6 +103,12 @@ pub(super) async fn print(
                 or_none(diagnosis.title.clone()),
                 or_none(diagnosis.explanation.clone()),
                 or_none(diagnosis.next_step.clone()),
+                partition.map(|found| found.expired).into(),
+                partition.map(|found| found.given_up).into(),
+                partition
+                    .map(|_| dead_letters.map_or(0, |found| found.records))
+                    .into(),
+                partition.map(|found| found.left_over).into(),
             ]);
         }
     }
@@ -91,7 +116,8 @@ pub(super) async fn print(
     rows.print(format);
     for (group, lag) in groups.iter().zip(&measured) {
         if is_table && !group.offsets.is_empty() {
-            let lines: Vec<_> = summary(group, lag).iter().map(|line| printable(line)).collect();
+            let lines = [summary(group, lag), remarks(lag)].concat();
+            let lines: Vec<_> = lines.iter().map(|line| printable(line)).collect();
             // A broken pipe, as with `| head`, is not a failure.
             let _ = writeln!(std::io::stdout(), "\n{}", lines.join("\n"));
         }
@@ -170,6 +196,9 @@ fn summary(group: &DescribeGroupResponse, lag: &DescribeGroupLagResponse) -> Vec
             .filter(|latest| !latest.caught_up)
             .map(|latest| format!("oldest unread record {} old", units::duration(latest.seconds))),
     );
+    if lag.usual_wait_seconds > 0.0 {
+        facts.push(format!("usual wait {}", units::duration(lag.usual_wait_seconds)));
+    }
     facts.extend(trend(lag.trend()).map(str::to_owned));
     let mut lines = vec![format!("{id}: {}", facts.join(", "))];
     if let Some(found) = &lag.diagnosis {
@@ -178,6 +207,29 @@ fn summary(group: &DescribeGroupResponse, lag: &DescribeGroupLagResponse) -> Vec
             title => format!("  Likely cause: {title}. {}", found.explanation),
         });
         lines.extend((!found.next_step.is_empty()).then(|| format!("  {}", found.next_step)));
+    }
+    lines
+}
+
+/// The lines about unprocessed records and left-over offsets, which a group without lag can have too.
+fn remarks(lag: &DescribeGroupLagResponse) -> Vec<String> {
+    let mut lines = Vec::new();
+    for records in &lag.unprocessed {
+        lines.push(format!("  Not processed: {}", records.explanation));
+        lines.push(format!("  {}", records.next_step));
+    }
+    let left_over = lag.partitions.iter().filter(|partition| partition.left_over);
+    for topic in left_over
+        .map(|partition| &partition.topic)
+        .collect::<BTreeSet<_>>()
+    {
+        lines.push(format!(
+            "  Left over: no member subscribes to {topic}. Start its consumers if it should still be read."
+        ));
+        let id = &lag.group_id;
+        lines.push(format!(
+            "  Otherwise run `ottla groups delete-offsets {id} --topic {topic}`."
+        ));
     }
     lines
 }

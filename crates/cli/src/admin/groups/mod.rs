@@ -10,8 +10,8 @@ use std::process::ExitCode;
 
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
-    AdminDeleteGroupsRequest, DescribeGroupRequest, DescribeGroupResponse, GroupMember, KafkaError,
-    ListGroupsRequest,
+    AdminDeleteGroupsRequest, DeleteGroupOffsetsRequest, DescribeGroupRequest, DescribeGroupResponse,
+    GroupMember, KafkaError, ListGroupsRequest,
 };
 use serde_json::Value;
 
@@ -84,9 +84,18 @@ enum GroupsCommand {
         after_help = "Example:\n  ottla groups skip billing --topic orders --partition 0 --offset 42 --execute"
     )]
     Skip(skip::SkipArgs),
-    /// Send a share group's dead letters back to their topic. Without --execute, this is a dry run.
+    /// Send the dead letters of a share group, Spring Kafka or Kafka Connect back to their topic. Without --execute, this is a dry run.
     #[command(after_help = "Example:\n  ottla groups redrive dlq.jobs --all --execute")]
     Redrive(redrive::RedriveArgs),
+    /// Delete a group's offsets in a topic that it no longer reads. A share group must have no members.
+    #[command(after_help = "Example:\n  ottla groups delete-offsets billing --topic legacy")]
+    DeleteOffsets {
+        /// The group id.
+        group: String,
+        /// The topic. No member may subscribe to it.
+        #[arg(long)]
+        topic: String,
+    },
     /// Delete empty groups and their committed offsets.
     #[command(after_help = "Example:\n  ottla groups delete billing")]
     Delete {
@@ -156,6 +165,20 @@ impl GroupsArgs {
             }
             GroupsCommand::Skip(arguments) => self.target.run(|client| arguments.run(client, format)),
             GroupsCommand::Redrive(arguments) => super::block_on(arguments.run(&self.target))?,
+            GroupsCommand::DeleteOffsets { group, topic } => self.target.run(async |mut client| {
+                let request = DeleteGroupOffsetsRequest {
+                    group_id: group.clone(),
+                    topic: topic.clone(),
+                };
+                let reply = response_of(client.delete_group_offsets(request).await)?;
+                if let Some(message) = failure(reply.error.as_ref()) {
+                    anyhow::bail!("{message}");
+                }
+                let mut rows = OutputTable::new(["group", "topic"]);
+                rows.push([group.into(), topic.into()]);
+                rows.print(format);
+                Ok(ExitCode::SUCCESS)
+            }),
             GroupsCommand::Delete { groups } => self.target.run(async |mut client| {
                 let request = AdminDeleteGroupsRequest { group_ids: groups };
                 let reply = response_of(client.admin_delete_groups(request).await)?;

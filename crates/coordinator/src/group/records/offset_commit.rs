@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId};
+use protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, grpc::v1::RecordLoss};
 
 use super::{super::ids::GroupId, PositionOrigin, RecordError};
+use crate::group::record_loss;
 use crate::wire::{WireReader, WireWriter};
 
 const TOPIC_ID_TAG: u32 = 0;
@@ -87,6 +88,8 @@ pub struct OffsetValue {
     pub topic_id: Option<TopicId>,
     /// What a mirror link knows about the offset. Records with an expiry time lack it.
     pub origin: Option<Box<PositionOrigin>>,
+    /// The records that the group has recently moved past without processing them.
+    pub loss: Option<Box<RecordLoss>>,
 }
 
 impl OffsetValue {
@@ -110,12 +113,14 @@ impl OffsetValue {
         } else {
             None
         };
-        let (mut topic_id, mut origin) = (None, None);
+        let (mut topic_id, mut origin, mut loss) = (None, None, None);
         reader.known_tagged_fields(|tag, mut field| {
             if tag == TOPIC_ID_TAG {
                 topic_id = Some(field.uuid()?).filter(|id| !id.is_nil()).map(TopicId);
             } else if tag == PositionOrigin::TAG {
                 origin = Some(Box::new(PositionOrigin::read(&mut field)?));
+            } else if tag == record_loss::TAG {
+                loss = Some(Box::new(record_loss::read(&mut field)?));
             }
             Ok::<_, RecordError>(())
         })?;
@@ -128,6 +133,7 @@ impl OffsetValue {
             expire_timestamp_ms,
             topic_id,
             origin,
+            loss,
         })
     }
 
@@ -135,7 +141,9 @@ impl OffsetValue {
     /// epoch. Tagged fields need version 4.
     pub(super) fn encode(&self) -> Bytes {
         let mut writer = WireWriter::default();
-        let tags = u32::from(self.topic_id.is_some()) + u32::from(self.origin.is_some());
+        let tags = u32::from(self.topic_id.is_some())
+            + u32::from(self.origin.is_some())
+            + u32::from(self.loss.is_some());
         let version = match (self.expire_timestamp_ms, tags) {
             (Some(_), _) => 1,
             (None, 0) => 3,
@@ -158,6 +166,9 @@ impl OffsetValue {
             }
             if let Some(origin) = &self.origin {
                 writer.next_tagged_field(PositionOrigin::TAG, |field| origin.write(field));
+            }
+            if let Some(loss) = &self.loss {
+                writer.next_tagged_field(record_loss::TAG, |field| record_loss::write(loss, field));
             }
         }
         writer.finish()

@@ -16,6 +16,7 @@ use crate::{
     group::{
         assignor::Assignment,
         ids::{GroupEpoch, GroupId, MemberId},
+        record_loss,
     },
     wire::{WireError, WireReader, WireWriter},
 };
@@ -181,7 +182,10 @@ impl ShareWindowRecord {
     fn write_tagged_fields(&self, writer: &mut WireWriter) {
         let ranges = self.window.iter().flat_map(|window| &window.ranges);
         let has_retries = ranges.clone().any(|range| range.retry_at_ms != 0);
-        writer.tagged_fields(u32::from(self.origin.is_some()) + u32::from(has_retries));
+        let loss = self.window.as_ref().and_then(|window| window.loss);
+        writer.tagged_fields(
+            u32::from(self.origin.is_some()) + u32::from(has_retries) + u32::from(loss.is_some()),
+        );
         if let Some(origin) = &self.origin {
             writer.next_tagged_field(PositionOrigin::TAG, |field| origin.write(field));
         }
@@ -192,11 +196,15 @@ impl ShareWindowRecord {
                 }
             });
         }
+        if let Some(loss) = &loss {
+            writer.next_tagged_field(record_loss::TAG, |field| record_loss::write(loss, field));
+        }
     }
 
     fn read_tagged_field(&mut self, tag: u32, field: &mut WireReader<'_>) -> Result<(), WireError> {
         match (tag, &mut self.window) {
             (PositionOrigin::TAG, _) => self.origin = Some(PositionOrigin::read(field)?),
+            (record_loss::TAG, Some(window)) => window.loss = Some(record_loss::read(field)?),
             (RETRY_TIMES_TAG, Some(window)) => {
                 for range in &mut window.ranges {
                     range.retry_at_ms = field.varlong()?.max(0);
@@ -213,6 +221,7 @@ fn read_window(reader: &mut WireReader<'_>, ranges: usize) -> Result<StoredShare
     let mut window = StoredShareWindow {
         start_offset: reader.varlong()?,
         ranges: Vec::new(),
+        loss: None,
     };
     let mut next = window.start_offset;
     for _ in 0..ranges {

@@ -32,6 +32,7 @@ fn offset_value() -> OffsetValue {
         expire_timestamp_ms: None,
         topic_id: None,
         origin: None,
+        loss: None,
     }
 }
 
@@ -305,6 +306,7 @@ proptest! {
             expire_timestamp_ms: expire,
             topic_id: (expire.is_none() && at > 0).then_some(protocol::TopicId(uuid::Uuid::from_u128(7))),
             origin: None,
+            loss: None,
         };
         let change = GroupStateChange::Offset(offset_key(), Some(value));
         let record = change.encode();

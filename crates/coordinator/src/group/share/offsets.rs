@@ -16,7 +16,10 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition, grpc::v1::StoredShareWindow};
+use protocol::{
+    ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition,
+    grpc::v1::{RecordLoss, StoredShareWindow},
+};
 
 use super::{ShareGroup, StateEpochs};
 use crate::group::{
@@ -38,6 +41,8 @@ pub struct ShareOffset {
     pub finished: i64,
     /// Unfinished offsets in ascending order, each with the time of its retry. The last one waits for no retry, and has 0.
     pub due_times: Vec<(i64, i64)>,
+    /// The records that the group has moved past without processing them.
+    pub loss: Option<RecordLoss>,
     /// The epoch of the leader that last loaded the window, unless it was reset since.
     pub leader_epoch: Option<LeaderEpoch>,
 }
@@ -61,6 +66,7 @@ impl ShareGroup {
                 start_offset: Offset(record.window.as_ref()?.start_offset),
                 finished: record.finished(),
                 due_times: record.due_times(),
+                loss: record.window.as_ref()?.loss,
                 leader_epoch: record.leader_epoch,
             })
         });
@@ -87,6 +93,7 @@ impl ShareGroup {
             window: (start_offset >= 0).then_some(StoredShareWindow {
                 start_offset,
                 ranges: Vec::new(),
+                loss: None,
             }),
         };
         let at = TopicPartition::new(topic.id, partition);

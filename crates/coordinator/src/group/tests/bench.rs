@@ -71,7 +71,7 @@ pub(super) fn error_of(reply: &GroupReply) -> ErrorCode {
             _ => reply.error_code,
         },
         GroupReply::Describe(reply) => reply.error_code,
-        GroupReply::List(Ok(_)) | GroupReply::Import(Ok(_)) => 0,
+        GroupReply::List(Ok(_)) | GroupReply::Import(Ok(_)) | GroupReply::NoteLogStarts => 0,
         GroupReply::List(Err(error)) | GroupReply::Import(Err(error)) => error.code(),
         GroupReply::Delete(reply) => reply.error_code,
         GroupReply::ShareHeartbeat(reply) => reply.error_code,
@@ -533,7 +533,7 @@ fn check_barrier(response: &DeferredGroupResponse) {
         | GroupReply::ConsumerHeartbeat(_)
         | GroupReply::CommitOffsets(_)
         | GroupReply::CommitInTransaction(_) => error_of(&response.reply) == ErrorCode::None,
-        GroupReply::Heartbeat(_) => false,
+        GroupReply::Heartbeat(_) | GroupReply::NoteLogStarts => false,
         GroupReply::Leave(_)
         | GroupReply::FetchOffsets(_)
         | GroupReply::DeleteOffsets(_)
@@ -580,9 +580,10 @@ fn encode(reply: &GroupReply, version: i16) {
         GroupReply::List(reply) => ListGroupsResponse::default()
             .with_groups(reply.unwrap_or_default())
             .encode(&mut bytes, version),
-        GroupReply::Import(_) | GroupReply::DescribeShareOffsets(_) | GroupReply::SyncShareWindows(_) => {
-            Ok(())
-        }
+        GroupReply::NoteLogStarts
+        | GroupReply::Import(_)
+        | GroupReply::DescribeShareOffsets(_)
+        | GroupReply::SyncShareWindows(_) => Ok(()),
         GroupReply::ShareHeartbeat(reply) => reply.encode(&mut bytes, version),
         GroupReply::StreamsHeartbeat(reply) => reply.response.encode(&mut bytes, version),
         GroupReply::DescribeStreams(reply) => StreamsGroupDescribeResponse::default()

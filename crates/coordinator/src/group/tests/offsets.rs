@@ -1,9 +1,9 @@
 //! Tests for the storage, retention and validation of committed offsets.
 
 use kafka_protocol::messages::OffsetCommitRequest;
-use protocol::ErrorCode;
+use protocol::{ErrorCode, Offset, PartitionIndex, TopicPartition};
 
-use super::bench::{Bench, SESSION_MS, commit, error_of, fetch, heartbeat, leave, text};
+use super::bench::{Bench, SESSION_MS, commit, error_of, fetch, heartbeat, leave, text, topic_id};
 use crate::group::{GroupConfig, GroupReply, GroupRequest, records::GroupStateChange};
 
 const HOUR: u64 = 3_600_000;
@@ -270,4 +270,37 @@ fn many_offsets_expire_in_steps() {
     }
     assert_eq!(steps, [250, 250, 250, 250, 1]);
     assert!(bench.shard.positions().is_empty());
+}
+
+#[test]
+fn the_count_of_expired_records_outlasts_later_commits_and_a_failover() {
+    let mut bench = Bench::new();
+    bench.set_topics(&[("t", 1)]);
+    let expired_after = |bench: &mut Bench, offset| {
+        assert_eq!(commits(bench, commit("", -1, "t", offset)), ErrorCode::None);
+        let group = bench.shard.positions()[0].to_lag();
+        group.losses.values().map(|loss| loss.expired).sum::<i64>()
+    };
+    let starts = [(TopicPartition::new(topic_id("t"), PartitionIndex(0)), Offset(510))];
+    bench.ask(0, GroupRequest::NoteLogStarts(std::sync::Arc::new(starts.into())));
+    assert_eq!(
+        [1, 10, 520, 530].map(|offset| expired_after(&mut bench, offset)),
+        [0, 0, 500, 500]
+    );
+    bench.fail_over();
+    assert_eq!(expired_after(&mut bench, 540), 500);
+}
+
+#[test]
+fn offsets_outside_a_running_groups_subscription_are_left_over() {
+    let mut bench = Bench::new();
+    for topic in ["t", "u"] {
+        commits(&mut bench, commit("", -1, topic, 1));
+    }
+    assert_eq!(bench.shard.positions()[0].to_lag().left_over, None);
+    bench.stable(1);
+    assert_eq!(
+        bench.shard.positions()[0].to_lag().left_over,
+        Some(["u".into()].into())
+    );
 }

@@ -93,7 +93,11 @@ fn window(start_offset: i64) -> StoredShareWindow {
         delivery_count: 1,
         retry_at_ms: 0,
     }];
-    StoredShareWindow { start_offset, ranges }
+    StoredShareWindow {
+        start_offset,
+        ranges,
+        loss: crate::group::record_loss::add(None, 2, 3, 4),
+    }
 }
 
 fn write(bench: &mut Bench, state_epoch: i64, sequence: i64, window: StoredShareWindow) -> ErrorCode {

@@ -35,6 +35,7 @@ fn commit(group: usize) -> CoordinatorRecord {
         expire_timestamp_ms: None,
         topic_id: None,
         origin: None,
+        loss: None,
     };
     GroupStateChange::Offset(key, Some(value)).encode()
 }

@@ -88,24 +88,22 @@ fn a_group_is_too_slow_unless_it_commits_rarely_or_catches_up_soon() {
 fn consumers_that_assign_partitions_themselves_are_not_missing() {
     assert_eq!(cause(|group| group.members = 0), LagCause::NoMember);
     assert_eq!(
-        cause(|group| (group.members, group.commits_without_members) = (0, true)),
+        cause(|group| (group.members, group.is_advancing) = (0, true)),
         LagCause::TooSlow
     );
 }
 
 #[test]
-fn a_stuck_partition_is_named_with_its_reader_and_an_unassigned_one_is_not_stuck() {
-    let stuck = diagnosed(|group| group.partitions[1].waiting = STUCK_THRESHOLD).unwrap();
+fn a_stuck_partition_is_named_with_its_reader() {
+    let stuck = diagnosed(|group| group.partitions[1].waiting = Duration::from_secs(300)).unwrap();
     assert_eq!(
         (stuck.cause(), stuck.partition, stuck.offset),
         (LagCause::StuckPartition, 1, 40)
     );
     assert_eq!(
         stuck.explanation,
-        "Partition orders-1 has stayed at offset 40 for 90 s. It is read by client app on 10.0.0.7."
+        "Partition orders-1 has stayed at offset 40 for 5 min. It is read by client app on 10.0.0.7."
     );
-    let unassigned = each(|partition| (partition.topic, partition.waiting) = ("old".into(), STUCK_THRESHOLD));
-    assert_eq!(cause(unassigned), LagCause::NoMember);
 }
 
 #[test]
@@ -175,11 +173,21 @@ fn a_partition_is_hot_because_of_its_traffic_and_not_its_lag() {
 
 #[test]
 fn a_partition_is_not_stuck_while_its_reader_works_through_another_backlog() {
-    let busy = cause(|group| {
-        group.partitions[0].waiting = STUCK_THRESHOLD;
-        group.partitions[1].is_reading_backlog = true;
-    });
-    assert_eq!(busy, LagCause::TooSlow);
+    let after = |waiting, backlog| {
+        let found = diagnosed(|group| {
+            each(|partition| partition.age = Duration::from_secs(backlog))(group);
+            group.partitions[0].waiting = Duration::from_secs(waiting);
+        })
+        .unwrap();
+        (found.cause(), found.suggests_skip)
+    };
+    assert_eq!(after(90, 200), (LagCause::TooSlow, false));
+    assert_eq!(
+        after(300, 200),
+        (LagCause::StuckPartition, true),
+        "it reads newer records"
+    );
+    assert_eq!(after(720, 9000), (LagCause::StuckPartition, false));
 }
 
 #[test]
@@ -187,7 +195,11 @@ fn lag_without_overdue_records_is_explained() {
     let silent = diagnosed(each(|partition| {
         (partition.has_commit, partition.unread, partition.waiting) = (false, 0, STUCK_THRESHOLD);
     }));
-    assert_eq!(silent.unwrap().title, "never committed");
+    assert_eq!(silent.unwrap().status, "no commits");
+    let retrying = diagnosed(each(|partition| {
+        (partition.unread, partition.awaits_retry) = (0, true);
+    }));
+    assert_eq!(retrying.unwrap().status, "waiting for retries");
     let delayed = diagnosed(each(|partition| {
         (partition.unread, partition.delay) = (0, Duration::from_secs(900));
     }));

@@ -244,11 +244,11 @@ fn offsets_without_records_are_skipped() {
 fn retention_passes_locked_records_which_can_still_be_acknowledged() {
     let mut log = Fixture::new(&[(0, 9), (10, 19)], RULES);
     log.fetch("a", 4, true);
-    log.window.skip_deleted(12);
+    log.window.skip_deleted(12, log.now);
     assert_eq!(log.fetch("b", 1, true), [(12, 12, 1)]);
     log.ack("a", &[(0, 1, Accept)]).unwrap();
     log.wait(LOCK);
-    log.window.skip_deleted(12);
+    log.window.skip_deleted(12, log.now);
     assert_eq!(log.window.start, 12);
 }
 
@@ -394,4 +394,27 @@ fn a_skip_affects_no_other_record() {
         [(0, 0, 2), (2, 2, 2), (3, 3, 1), (5, 5, 1)]
     );
     assert!(log.window.dead_letters().map(|range| range.first).eq([1, 4]));
+}
+
+#[test]
+fn records_that_nobody_will_process_are_counted_across_a_change_of_leader() {
+    for (has_dead_letters, given_up) in [(false, 8), (true, 0)] {
+        let rules = DeliveryRules {
+            delivery_limit: 1,
+            has_dead_letters,
+            ..RULES
+        };
+        let mut log = Fixture::new(&[(0, 9), (10, 49)], rules);
+        log.fetch("a", 10, true);
+        log.ack(
+            "a",
+            &[(0, 0, Accept), (1, 1, Gap), (2, 3, Reject), (4, 6, Release)],
+        )
+        .unwrap();
+        log.window.release_member("a", rules, log.now);
+        log.load(&log.window.stored());
+        log.window.skip_deleted(30, log.now);
+        let loss = log.window.stored().loss.unwrap();
+        assert_eq!((loss.expired, loss.given_up), (20, given_up));
+    }
 }

@@ -74,7 +74,7 @@ struct World {
 
 impl World {
     fn fetch(&mut self, member: usize, records: i64, is_exact: bool) {
-        self.log.window.skip_deleted(self.log_start);
+        self.log.window.skip_deleted(self.log_start, self.log.now);
         let ranges = self.log.fetch(&member.to_string(), records, is_exact);
         let offsets: Vec<i64> = ranges.iter().flat_map(|range| range.0..=range.1).collect();
         assert!(offsets.is_sorted() && (!is_exact || offsets.len() as i64 <= records));

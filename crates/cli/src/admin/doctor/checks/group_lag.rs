@@ -1,6 +1,9 @@
 //! Notes on groups that lag. The cause is usually in an application, so they never make the cluster unhealthy.
 
-use protocol::grpc::v1::LagCause;
+use std::cmp::Reverse;
+
+use protocol::REDRIVE_GROUP_PREFIX;
+use protocol::grpc::v1::{GroupLagSummary, LagCause};
 
 use super::names::listed;
 use crate::admin::doctor::observation::CollectedClusterDiagnostics;
@@ -22,6 +25,21 @@ pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
             next_step: next_step.to_owned(),
         });
     };
+    let next_step = "`ottla groups lag` explains each of them.";
+    for (reason, opening) in [
+        ("expired", "Records expired unread"),
+        ("given_up", "Share groups have given up records"),
+        ("awaiting_redrive", "Dead letters await a redrive"),
+    ] {
+        if let Some(groups) = unprocessed(&cluster.group_lags, reason) {
+            note(
+                CheckKind::UnprocessedRecords,
+                "the cluster".to_owned(),
+                format!("{opening}: {groups}."),
+                next_step,
+            );
+        }
+    }
     let named = cluster.group_lags.iter().filter_map(|group| {
         Some((
             group,
@@ -30,13 +48,8 @@ pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
     });
     let (mut unread, mut lagging): (Vec<_>, Vec<_>) =
         named.partition(|(_, found)| found.cause() == LagCause::NoMember);
-    // Groups that make no progress come before those that are only slow.
-    lagging.sort_by_key(|(_, found)| {
-        matches!(
-            found.cause(),
-            LagCause::Quota | LagCause::HotPartition | LagCause::TooSlow
-        )
-    });
+    // Within one rank, the groups with the oldest records stay first.
+    lagging.sort_by_key(|(_, found)| rank(found.cause()));
     for (group, found) in lagging.iter().take(MAX_GROUPS) {
         let (id, age) = (&group.group_id, units::duration(group.seconds));
         let (check, opening) = match found.cause() {
@@ -53,7 +66,6 @@ pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
             &found.next_step,
         );
     }
-    let next_step = "`ottla groups lag` explains each of them.";
     if lagging.len() > MAX_GROUPS {
         let problem = format!("In all, {} groups with consumers lag.", lagging.len());
         note(CheckKind::GroupLag, "the cluster".to_owned(), problem, next_step);
@@ -71,4 +83,41 @@ pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
         );
         note(CheckKind::IdleGroup, "the cluster".to_owned(), problem, next_step);
     }
+}
+
+/// A fault that stops a whole group comes first, then one that stops a partition, and then one that slows the group down.
+fn rank(cause: LagCause) -> u8 {
+    match cause {
+        LagCause::Rebalances => 0,
+        LagCause::StuckPartition | LagCause::OpenTransaction => 1,
+        LagCause::Quota | LagCause::HotPartition | LagCause::TooSlow => 2,
+        LagCause::NoMember | LagCause::CauseUnknown => 3,
+    }
+}
+
+/// Lists the groups that have unprocessed records for this reason. Running groups come first, because others may be unused.
+fn unprocessed(groups: &[GroupLagSummary], reason: &str) -> Option<String> {
+    let all = groups
+        .iter()
+        .flat_map(|group| group.unprocessed.iter().map(move |records| (group, records)));
+    let (redrives, mut found): (Vec<_>, Vec<_>) = all
+        .filter(|(_, records)| records.reason == reason)
+        .partition(|(group, _)| group.group_id.starts_with(REDRIVE_GROUP_PREFIX));
+    // A share group's dead letters also appear in the group that stores the progress of their redrives.
+    for redrive in redrives {
+        if !found.iter().any(|(_, records)| records.topic == redrive.1.topic) {
+            found.push(redrive);
+        }
+    }
+    found.sort_by_key(|(group, records)| (group.members == 0, Reverse(records.records)));
+    let names = found.iter().take(MAX_GROUPS).map(|(group, records)| {
+        format!(
+            "{} ({} in {})",
+            group.group_id,
+            units::count(records.records),
+            records.topic
+        )
+    });
+    let more = (found.len() > MAX_GROUPS).then(|| format!("{} more", found.len() - MAX_GROUPS));
+    (!found.is_empty()).then(|| listed(names.chain(more)))
 }

@@ -794,3 +794,32 @@ fn a_stuck_group_is_mentioned_without_failing() {
     );
     assert!(text.ends_with("consumers are behind."), "{text}");
 }
+
+#[test]
+fn lost_records_and_a_crash_loop_come_before_other_lag() {
+    let group = |name: &str, cause: LagCause| GroupLagSummary {
+        group_id: name.to_owned(),
+        diagnosis: Some(LagDiagnosis {
+            cause: cause.into(),
+            title: "a cause".to_owned(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let mut groups = vec![group("billing", LagCause::StuckPartition); 6];
+    groups.push(group("mailer", LagCause::Rebalances));
+    groups[5]
+        .unprocessed
+        .push(protocol::grpc::v1::UnprocessedRecords {
+            reason: "expired".to_owned(),
+            topic: "orders".to_owned(),
+            records: 500,
+            ..Default::default()
+        });
+    let notes = report(|cluster| cluster.group_lags = groups).notes;
+    assert_eq!(
+        notes[0].problem,
+        "Records expired unread: billing (500 in orders)."
+    );
+    assert_eq!(notes[1].subject, "group mailer");
+}
