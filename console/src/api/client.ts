@@ -19,6 +19,7 @@ const RECORDS: Partial<Record<Method, true>> = {
   Search: true,
   Resend: true,
   Redrive: true,
+  RedriveWithOptions: true,
   Commit: true,
   Committed: true,
 };

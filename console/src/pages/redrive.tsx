@@ -10,8 +10,17 @@ import { QueryResult } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { Prose } from "../parts/text.tsx";
 
-export const isDeadLetter = ({ headers }: FetchedRecord): boolean =>
-  headers.some(({ key }) => key === "__dlq.errors.topic");
+const ORIGIN_HEADERS = new Set([
+  "__dlq.errors.topic",
+  "__connect.errors.topic",
+  "kafka_dlt-original-topic",
+  "kafka_original-topic",
+]);
+
+export const isDeadLetter = ({ headers }: FetchedRecord): boolean => headers.some(({ key }) => ORIGIN_HEADERS.has(key));
+
+export const isFailureHeader = (name: string): boolean =>
+  /^(__dlq\.|__connect\.errors\.|kafka_(dlt|original|exception|key-exception)-|retry_topic-)/.test(name);
 
 const MAX_PROBLEMS = 5;
 

@@ -41,3 +41,5 @@ pub mod service;
 pub mod serving_node;
 pub mod share;
 pub mod tiered_storage;
+
+pub use coordinator::redrive_progress;

@@ -21,6 +21,7 @@ pub mod kafka_share_state;
 pub mod metric_names;
 #[cfg(test)]
 mod random;
+pub mod redrive_progress;
 pub mod runtime;
 pub mod transaction;
 pub mod transaction_runtime;

@@ -30,8 +30,8 @@ use protocol::grpc::v1::records_server::{Records, RecordsServer};
 use protocol::grpc::v1::{
     Acks as WireAcks, CommitRequest, CommitResponse, CommittedRequest, CommittedResponse,
     Compression as WireCompression, FetchRequest, FetchResponse, IsolationLevel, ProduceManyResponse,
-    ProduceRequest, ProduceResponse, ProducedRecord, RedriveRequest, RedriveResponse, ResendRequest,
-    ResendResponse, SearchRequest, SearchResponse,
+    ProduceRequest, ProduceResponse, ProducedRecord, RedriveRequest, RedriveResponse,
+    RedriveWithOptionsRequest, ResendRequest, ResendResponse, SearchRequest, SearchResponse,
 };
 use replication::Acks;
 use security::quota::QuotaKey;
@@ -300,6 +300,7 @@ protocol::grpc::implement_service! {
         fn search(SearchRequest) -> SearchStream;
         fn resend(ResendRequest) -> ResendResponse;
         fn redrive(RedriveRequest) -> RedriveResponse;
+        fn redrive_with_options(RedriveWithOptionsRequest) -> RedriveResponse;
         fn commit(CommitRequest) -> CommitResponse;
         fn committed(CommittedRequest) -> CommittedResponse;
     }
@@ -331,6 +332,17 @@ impl RecordsService {
     }
 
     async fn redrive(&self, request: Request<RedriveRequest>) -> Result<Response<RedriveResponse>, Status> {
+        let request = request.map(|redrive| RedriveWithOptionsRequest {
+            redrive: Some(redrive),
+            ..RedriveWithOptionsRequest::default()
+        });
+        self.redrive_with_options(request).await
+    }
+
+    async fn redrive_with_options(
+        &self,
+        request: Request<RedriveWithOptionsRequest>,
+    ) -> Result<Response<RedriveResponse>, Status> {
         self.measured("Records.Redrive", self.redrive_part(request)).await
     }
 

@@ -3,10 +3,11 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use metadata::Topic;
 use protocol::batch::{BatchBuilder, BatchIterator, put_record};
 use protocol::grpc::v1::{ResendRequest, ResendResponse};
 use protocol::{ErrorCode, Offset, PartitionIndex, TopicPartition};
-use replication::FetchIsolation;
+use replication::{AbortedTransaction, FetchIsolation, FetchedRecords};
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
@@ -15,9 +16,10 @@ use super::fetch::{BatchDecodeError, confirmed_view, open_walk, timestamp, topic
 use super::partitioner::Partitioner;
 use super::write::{append_once, topic_to_write};
 use super::{RecordsService, deadline, leaders, status, within_quota};
+use broker::partitions::aborted::AbortedTransactionFilter;
 use broker::service::{AuthorizationGrant, CallerScopedBrokerService};
 
-/// [`read_records`] stops after this many records, or once they have this size in memory.
+/// [`pick`] stops after this many records, or once they have this size in memory.
 const MAX_RECORDS: usize = 100;
 const MAX_BYTES: usize = 1 << 20;
 
@@ -59,6 +61,13 @@ impl RecordsService {
             .await
     }
 
+    pub(super) fn partition_for(&self, topic: &Topic, record: &StoredRecord) -> PartitionIndex {
+        match &record.key {
+            Some(key) => Partitioner::of_key(topic, key),
+            None => self.partitioner.next(topic),
+        }
+    }
+
     /// Appends a record with the current timestamp. Without a partition, its key selects one.
     pub(super) async fn append_copy(
         &self,
@@ -69,11 +78,7 @@ impl RecordsService {
         deadline: Instant,
     ) -> Result<ResendResponse, Status> {
         let (topic, grant) = topic_to_write(service, to, partition).await?;
-        let partition = match (partition, &record.key) {
-            (Some(partition), _) => PartitionIndex(partition),
-            (None, Some(key)) => Partitioner::of_key(&topic, key),
-            (None, None) => self.partitioner.next(&topic),
-        };
+        let partition = partition.map_or_else(|| self.partition_for(&topic, record), PartitionIndex);
         if !topic.partitions.contains_key(&partition) {
             let why = format!("topic {to} has no partition {partition}");
             return Err(status::refused(ErrorCode::UnknownTopicOrPartition, why));
@@ -98,33 +103,58 @@ impl RecordsService {
 
 async fn find(service: &CallerScopedBrokerService, request: &ResendRequest) -> Result<StoredRecord, Status> {
     let (topic, partition, offset) = (&request.topic, request.partition, request.offset);
-    let (mut found, _) = read_records(service, topic, partition, offset..offset.saturating_add(1), 1).await?;
+    let found = read_record(service, topic, partition, offset).await?;
     let missing = || {
         Status::not_found(format!(
             "there is no record at {topic}-{partition} at offset {offset}"
         ))
     };
-    Ok(found.pop().ok_or_else(missing)?.record)
+    Ok(found.ok_or_else(missing)?.record)
 }
 
-/// Reads the first records in `offsets`, and returns them with the offset at which to continue.
-pub(super) async fn read_records(
+pub(super) async fn read_record(
     service: &CallerScopedBrokerService,
     name: &str,
     partition: i32,
-    offsets: Range<i64>,
+    offset: i64,
+) -> Result<Option<LogRecord>, Status> {
+    let decode = move |read: FetchedRecords| {
+        Ok(pick(read.records, Vec::new(), offset..offset.saturating_add(1))?
+            .0
+            .pop())
+    };
+    read_batches(
+        service,
+        name,
+        partition,
+        offset,
+        FetchIsolation::ReadUncommitted,
+        1,
+        decode,
+    )
+    .await
+}
+
+/// Reads batches from an offset, and passes them to `decode` on a thread that may block.
+pub(super) async fn read_batches<T: Send + 'static>(
+    service: &CallerScopedBrokerService,
+    name: &str,
+    partition: i32,
+    from: i64,
+    isolation: FetchIsolation,
     max_bytes: usize,
-) -> Result<(Vec<LogRecord>, i64), Status> {
+    decode: impl FnOnce(FetchedRecords) -> Result<T, BatchDecodeError> + Send + 'static,
+) -> Result<T, Status> {
     let view = confirmed_view(service, name, Some(partition)).await?;
     let topic = topic_to_read(&view, name)?;
     let grant: AuthorizationGrant = topic.grant;
     let there = leaders::ReadFromLeaderParams {
         tp: TopicPartition::new(topic.id, PartitionIndex(partition)),
-        from: Offset(offsets.start),
-        isolation: FetchIsolation::ReadUncommitted,
+        from: Offset(from),
+        isolation,
         max_bytes,
     };
-    let place = format!("{name}-{partition} at offset {}", offsets.start);
+    let place = format!("{name}-{partition} at offset {from}");
     let read = leaders::read(service, grant, there).await;
     let read =
         read.map_err(|error| status::refused(error, format!("the record of {place} cannot be read")))?;
@@ -133,18 +163,24 @@ pub(super) async fn read_records(
             format!("the record of {place} is not available yet, because of a delivery delay or an election");
         return Err(status::refused(ErrorCode::OffsetNotAvailable, why));
     }
-    let found = service
-        .validator()
-        .beside(move || pick(read.records, offsets))
-        .await;
+    let found = service.validator().beside(move || decode(read)).await;
     found.map_err(|error| status::refused(ErrorCode::CorruptMessage, format!("{place}: {error}")))
 }
 
-fn pick(batches: Bytes, offsets: Range<i64>) -> Result<(Vec<LogRecord>, i64), BatchDecodeError> {
+/// Returns the first records in `offsets` that are not aborted, and the offset at which to continue.
+pub(super) fn pick(
+    batches: Bytes,
+    aborted: Vec<AbortedTransaction>,
+    offsets: Range<i64>,
+) -> Result<(Vec<LogRecord>, i64), BatchDecodeError> {
     let (mut found, mut size, mut next) = (Vec::new(), 0, offsets.start);
+    let mut aborted = AbortedTransactionFilter::new(aborted);
     for batch in BatchIterator::new(batches) {
         let (header, batch) = batch?;
         next = header.next_offset().get().min(offsets.end);
+        if aborted.hides(&header) {
+            continue;
+        }
         let (_, Some(mut walk)) = open_walk(&batch)? else {
             continue;
         };
@@ -225,7 +261,10 @@ mod tests {
             next: 3,
         };
         let batch = record.batch(sequence, 1000);
-        assert_eq!(pick(batch.clone(), 0..1).expect("sound").0[0].record, record);
-        assert!(pick(batch, 1..2).expect("sound").0.is_empty());
+        assert_eq!(
+            pick(batch.clone(), Vec::new(), 0..1).expect("sound").0[0].record,
+            record
+        );
+        assert!(pick(batch, Vec::new(), 1..2).expect("sound").0.is_empty());
     }
 }

@@ -2,9 +2,11 @@
 //! leaves the group on a signal.
 
 mod apply;
+mod csv_input;
 mod everyday_commands;
 mod handover;
 mod kafka_tools;
+mod redrive;
 
 use std::{
     path::Path,
@@ -103,6 +105,36 @@ fn count_commits_printed_records_and_the_next_run_resumes() {
     let rest = output(dir.path(), consume(&node, "counts", &["counted", "--exit"]));
     assert_eq!(rest, lines(40, 100));
     assert_eq!(committed(&node, "counts", "counted"), Some(100));
+}
+
+#[test]
+fn a_member_waits_for_its_topic() {
+    let node = DevNode::shared();
+    let dir = tempfile::tempdir().unwrap();
+    let members = [
+        ("classic", "--count=1"),
+        ("consumer", "--count=1"),
+        ("consumer", "--exit"),
+    ]
+    .map(|(protocol, end)| {
+        let (group, protocol) = (
+            format!("early-{protocol}{end}"),
+            format!("group.protocol={protocol}"),
+        );
+        let command = consume(&node, &group, &["created-later", end, "-X", &protocol]);
+        let mut member = ServerNode::spawn(command, dir.path().join(group));
+        member.expect_log(TIMEOUT, "the notice", |log| log.contains("does not exist"));
+        (member, end)
+    });
+    produce(&node, "created-later", &lines(0, 1));
+    for (mut member, end) in members {
+        let (status, output) = member.wait_for_exit(TIMEOUT, "the member");
+        // --exit may find the new topic still empty.
+        assert!(
+            status.success() && (end == "--exit" || output.contains("line 0")),
+            "{output}"
+        );
+    }
 }
 
 #[test]

@@ -1,27 +1,35 @@
-//! Sends a share group's dead letters back to the partitions that they came from.
+//! Sends dead letters back to the partitions that they came from, or to another topic.
 //!
 //! Dead letters stay in their topic. A consumer group without members records which of them are handled, after they have been
 //! sent. A crash can therefore duplicate the records of one call, and loses none.
 
 mod dead_letter;
-mod handled;
+mod letters;
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
+use broker::redrive_progress::HandledOffsets;
 use broker::service::{CallerScopedBrokerService, ForwardingPolicy};
+use metadata::Topic;
+use protocol::features::PACKED_REDRIVE_PROGRESS;
 use protocol::grpc::v1::offset_query::At;
 use protocol::grpc::v1::{
     AssignedTopic, CommitRequest, CommittedRequest, EarliestOffset, KafkaError, LatestOffset, OffsetQuery,
-    OffsetToCommit, RedriveRequest, RedriveResponse, RedrivenRecord, SearchRange,
+    OffsetToCommit, RedriveRequest, RedriveResponse, RedriveWithOptionsRequest, RedrivenRecord, SearchRange,
 };
-use protocol::{ErrorCode, REDRIVE_GROUP_PREFIX};
+use protocol::{ErrorCode, PartitionIndex, REDRIVE_GROUP_PREFIX};
+use replication::FetchIsolation;
+use security::acl::Operation;
 use tokio::time::Instant;
 use tonic::{Code, Request, Status};
 
-use self::handled::{HandledOffsets, MAX_RANGES};
+use self::dead_letter::{Content, Original};
+use self::letters::Letter;
 use super::fetch::{confirmed_view, topic_to_read};
-use super::resend::{LogRecord, read_records};
+use super::resend::{LogRecord, read_batches, read_record};
+use super::selection::RecordSelection;
 use super::write::topic_to_write;
 use super::{RecordsService, deadline, status};
 
@@ -29,23 +37,49 @@ use super::{RecordsService, deadline, status};
 const CALL_TIME: Duration = Duration::from_secs(5);
 /// The size of a read of dead letters.
 const READ_BYTES: usize = 256 << 10;
+/// The longest metadata that an offset can have with any `offset.metadata.max.bytes`.
+const MAX_METADATA_BYTES: usize = i16::MAX as usize;
+const LATEST: At = At::Latest(LatestOffset {});
+
+fn unsent(partition: i32, offset: i64, problem: String) -> RedrivenRecord {
+    RedrivenRecord {
+        partition,
+        offset,
+        problem,
+        ..RedrivenRecord::default()
+    }
+}
+
+/// Whether the error concerns only one letter or its topic, so that the other letters can still be sent.
+fn is_refusal(error: &Status) -> bool {
+    matches!(
+        error.code(),
+        Code::NotFound | Code::InvalidArgument | Code::PermissionDenied | Code::FailedPrecondition
+    )
+}
 
 /// One call, which handles a part of one range.
 struct Redrive {
     records: RecordsService,
     service: CallerScopedBrokerService,
     request: RedriveRequest,
+    filter: String,
+    to_topic: Option<String>,
 }
 
 impl RecordsService {
     pub(super) async fn redrive_part(
         &self,
-        request: Request<RedriveRequest>,
+        request: Request<RedriveWithOptionsRequest>,
     ) -> Result<RedriveResponse, Status> {
+        let service = self.service(&request);
+        let options = request.into_inner();
         let redrive = Redrive {
             records: self.clone(),
-            service: self.service(&request),
-            request: request.into_inner(),
+            service,
+            request: options.redrive.unwrap_or_default(),
+            filter: options.filter,
+            to_topic: Some(options.to_topic).filter(|name| !name.is_empty()),
         };
         // The progress is committed even if the client disconnects.
         let outcome = tokio::spawn(redrive.run()).await;
@@ -59,12 +93,19 @@ impl Redrive {
             remaining: self.ranges().await?,
             ..RedriveResponse::default()
         };
+        let selection = self.selection().await?;
+        if let Some(name) = &self.to_topic {
+            self.destination(name, None).await?;
+        }
         let Some(&range) = response.remaining.first() else {
             return Ok(response);
         };
-        let partition = range.partition;
-        let start = self.offset(partition, At::Earliest(EarliestOffset {})).await?;
-        let end = self.offset(partition, At::Latest(LatestOffset {})).await?;
+        let (topic, partition) = (&self.request.topic, range.partition);
+        let start = self
+            .offset(topic, partition, At::Earliest(EarliestOffset {}), false)
+            .await?;
+        let end = self.offset(topic, partition, LATEST, false).await?;
+        let stable = self.offset(topic, partition, LATEST, true).await?;
         let until = range.until_offset.unwrap_or(end).clamp(0, end);
         let from = range.from_offset.unwrap_or(0).max(start).min(until);
         let mut handled = self.load(partition).await?;
@@ -72,13 +113,27 @@ impl Redrive {
         let offsets = if self.request.again {
             from..until
         } else {
-            handled.first_gap(from..until)
+            handled.next_unhandled(from).min(until)..until
         };
         response.handled_before = offsets.start.abs_diff(from);
         let next = if offsets.is_empty() {
             until
+        } else if offsets.start >= stable {
+            let problem =
+                "it and the later letters wait for an open transaction. The next redrive tries them again";
+            response
+                .records
+                .push(unsent(partition, offsets.start, problem.to_owned()));
+            until
         } else {
-            self.handle(partition, offsets, handled, &mut response).await?
+            self.handle(
+                partition,
+                offsets.start..until.min(stable),
+                selection,
+                handled,
+                &mut response,
+            )
+            .await?
         };
         response.remaining[0] = SearchRange {
             partition,
@@ -98,7 +153,7 @@ impl Redrive {
         let mut ranges = self.request.ranges.clone();
         if ranges.is_empty() {
             for partition in 0..partitions {
-                let end = self.offset(partition, At::Latest(LatestOffset {})).await?;
+                let end = self.offset(&self.request.topic, partition, LATEST, false).await?;
                 ranges.push(SearchRange {
                     partition,
                     from_offset: None,
@@ -109,12 +164,13 @@ impl Redrive {
         Ok(ranges)
     }
 
-    async fn offset(&self, partition: i32, at: At) -> Result<i64, Status> {
-        let topic = self.request.topic.clone();
+    async fn offset(&self, topic: &str, partition: i32, at: At, read_committed: bool) -> Result<i64, Status> {
+        let topic = topic.to_owned();
         let query = OffsetQuery {
             topic,
             partition,
             at: Some(at),
+            read_committed,
             ..OffsetQuery::default()
         };
         let mut answers = self
@@ -127,91 +183,200 @@ impl Redrive {
             .ok_or_else(|| status::of(&answer.error.unwrap_or_default()))
     }
 
+    async fn selection(&self) -> Result<Option<RecordSelection>, Status> {
+        if self.filter.is_empty() {
+            return Ok(None);
+        }
+        let grant = topic_to_read(&self.service.view(), &self.request.topic)?.grant;
+        let decoder = self.service.record_decoder(grant, &self.request.topic);
+        let selection = RecordSelection::new(&self.filter, Some(decoder))?;
+        selection.refresh().await;
+        Ok(Some(selection))
+    }
+
     /// Handles the first dead letters in `offsets`, and returns the offset at which to continue.
     async fn handle(
         &self,
         partition: i32,
         offsets: Range<i64>,
-        mut handled: HandledOffsets,
+        selection: Option<RecordSelection>,
+        stored: HandledOffsets,
         response: &mut RedriveResponse,
     ) -> Result<i64, Status> {
-        let (first, began) = (offsets.start, Instant::now());
-        if !handled.has_room_at(first) {
-            return Err(Status::failed_precondition(format!(
-                "at most {MAX_RANGES} dead letters of a partition can be sent back out of order. Send the earlier ones \
-                 back, or delete them with `ottla topics delete-records`"
-            )));
-        }
+        let (first, until, began) = (offsets.start, offsets.end, Instant::now());
         // Nothing is sent unless the progress can be stored.
-        self.store(partition, &handled).await?;
-        let (letters, mut next) =
-            read_records(&self.service, &self.request.topic, partition, offsets, READ_BYTES).await?;
-        let mut is_next_refused = false;
-        for letter in letters {
+        self.store(partition, &stored).await?;
+        let decode =
+            move |read| letters::decode(read, PartitionIndex(partition), offsets, selection.as_ref());
+        let (letters, mut next) = read_batches(
+            &self.service,
+            &self.request.topic,
+            partition,
+            first,
+            FetchIsolation::ReadCommitted,
+            READ_BYTES,
+            decode,
+        )
+        .await?;
+        let mut handled = stored.clone();
+        if letters.is_empty() {
+            handled = self.extended(&handled, first..next).unwrap_or(handled);
+        }
+        for Letter {
+            stored: letter,
+            is_match,
+            span,
+        } in letters
+        {
             let offset = letter.offset;
-            if began.elapsed() > CALL_TIME && offset > first {
+            if !self.request.again && stored.next_unhandled(offset) > offset {
+                response.handled_before += 1;
+                handled = self.extended(&handled, span).unwrap_or(handled);
+                continue;
+            }
+            response.filtered_without_content += u64::from(
+                !self.filter.is_empty() && letter.record.key.is_none() && letter.record.value.is_none(),
+            );
+            if !is_match {
+                response.unmatched += 1;
+                continue;
+            }
+            if !response.records.is_empty() && began.elapsed() > CALL_TIME {
                 next = offset;
                 break;
             }
+            let extended = match self.extended(&handled, span) {
+                Ok(extended) => extended,
+                Err(problem) => {
+                    response.records.push(unsent(partition, offset, problem));
+                    next = until;
+                    break;
+                }
+            };
             let mut result = RedrivenRecord {
                 partition,
                 offset,
                 ..RedrivenRecord::default()
             };
-            if let Err(error) = self.send_back(letter, &mut result).await {
-                // A refused record stays unhandled until its topic is corrected, and does not block the others.
-                is_next_refused = matches!(error.code(), Code::NotFound | Code::InvalidArgument);
-                let (topic, why) = (&result.to_topic, error.message());
-                if is_next_refused {
-                    result.problem = format!("{why}. The next redrive tries it again");
-                    response.records.push(result);
-                } else {
+            match self.send_back(letter, &mut result).await {
+                Ok(()) => handled = extended,
+                Err(error) if is_refusal(&error) => {
+                    result.problem = format!("{}. The next redrive tries it again", error.message());
+                }
+                Err(error) => {
+                    let (topic, why) = (&result.to_topic, error.message());
                     response.error = format!(
                         "cannot send offset {offset} of partition {partition} back to {topic}: {why}"
                     );
+                    next = offset;
+                    break;
                 }
-                next = offset;
-                break;
             }
             response.records.push(result);
         }
-        handled.insert(first..next);
-        if let Err(error) = self.store(partition, &handled).await {
+        if handled != stored
+            && let Err(error) = self.store(partition, &handled).await
+        {
             response.error = format!("{}. The last records may be sent a second time", error.message());
         }
-        Ok(next + i64::from(is_next_refused))
+        Ok(next)
     }
 
-    /// Sends one record. If no later attempt could do so either, it succeeds with a `problem` in the result.
+    /// Returns the progress with further offsets, or why that cannot be stored.
+    fn extended(&self, handled: &HandledOffsets, offsets: Range<i64>) -> Result<HandledOffsets, String> {
+        let mut extended = handled.clone();
+        extended.insert(offsets);
+        let level = self.service.images().borrow().metadata_version();
+        let limit = self
+            .records
+            .broker
+            .config
+            .groups
+            .offset_metadata_max_bytes
+            .min(MAX_METADATA_BYTES);
+        let remedy = if extended.is_packed() && level < PACKED_REDRIVE_PROGRESS {
+            format!("finalize metadata.version {PACKED_REDRIVE_PROGRESS}")
+        } else if extended.metadata().len() > limit {
+            format!("raise offset.metadata.max.bytes, at most to {MAX_METADATA_BYTES}")
+        } else {
+            return Ok(extended);
+        };
+        Err(format!(
+            "too many letters have been sent ahead of the one at offset {}, so the rest of this partition was left out. \
+             Send the earlier ones first, or {remedy}",
+            handled.offset()
+        ))
+    }
+
+    /// A topic that the caller may write to. Unlike a producer, a redrive never creates one.
+    async fn destination(&self, name: &str, partition: Option<i32>) -> Result<Arc<Topic>, Status> {
+        if name == self.request.topic {
+            let why = format!("{name} is the dead-letter topic itself; name another one with --to");
+            return Err(status::refused(ErrorCode::InvalidRequest, why));
+        }
+        let view = confirmed_view(&self.service, name, partition).await?;
+        if let Err(error @ ErrorCode::UnknownTopicOrPartition) = view.topic_named(name, Operation::Write) {
+            return Err(status::refused(error, format!("topic {name:?} does not exist")));
+        }
+        Ok(topic_to_write(&self.service, name, None).await?.0)
+    }
+
+    async fn original(&self, topic: &str, partition: i32, offset: i64) -> Result<Original, Status> {
+        match read_record(&self.service, topic, partition, offset).await {
+            Ok(Some(found)) => Ok(Original::Found(found)),
+            Err(error) if error.code() != Code::OutOfRange => Err(error),
+            _ => {
+                let end = self.offset(topic, partition, LATEST, false).await?;
+                Ok(if offset < end {
+                    Original::Deleted
+                } else {
+                    Original::BeyondEnd
+                })
+            }
+        }
+    }
+
+    /// Sends one record. If it no longer exists anywhere, this succeeds with a `problem` in the result.
     async fn send_back(&self, letter: LogRecord, result: &mut RedrivenRecord) -> Result<(), Status> {
-        let Some(origin) = dead_letter::origin(&letter.record) else {
-            "the record lacks the headers __dlq.errors.topic, partition and offset"
-                .clone_into(&mut result.problem);
-            return Ok(());
+        let origin = dead_letter::origin(&letter.record);
+        let name = match (&self.to_topic, &origin) {
+            (Some(name), _) => name.as_str(),
+            (None, Some(origin)) => origin.topic.as_str(),
+            (None, None) => {
+                return Err(Status::invalid_argument(
+                    "no header of a share group, Spring Kafka or Kafka Connect names its topic, so it needs --to",
+                ));
+            }
         };
-        let (service, topic, partition) = (&self.service, origin.topic.as_str(), origin.partition);
-        (result.to_topic, result.to_partition) = (topic.to_owned(), partition);
-        // The read fails for a topic that does not exist, which the write would create.
-        let found = match read_records(service, topic, partition, origin.offset..origin.offset + 1, 1).await {
-            Err(error) if error.code() == Code::OutOfRange => None,
-            read => read?.0.pop(),
+        // An original goes only to its own partition. Otherwise forged headers could copy any record that the caller may read.
+        let own = origin.as_ref().filter(|origin| origin.topic.as_str() == name);
+        let partition = own.and_then(|origin| origin.partition);
+        (result.to_topic, result.to_partition) = (name.to_owned(), partition.unwrap_or(0));
+        let topic = self.destination(name, partition).await?;
+        let partition =
+            partition.filter(|&partition| topic.partitions.contains_key(&PartitionIndex(partition)));
+        let original = match partition.zip(own.and_then(|origin| origin.offset_to_read)) {
+            Some((partition, offset)) => self.original(name, partition, offset).await?,
+            None => Original::NotRead,
         };
-        let (record, from_copy) = match dead_letter::record_to_send(letter, found) {
-            Ok(chosen) => chosen,
-            Err(why) => {
-                why.clone_into(&mut result.problem);
+        let content = dead_letter::content(letter, origin.as_ref(), original);
+        result.from_copy = matches!(content, Content::WithoutHeaders(_));
+        let record = match content {
+            Content::Complete(record) | Content::WithoutHeaders(record) => record,
+            Content::Unavailable(why) => return Err(Status::not_found(why)),
+            Content::Lost => {
+                "the original is deleted, and the dead letter has no copy (errors.deadletterqueue.copy.record.enable)"
+                    .clone_into(&mut result.problem);
                 return Ok(());
             }
         };
-        result.from_copy = from_copy;
+        result.to_partition = partition.unwrap_or_else(|| self.records.partition_for(&topic, &record).get());
         if self.request.execute {
             let deadline = deadline::of_attempt(None, None);
-            let sent = self
-                .records
-                .append_copy(service, &record, topic, Some(partition), deadline);
+            let sent =
+                self.records
+                    .append_copy(&self.service, &record, name, Some(result.to_partition), deadline);
             result.to_offset = Some(sent.await?.offset);
-        } else {
-            topic_to_write(service, topic, Some(partition)).await?;
         }
         Ok(())
     }
@@ -262,7 +427,7 @@ impl Redrive {
         let offset = OffsetToCommit {
             topic: self.request.topic.clone(),
             partition,
-            offset: handled.below,
+            offset: handled.offset(),
             leader_epoch: None,
             metadata: handled.metadata(),
         };

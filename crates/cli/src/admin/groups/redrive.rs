@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::{bail, ensure};
+use clap::builder::NonEmptyStringValueParser;
 use protocol::grpc::v1::records_client::RecordsClient;
-use protocol::grpc::v1::{RedriveRequest, RedriveResponse, SearchRange};
+use protocol::grpc::v1::{RedriveRequest, RedriveResponse, RedriveWithOptionsRequest, SearchRange};
+use record_filter::RecordFilter;
 
 use crate::admin::{ConnectionArgs, OutputFormat, OutputTable, response_of};
 use crate::printable::eprint_line;
@@ -16,7 +18,7 @@ pub(super) struct RedriveArgs {
     /// The dead-letter topic.
     topic: String,
     /// All dead letters that no earlier redrive has handled.
-    #[arg(long, required_unless_present = "offset", conflicts_with = "offset")]
+    #[arg(long, required_unless_present_any = ["offset", "filter"], conflicts_with = "offset")]
     all: bool,
     /// Only this partition of the dead-letter topic.
     #[arg(long, short, value_parser = clap::value_parser!(i32).range(0..))]
@@ -24,6 +26,12 @@ pub(super) struct RedriveArgs {
     /// The offset of one dead letter, in the dead-letter topic.
     #[arg(long, requires = "partition", value_parser = clap::value_parser!(i64).range(0..i64::MAX))]
     offset: Option<i64>,
+    /// Only the dead letters that match this filter, as in `ottla consume --decode`. The others remain for a later redrive.
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    filter: Option<String>,
+    /// Send the records to this existing topic. Default: the topic that each dead letter's headers name.
+    #[arg(long, value_name = "TOPIC", value_parser = NonEmptyStringValueParser::new())]
+    to: Option<String>,
     /// Include dead letters that an earlier redrive has handled.
     #[arg(long)]
     again: bool,
@@ -45,12 +53,16 @@ struct Summary {
     destinations: BTreeMap<(String, i32), Destination>,
     problems: u64,
     handled_before: u64,
+    unmatched: u64,
+    filtered_without_content: u64,
 }
 
 impl Summary {
     /// Adds a response, and prints its problems.
     fn add(&mut self, topic: &str, response: &RedriveResponse) {
         self.handled_before += response.handled_before;
+        self.unmatched += response.unmatched;
+        self.filtered_without_content += response.filtered_without_content;
         for record in &response.records {
             if record.problem.is_empty() {
                 let sent = self
@@ -108,7 +120,31 @@ impl RedriveArgs {
             again: self.again,
         };
         loop {
-            let response = response_of(client.redrive(request.clone()).await)?;
+            let options = RedriveWithOptionsRequest {
+                redrive: Some(request.clone()),
+                filter: self.filter.clone().unwrap_or_default(),
+                to_topic: self.to.clone().unwrap_or_default(),
+            };
+            let response = match client.redrive_with_options(options).await {
+                Err(status) if status.code() == tonic::Code::Unimplemented => {
+                    ensure!(
+                        self.filter.is_none() && self.to.is_none(),
+                        "--filter and --to need a broker of version 0.5.0 or later"
+                    );
+                    // Such a broker would count an application's letters as handled without sending them.
+                    let dry_run = RedriveRequest {
+                        execute: false,
+                        ..request.clone()
+                    };
+                    let planned = response_of(client.redrive(dry_run).await)?.records;
+                    ensure!(
+                        planned.iter().all(|record| !record.to_topic.is_empty()),
+                        "dead letters that no share group has written need a broker of version 0.5.0 or later"
+                    );
+                    response_of(client.redrive(request.clone()).await)?
+                }
+                result => response_of(result)?,
+            };
             summary.add(&self.topic, &response);
             ensure!(
                 response.error.is_empty(),
@@ -123,6 +159,15 @@ impl RedriveArgs {
     }
 
     pub(super) async fn run(self, target: &ConnectionArgs) -> anyhow::Result<ExitCode> {
+        let filter = RecordFilter::parse(self.filter.as_deref().unwrap_or_default(), protocol::wall_ms())?;
+        for hint in filter.hints() {
+            eprint_line!("ottla: hint: {hint}");
+        }
+        // Unlike a search, a redrive cannot be undone.
+        ensure!(
+            !self.execute || filter.hints().is_empty(),
+            "nothing was sent, because the filter is ambiguous. Follow the hint, or put literal text in double quotes"
+        );
         let mut summary = Summary::default();
         let outcome = self.send(target, &mut summary).await;
         summary.print(target.output);
@@ -133,11 +178,21 @@ impl RedriveArgs {
                 "ottla: left out {} that an earlier redrive has handled; --again would send them a second time",
                 summary.handled_before
             );
-        } else if is_empty && !self.all {
+        } else if is_empty && self.offset.is_some() && summary.unmatched == 0 {
             bail!(
                 "{} has no record at that partition and offset; `ottla consume` shows the dead letters",
                 self.topic
             );
+        }
+        if summary.filtered_without_content > 0 {
+            eprint_line!(
+                "warning: the filter saw no key or value in {} of the dead letters. A share group copies them only with \
+                 errors.deadletterqueue.copy.record.enable=true",
+                summary.filtered_without_content
+            );
+        }
+        if summary.unmatched > 0 {
+            eprint_line!("ottla: the filter left {} for a later redrive", summary.unmatched);
         }
         if is_empty {
             eprint_line!("ottla: there is nothing to send back");

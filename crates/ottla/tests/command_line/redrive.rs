@@ -1,0 +1,113 @@
+//! `ottla groups redrive` with applications' dead letters. `tests/system/spring` has those of a real application.
+
+use harness::kafka_requests::{Producer, TOPIC, committed, fetch};
+use harness::{Cluster, DevNode, attempt, wait_until};
+use serde_json::{Value, json};
+
+use super::everyday_commands::{command, fail, succeed};
+
+fn produce(node: &DevNode, topic: &str, records: impl Iterator<Item = Value>) {
+    let lines: Vec<String> = records.map(|record| record.to_string()).collect();
+    succeed(
+        command(node, &format!("produce {topic} --input json")),
+        &lines.join("\n"),
+    );
+}
+
+#[test]
+fn a_letter_without_known_headers_waits_for_a_destination() {
+    let node = DevNode::shared();
+    let run = |words: &str| succeed(command(&node, words), "");
+    run("topics create bills -p 3");
+    run("topics create bills-dlt -p 1");
+    let letters = [
+        ("own.", ""),
+        ("__connect.errors.", "2"),
+        ("kafka_dlt-original-", "\0\0\0\x02"),
+    ]
+    .map(|(prefix, partition)| {
+        json!({"value": "bill", "headers": [
+            {"key": "trace", "value": "1"},
+            {"key": format!("{prefix}topic"), "value": "bills"},
+            {"key": format!("{prefix}partition"), "value": partition},
+        ]})
+    });
+    produce(&node, "bills-dlt", letters.into_iter());
+    let redrive = "groups redrive bills-dlt --all --execute";
+    for (options, expected) in [
+        ("", "needs --to"),
+        ("", "needs --to"),
+        (" --to bils", "does not exist"),
+        (" --to bills-dlt", "itself"),
+    ] {
+        let error = fail(command(&node, &format!("{redrive}{options}")), "");
+        assert!(error.contains(expected), "{error}");
+    }
+    let consume = || run("consume bills --from-beginning --exit --output json");
+    for line in consume().lines() {
+        let record: Value = serde_json::from_str(line).unwrap();
+        assert_eq!(record["partition"], 2);
+        assert_eq!(record["headers"], json!([{"key": "trace", "value": "1"}]));
+    }
+    run(&format!("{redrive} --to bills"));
+    run(redrive);
+    let sent = consume();
+    assert_eq!((sent.lines().count(), sent.matches("own.topic").count()), (3, 1));
+}
+
+#[test]
+fn letters_that_a_filter_passes_over_are_sent_later_and_none_is_sent_twice() {
+    let node = DevNode::shared();
+    let run = |words: &str| succeed(command(&node, words), "");
+    run("topics create parcels -p 1");
+    run("topics create parcels-dlt -p 1");
+    let value = |id: i32| json!({"id": id, "kind": id % 3});
+    // The first filter leaves more ranges than the JSON form of the progress holds.
+    produce(
+        &node,
+        "parcels-dlt",
+        (0..330).map(|id| json!({"value": value(id)})),
+    );
+    for selection in ["--filter json.kind=1", "--filter json.kind>0", "--all", "--all"] {
+        run(&format!(
+            "groups redrive parcels-dlt --to parcels --execute {selection}"
+        ));
+    }
+    let ids = [1, 2, 0].into_iter().flat_map(|kind| (kind..330).step_by(3));
+    let expected: String = ids.map(|id| value(id).to_string() + "\n").collect();
+    assert_eq!(run("consume parcels --from-beginning --exit"), expected);
+}
+
+#[test]
+fn only_committed_letters_are_sent() {
+    let cluster = Cluster::new(&[1, 101])
+        .with(&[
+            ("offsets.topic.num.partitions", "1"),
+            ("offsets.topic.replication.factor", "1"),
+            ("transaction.state.log.num.partitions", "1"),
+            ("transaction.state.log.replication.factor", "1"),
+            ("transaction.state.log.min.isr", "1"),
+            ("min.insync.replicas", "1"),
+        ])
+        .started();
+    for topic in [TOPIC, "again"] {
+        cluster.run(&format!("topics create {topic} -p 1 -r 1"));
+    }
+    let mut producer = Producer::new(&cluster, true);
+    for (value, end) in [("aborted", 2), ("committed", 4)] {
+        producer.send_in_transaction(&cluster, value.as_bytes()).unwrap();
+        producer.end_transaction(&cluster, value == "committed");
+        wait_until("the marker is written", || {
+            fetch(&cluster, 0, 0).high_watermark == end
+        });
+    }
+    producer.send_in_transaction(&cluster, b"open").unwrap();
+    let (succeeded, output) =
+        attempt(&mut cluster.command(&format!("groups redrive {TOPIC} --all --to again --execute")));
+    assert!(!succeeded && output.contains("open transaction"), "{output}");
+    assert_eq!(
+        cluster.run("consume again --from-beginning --exit"),
+        "committed\n"
+    );
+    assert_eq!(committed(&cluster, &format!("ottla-redrive-{TOPIC}")), Some(4));
+}
