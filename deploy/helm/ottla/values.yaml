@@ -64,6 +64,7 @@ internalTls:
 # The lists of an `ottla apply` file. A user's password comes from passwordSecret: {name, key}. Nothing is deleted.
 provisioning:
   topics: []
+  # groups: []
   users: []
   acls: []
   quotas: []

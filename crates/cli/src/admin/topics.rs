@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use protocol::ErrorCode;
 use protocol::grpc::v1::{
     AddPartitionsRequest, AdminCreateTopicsRequest, AdminDeleteTopicsRequest, AdminNewTopic,
     AdminTopicResult, DescribeTopicsRequest, ListTopicsRequest, PartitionDescription, PartitionTarget,
@@ -40,6 +41,9 @@ enum TopicsCommand {
         /// Set a configuration key of the topic, such as retention.ms=7d or retention.bytes=10GiB.
         #[arg(long = "config", value_name = "KEY=VALUE")]
         configs: Vec<String>,
+        /// Succeed if the topic already exists. It is then neither changed nor printed.
+        #[arg(long)]
+        if_not_exists: bool,
         /// Validate the request without creating the topic.
         #[arg(long)]
         dry_run: bool,
@@ -115,6 +119,7 @@ impl TopicsArgs {
                 partitions,
                 replication_factor,
                 configs,
+                if_not_exists,
                 dry_run,
             } => {
                 let configs = settings(&configs)?;
@@ -131,7 +136,14 @@ impl TopicsArgs {
                     timeout_ms: None,
                 };
                 self.target.run(async |mut client| {
-                    let reply = response_of(client.admin_create_topics(request).await)?;
+                    let mut reply = response_of(client.admin_create_topics(request).await)?;
+                    let exists = |topic: &mut AdminTopicResult| {
+                        topic.error.as_ref().map(|error| error.code)
+                            == Some(ErrorCode::TopicAlreadyExists.code().into())
+                    };
+                    if if_not_exists && let Some(topic) = reply.topics.pop_if(exists) {
+                        eprint_line!("ottla: topic {} already exists, and was not changed", topic.name);
+                    }
                     Ok(print_results(reply.topics, "topic", format))
                 })
             }

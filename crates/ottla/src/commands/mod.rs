@@ -106,7 +106,7 @@ pub(crate) enum Command {
     #[command(after_help = "Example:\n  ottla quotas set --user alice producer_byte_rate=1MiB")]
     #[command(alias = "quota")]
     Quotas(admin::QuotasArgs),
-    /// Make topics, users, ACLs and quotas match YAML files, or export them as such files.
+    /// Make topics, group settings, users, ACLs and quotas match YAML files, or export them as such files.
     #[command(
         after_help = "Examples:\n  ottla apply --export cluster.yaml\n  ottla apply -f cluster.yaml --dry-run"
     )]

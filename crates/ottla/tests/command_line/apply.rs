@@ -118,3 +118,39 @@ acls: [{principal: 'User:CN=ci', resourceType: cluster, operations: [alter]}]";
         "the cluster matches the files\n"
     );
 }
+
+#[test]
+fn the_settings_of_groups_without_members_are_applied_exported_and_pruned() {
+    let node = DevNode::start(&[]);
+    let apply = |flags: &str| command(&node, format!("apply -f - {flags}").trim());
+    let export = || succeed(command(&node, "apply --export"), "");
+    let yaml = "groups:
+  - name: billing
+    config:
+      consumer.session.timeout.ms: 50s
+  - name: workers
+    config:
+      errors.deadletterqueue.copy.record.enable: true
+      errors.deadletterqueue.topic.name: dlq.jobs
+      ottla.share.retry.backoff.ms: 10s
+";
+    assert!(fail(apply(""), &yaml.replace("topic.name", "topic")).contains("-:5: workers"));
+    assert!(!export().contains("groups"));
+    succeed(apply(""), yaml);
+    assert!(export().contains(yaml), "{}", export());
+    succeed(apply("--check --prune groups"), &export());
+
+    let bare = "groups: [{name: workers}]";
+    assert_eq!(run(apply("--check"), bare).status.code(), Some(3));
+    succeed(apply(""), bare);
+    succeed(apply("--prune configs --yes"), "topics: []");
+    assert!(fail(apply("--prune groups"), bare).contains("--yes"));
+    assert!(export().contains(yaml));
+    succeed(apply("--prune groups --yes"), bare);
+    assert_eq!(
+        ["billing", "workers"].map(|name| export().contains(name)),
+        [false, true]
+    );
+    succeed(apply("--prune configs --yes"), bare);
+    assert!(!export().contains("groups"));
+}

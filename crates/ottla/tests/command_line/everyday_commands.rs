@@ -345,3 +345,61 @@ fn settings_have_units_and_a_topic_has_a_summary() {
         assert!(std::time::Instant::now() < deadline, "{summary}");
     }
 }
+
+#[test]
+fn if_not_exists_forgives_only_an_existing_topic() {
+    let node = DevNode::shared();
+    let create = |words: &str| command(&node, &format!("topics create {words}"));
+    assert!(succeed(create("made.once --if-not-exists"), "").contains("made.once"));
+    assert_eq!(succeed(create("made.once -p 2 --if-not-exists"), ""), "");
+    for words in [
+        "made.once",
+        "made_once --if-not-exists",
+        "never-made -r 9 --if-not-exists",
+    ] {
+        fail(create(words), "");
+    }
+}
+
+#[test]
+fn protobuf_without_a_schema_id_is_written_filtered_and_copied() {
+    let node = DevNode::start(&[]);
+    let ottla = |words: &str, input: &str| succeed(command(&node, words), input);
+    ottla(
+        "schemas register shop - --type protobuf",
+        "syntax = 'proto3'; message A {} message Order { repeated int32 sizes = 1; }",
+    );
+    ottla(
+        "topics create plain -p 1 --config ottla.protobuf.value.schema=shop#Order",
+        "",
+    );
+    ottla(
+        "produce plain -K | --key-type int64 --value-schema latest",
+        "1025|{\"sizes\":[3,4]}\n7|{}\n",
+    );
+    // The first has an unknown field, and the second is text that is also valid Protobuf.
+    ottla("produce plain", "\x08\x05\x10\x01\nhi\n");
+    let stored = |topic: &str| ottla(&format!("consume {topic} --until end -f %k|%s"), "");
+    assert_eq!(ottla("consume plain --until 1", ""), "\n\x02\x03\x04\n");
+    assert_eq!(
+        consume(&node, "plain -o 1 --decode"),
+        ["hi", r#"{"sizes":[5]}"#, r#"{"sizes":[]}"#]
+    );
+    assert_eq!(
+        consume(&node, "plain -o 0 --filter key=1025&&json.sizes[*]=4 -f %o"),
+        ["0"]
+    );
+
+    ottla("topics create copy -p 1", "");
+    ottla(
+        "produce copy --input json",
+        &ottla("consume plain --until end --decode --output json", ""),
+    );
+    assert_eq!(stored("copy"), stored("plain"));
+
+    let output = run(command(&node, "consume plain --until end --filter sizes=4"), "");
+    assert!(
+        output.status.success() && String::from_utf8_lossy(&output.stderr).contains("json.sizes"),
+        "{output:?}"
+    );
+}

@@ -4,7 +4,7 @@ use metadata::ConfigResource;
 use protocol::grpc::v1::{
     AdminAlterConfigsRequest, AdminAlterConfigsResponse, AdminConfigScope, AlterConfig, AlterConfigsRequest,
     AlterConfigsResource, ConfigDescription, ConfigOp, ConfigResourceType, DescribeConfigsRequest,
-    DescribeConfigsResponse, KafkaError,
+    DescribeConfigsResponse, KafkaError, ListConfiguredGroupsRequest, ListConfiguredGroupsResponse,
 };
 use protocol::{BrokerId, ErrorCode, TopicName};
 use tonic::{Request, Response, Status};
@@ -59,6 +59,14 @@ pub(super) async fn describe_configs(
         })
         .collect();
     Ok(Response::new(DescribeConfigsResponse { error: None, configs }))
+}
+
+pub(super) fn list_configured_groups(
+    admin: &AdminService,
+    request: Request<ListConfiguredGroupsRequest>,
+) -> Result<Response<ListConfiguredGroupsResponse>, Status> {
+    let group_ids = admin.service(&request).configured_groups()?;
+    Ok(Response::new(ListConfiguredGroupsResponse { group_ids }))
 }
 
 pub(super) async fn admin_alter_configs(

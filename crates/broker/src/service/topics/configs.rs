@@ -8,6 +8,18 @@ use security::acl::Operation;
 use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult};
 
 impl CallerScopedBrokerService {
+    /// The groups with settings of their own that the caller may read.
+    pub fn configured_groups(&self) -> ServiceResult<Vec<String>> {
+        let (view, image) = (self.known_view()?, self.image());
+        let groups = image.configs.keys().filter_map(|resource| match resource {
+            ConfigResource::Group(group) if view.may_with_group(group, Operation::DescribeConfigs) => {
+                Some(group.clone())
+            }
+            _ => None,
+        });
+        Ok(groups.collect())
+    }
+
     /// A resource's effective configuration, from this broker's metadata image and static configuration.
     pub fn describe_configs(&self, resource: &ConfigResource) -> ServiceResult<Vec<DescribedConfig>> {
         let grant = self.authorize_configs(Operation::DescribeConfigs, resource);

@@ -9,8 +9,9 @@ use protocol::grpc::v1::{
     AddAclsRequest, AddPartitionsRequest, AdminAclFilter, AdminAlterConfigsRequest,
     AdminAlterReassignmentsRequest, AdminConfigScope, AdminCreateTopicsRequest, AdminDeleteTopicsRequest,
     AdminNewTopic, AlterQuotasRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeTopicsRequest,
-    ListAclsRequest, ListQuotasRequest, ListReassignmentsRequest, ListTopicsRequest, ListUsersRequest,
-    PartitionTarget, QuotaEntity, RemoveAclsRequest, RemoveUserRequest, SetPasswordRequest, TopicSummary,
+    ListAclsRequest, ListConfiguredGroupsRequest, ListQuotasRequest, ListReassignmentsRequest,
+    ListTopicsRequest, ListUsersRequest, PartitionTarget, QuotaEntity, RemoveAclsRequest, RemoveUserRequest,
+    SetPasswordRequest, TopicSummary,
 };
 
 use super::desired::{DesiredState, QuotaOwner, bindings};
@@ -38,12 +39,14 @@ pub(super) async fn describe(
     };
     for topic in response_of(client.list_topics(request).await)?.topics {
         let configs = match desired.topics.get(&topic.name) {
-            Some(entry) => own_configs(client, &topic.name)
+            Some(entry) => own_configs(client, AdminConfigScope::Topic, &topic.name)
                 .await
                 .with_context(|| entry.at.clone())?,
             // The cluster enforces a protection against deletion even if the caller may not read it.
             None if prune.contains(&ResourceKind::Topics) => {
-                own_configs(client, &topic.name).await.unwrap_or_default()
+                own_configs(client, AdminConfigScope::Topic, &topic.name)
+                    .await
+                    .unwrap_or_default()
             }
             None => BTreeMap::new(),
         };
@@ -61,6 +64,22 @@ pub(super) async fn describe(
                 configs,
             },
         );
+    }
+    let mut groups: BTreeSet<String> = desired.groups.keys().cloned().collect();
+    if prune.contains(&ResourceKind::Groups) {
+        match client
+            .list_configured_groups(ListConfiguredGroupsRequest {})
+            .await
+        {
+            Err(status) if status.code() == tonic::Code::Unimplemented => state.cannot_list_groups = true,
+            result => groups.extend(response_of(result).context("cannot list the groups")?.group_ids),
+        }
+    }
+    for name in groups {
+        let configs = own_configs(client, AdminConfigScope::Group, &name)
+            .await
+            .with_context(|| format!("cannot read the settings of group {name:?}"))?;
+        state.groups.insert(name, configs);
     }
     if !desired.users.is_empty() || prune.contains(&ResourceKind::Users) {
         for user in response_of(client.list_users(ListUsersRequest {}).await)
@@ -121,7 +140,13 @@ pub(super) async fn describe(
 
 /// Reads everything that files can declare, without the topics that the cluster creates for itself.
 pub(super) async fn describe_all(client: &mut AuthenticatedAdminClient) -> anyhow::Result<CurrentState> {
-    let kinds = [ResourceKind::Users, ResourceKind::Acls, ResourceKind::Quotas].into();
+    let kinds = [
+        ResourceKind::Groups,
+        ResourceKind::Users,
+        ResourceKind::Acls,
+        ResourceKind::Quotas,
+    ]
+    .into();
     let mut state = describe(client, &DesiredState::default(), &kinds, None).await?;
     state.topics.clear();
     let listed = response_of(client.list_topics(ListTopicsRequest::default()).await)?.topics;
@@ -130,7 +155,9 @@ pub(super) async fn describe_all(client: &mut AuthenticatedAdminClient) -> anyho
         let current = CurrentTopic {
             partitions: topic.partitions,
             replication_factors: replication_factors(client, &topic).await.with_context(context)?,
-            configs: own_configs(client, &topic.name).await.with_context(context)?,
+            configs: own_configs(client, AdminConfigScope::Topic, &topic.name)
+                .await
+                .with_context(context)?,
         };
         state.topics.insert(topic.name, current);
     }
@@ -172,18 +199,19 @@ async fn replication_factors(
 
 async fn own_configs(
     client: &mut AuthenticatedAdminClient,
-    topic: &str,
+    scope: AdminConfigScope,
+    name: &str,
 ) -> anyhow::Result<BTreeMap<String, String>> {
     let request = DescribeConfigsRequest {
-        scope: AdminConfigScope::Topic.into(),
-        name: topic.to_owned(),
+        scope: scope.into(),
+        name: name.to_owned(),
     };
     let response = response_of(client.describe_configs(request).await)?;
     check(response.error.as_ref())?;
     let own = response
         .configs
         .into_iter()
-        .filter(|config| config.source == "DYNAMIC_TOPIC_CONFIG");
+        .filter(|config| matches!(config.source.as_str(), "DYNAMIC_TOPIC_CONFIG" | "GROUP_CONFIG"));
     Ok(own.map(|config| (config.name, config.value)).collect())
 }
 
@@ -243,10 +271,14 @@ async fn send(
                 .iter()
                 .try_for_each(|topic| check(topic.error.as_ref()))
         }
-        Action::Configure(_, keys) => {
+        Action::Configure(_, keys) | Action::ConfigureGroup(keys) => {
+            let scope = match change.action {
+                Action::ConfigureGroup(_) => AdminConfigScope::Group,
+                _ => AdminConfigScope::Topic,
+            };
             let (set, delete) = set_and_removed(keys);
             let request = AdminAlterConfigsRequest {
-                scope: AdminConfigScope::Topic.into(),
+                scope: scope.into(),
                 name,
                 set,
                 delete,

@@ -5,14 +5,16 @@ use std::fmt::{self, Display};
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
+use metadata::configs::ConfigScope;
 use security::acl::{AclBinding, CLUSTER, Operation, PatternType, Permission, ResourceType};
 use security::scram::ScramMechanism;
 use security::{Principal, Secret};
 use serde_saphyr::Spanned;
 
-use super::document::{AclEntry, FileDocument, QuotaEntry, TopicEntry, UserEntry, position};
+use super::document::{AclEntry, FileDocument, GroupEntry, QuotaEntry, TopicEntry, UserEntry, position};
 use super::plan::ResourceKind;
 use super::strimzi::StrimziReader;
+use super::values::ConfigValue;
 use crate::admin::quotas::quota_value;
 use crate::passwords;
 
@@ -26,6 +28,8 @@ pub(super) struct DesiredState {
     pub(super) topics: BTreeMap<String, DesiredTopic>,
     /// Topics that are neither changed nor deleted.
     pub(super) unmanaged_topics: BTreeSet<String>,
+    /// The position and the settings of each group.
+    pub(super) groups: BTreeMap<String, (String, BTreeMap<String, String>)>,
     pub(super) users: BTreeMap<String, DesiredUser>,
     pub(super) acls: BTreeMap<AclBinding, String>,
     pub(super) quotas: BTreeMap<QuotaOwner, (String, BTreeMap<String, f64>)>,
@@ -96,6 +100,9 @@ impl DesiredState {
             for (at, topic) in state.entries(&file, ResourceKind::Topics, document.topics.take()) {
                 report(&at, state.add_topic(&file, &at, topic));
             }
+            for (at, group) in state.entries(&file, ResourceKind::Groups, document.groups.take()) {
+                report(&at, state.add_group(&at, group));
+            }
             for (at, user) in state.entries(&file, ResourceKind::Users, document.users.take()) {
                 report(&at, state.add_user_entry(&file, &at, user));
             }
@@ -157,17 +164,7 @@ impl DesiredState {
             .iter()
             .map(|(key, value)| (key.clone(), position(file, value)))
             .collect();
-        let configs = config
-            .into_iter()
-            .map(|(key, value)| {
-                let line = value.referenced.line();
-                let stored = value
-                    .value
-                    .into_stored(&key)
-                    .with_context(|| format!("topic {name:?}, line {line}"))?;
-                Ok((key, stored))
-            })
-            .collect::<anyhow::Result<_>>()?;
+        let configs = stored_values(ConfigScope::Topic, &format!("topic {name:?}"), config)?;
         self.spellings.insert(spelling, name.clone());
         self.topics.insert(
             name,
@@ -181,6 +178,16 @@ impl DesiredState {
         );
         self.kinds.insert(ResourceKind::Topics);
         Ok(())
+    }
+
+    fn add_group(&mut self, at: &str, GroupEntry { name, config }: GroupEntry) -> anyhow::Result<()> {
+        ensure!(!name.is_empty(), "the group's name is empty");
+        let owner = format!("group {name:?}");
+        let configs = stored_values(ConfigScope::Group, &owner, config.unwrap_or_default())?;
+        match self.groups.insert(name, (at.to_owned(), configs)) {
+            Some((first, _)) => bail!("{owner} is already declared at {first}; merge the entries"),
+            None => Ok(()),
+        }
     }
 
     fn add_user_entry(&mut self, file: &Path, at: &str, entry: UserEntry) -> anyhow::Result<()> {
@@ -284,6 +291,24 @@ impl DesiredState {
             None => Ok(()),
         }
     }
+}
+
+fn stored_values(
+    scope: ConfigScope,
+    owner: &str,
+    config: BTreeMap<String, Spanned<ConfigValue>>,
+) -> anyhow::Result<BTreeMap<String, String>> {
+    config
+        .into_iter()
+        .map(|(key, value)| {
+            let line = value.referenced.line();
+            let stored = value
+                .value
+                .into_stored(scope, &key)
+                .with_context(|| format!("{owner}, line {line}"))?;
+            Ok((key, stored))
+        })
+        .collect()
 }
 
 /// One ACL for each of the entry's distinct operations.

@@ -6,6 +6,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, ensure};
+use metadata::configs::ConfigScope;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::Spanned;
@@ -22,6 +23,7 @@ const MAX_DOCUMENTS: usize = 100_000;
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub(super) struct Document {
     pub(super) topics: Option<Vec<Spanned<TopicEntry>>>,
+    pub(super) groups: Option<Vec<Spanned<GroupEntry>>>,
     pub(super) users: Option<Vec<Spanned<UserEntry>>>,
     pub(super) acls: Option<Vec<Spanned<AclEntry>>>,
     pub(super) quotas: Option<Vec<Spanned<QuotaEntry>>>,
@@ -50,6 +52,13 @@ pub(super) struct TopicEntry {
     pub(super) partitions: Option<i32>,
     #[serde(default, deserialize_with = "values::replication_factor")]
     pub(super) replication_factor: Option<i32>,
+    pub(super) config: Option<BTreeMap<String, Spanned<ConfigValue>>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub(super) struct GroupEntry {
+    pub(super) name: String,
     pub(super) config: Option<BTreeMap<String, Spanned<ConfigValue>>>,
 }
 
@@ -215,7 +224,11 @@ pub(super) fn parse(file: &Path, bytes: &[u8]) -> anyhow::Result<Vec<FileDocumen
             .chain(document.spec.as_mut().map(|spec| &mut spec.config))
             .flatten()
         {
-            values::keep_as_typed(config, &text);
+            values::keep_as_typed(ConfigScope::Topic, config, &text);
+        }
+        let groups = document.groups.iter_mut().flatten();
+        for config in groups.filter_map(|group| group.value.config.as_mut()) {
+            values::keep_as_typed(ConfigScope::Group, config, &text);
         }
     }
     Ok(documents)

@@ -16,9 +16,10 @@ use super::plan::CurrentState;
 use crate::printable::{eprint_line, printable};
 
 /// The name and the YAML text of each list.
-pub(super) fn lists(state: &CurrentState) -> [(&'static str, String); 4] {
+pub(super) fn lists(state: &CurrentState) -> [(&'static str, String); 5] {
     [
         ("topics", topics(state)),
+        ("groups", groups(state)),
         ("users", users(state)),
         ("acls", acls(state)),
         ("quotas", quotas(state)),
@@ -35,7 +36,14 @@ pub(super) fn lists(state: &CurrentState) -> [(&'static str, String); 4] {
 
 /// Writes to standard output for `-`, to one file if `path` has a YAML extension, and otherwise to one file for each list.
 pub(super) fn write(state: &CurrentState, path: &Path, overwrites: bool) -> anyhow::Result<()> {
-    let lists = lists(state);
+    let mut lists = Vec::from(lists(state));
+    // Earlier releases reject this list, so an empty one is written only to replace an outdated file.
+    if state.cannot_list_groups || (state.groups.is_empty() && !path.join("groups.yaml").exists()) {
+        lists.retain(|&(name, _)| name != "groups");
+    }
+    if state.cannot_list_groups {
+        eprint_line!("# Not exported: group settings, which need a broker of version 0.5.0 or later.");
+    }
     let whole = || lists.iter().map(|(_, text)| text.as_str()).collect::<String>();
     if path == Path::new("-") {
         return std::io::stdout()
@@ -52,8 +60,9 @@ pub(super) fn write(state: &CurrentState, path: &Path, overwrites: bool) -> anyh
         fs::create_dir_all(path)
             .with_context(|| format!("cannot create the directory {}", path.display()))?;
         lists
+            .into_iter()
             .map(|(name, text)| (path.join(format!("{name}.yaml")), text))
-            .into()
+            .collect()
     };
     for (file, _) in &files {
         ensure!(
@@ -88,6 +97,15 @@ fn topics(state: &CurrentState) -> Vec<String> {
             .iter()
             .filter(|(key, _)| !key.ends_with(".throttled.replicas"));
         lines.extend(config(lasting));
+    }
+    lines
+}
+
+fn groups(state: &CurrentState) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (name, configs) in &state.groups {
+        lines.push(format!("- name: {}", scalar(name)));
+        lines.extend(config(configs.iter()));
     }
     lines
 }

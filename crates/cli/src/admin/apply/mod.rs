@@ -1,4 +1,4 @@
-//! `ottla apply`: makes topics, users, ACLs and quotas match YAML files.
+//! `ottla apply`: makes topics, group settings, users, ACLs and quotas match YAML files.
 
 mod cluster;
 mod desired;
@@ -39,7 +39,7 @@ pub struct ApplyArgs {
     /// Check for drift: show the differences, and exit with 3 if there are any. It reads no passwords and changes nothing.
     #[arg(long)]
     check: bool,
-    /// Write the cluster's topics, users, ACLs and quotas to a .yaml file, to a directory, or to standard output.
+    /// Write the cluster's topics, group settings, users, ACLs and quotas to a .yaml file, to a directory, or to standard output.
     #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "-")]
     #[arg(conflicts_with_all = ["files", "dry_run", "check", "prune"])]
     export: Option<PathBuf>,
@@ -65,7 +65,7 @@ impl ApplyArgs {
                 .target
                 .run(async |mut client| cluster::describe_all(&mut client).await)?;
             eprint_line!(
-                "# Not exported: passwords, schemas, mirror links, group and broker settings, and topics that you may not describe."
+                "# Not exported: passwords, schemas, mirror links, broker settings, and topics and groups that you may not describe."
             );
             return export::write(&state, path, self.yes).map(|()| ExitCode::SUCCESS);
         }
@@ -81,18 +81,34 @@ impl ApplyArgs {
         fail_on(&problems)?;
         let caller = self.caller()?;
         self.target.run(async |mut client| {
-            let read = if self.check { &prune | &desired.kinds } else { prune.clone() };
-let current = cluster::describe(&mut client, &desired, &read, caller).await?;
+            let read = if self.check {
+                &prune | &desired.kinds
+            } else {
+                prune.clone()
+            };
+            let current = cluster::describe(&mut client, &desired, &read, caller).await?;
+            ensure!(
+                !(current.cannot_list_groups && prune.contains(&ResourceKind::Groups)),
+                "--prune groups needs a broker of version 0.5.0 or later"
+            );
             let changes = plan::changes(&desired, &current, &prune, &mut problems);
             if self.check {
                 print(&changes, &problems, self.target.output);
-for &kind in read.difference(&prune) {
-let wider = plan::changes(&desired, &current, &(&prune | &BTreeSet::from([kind])), &mut Vec::new());
-if let unlisted @ 1.. = wider.len().saturating_sub(changes.len()) {
-let kind = format!("{kind:?}").to_lowercase();
-eprint_line!("ottla: warning: {kind} that only the cluster has: {unlisted}; add --prune {kind} to count them as drift");
-}
-}
+                for &kind in read.difference(&prune) {
+                    let wider = plan::changes(
+                        &desired,
+                        &current,
+                        &(&prune | &BTreeSet::from([kind])),
+                        &mut Vec::new(),
+                    );
+                    if let unlisted @ 1.. = wider.len().saturating_sub(changes.len()) {
+                        let kind = format!("{kind:?}").to_lowercase();
+                        eprint_line!(
+                            "ottla: warning: {kind} that only the cluster has: {unlisted}; \
+                             add --prune {kind} to count them as drift"
+                        );
+                    }
+                }
                 let matches = changes.is_empty() && problems.is_empty();
                 return Ok(if matches {
                     ExitCode::SUCCESS

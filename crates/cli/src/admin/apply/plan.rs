@@ -18,8 +18,10 @@ const PROTECTION_KEY: &str = topic_keys::OTTLA_DELETION_PROTECTION.name;
 pub(super) enum ResourceKind {
     /// Topics, except those whose names begin with an underscore.
     Topics,
-    /// The settings of the listed topics.
+    /// The settings of the listed topics and groups.
     Configs,
+    /// The settings of other groups. Their offsets and members stay.
+    Groups,
     /// SCRAM users, except the one that runs this command.
     Users,
     Acls,
@@ -30,6 +32,10 @@ pub(super) enum ResourceKind {
 #[derive(Debug, Default)]
 pub(super) struct CurrentState {
     pub(super) topics: BTreeMap<String, CurrentTopic>,
+    /// Each group's own settings.
+    pub(super) groups: BTreeMap<String, BTreeMap<String, String>>,
+    /// Whether the broker is too old to list the groups that have settings.
+    pub(super) cannot_list_groups: bool,
     pub(super) users: BTreeMap<String, Vec<(ScramMechanism, u32)>>,
     pub(super) acls: BTreeSet<AclBinding>,
     pub(super) quotas: BTreeMap<QuotaOwner, BTreeMap<String, f64>>,
@@ -72,6 +78,7 @@ pub(super) enum Action {
         to: i32,
     },
     DeleteTopic,
+    ConfigureGroup(KeyChanges<String>),
     AlterQuotas(QuotaOwner, KeyChanges<f64>),
     /// Each login is a mechanism with its iteration count.
     SetPassword {
@@ -98,7 +105,9 @@ impl Change {
     /// A setting that is reset may shorten the retention, or end compaction. A deleted user may be the login of a node.
     pub(super) fn needs_confirmation(&self) -> bool {
         match &self.action {
-            Action::Configure(_, keys) => keys.values().any(|(_, new)| new.is_none()),
+            Action::Configure(_, keys) | Action::ConfigureGroup(keys) => {
+                keys.values().any(|(_, new)| new.is_none())
+            }
             Action::SetReplicationFactor { from, to, .. } => to < from,
             action => matches!(action, Action::DeleteTopic | Action::DeleteUser),
         }
@@ -139,6 +148,7 @@ impl Change {
                 ("change", "topic", format!("replicationFactor: {from} -> {to}"))
             }
             Action::DeleteTopic => ("delete", "topic", "with all its records".to_owned()),
+            Action::ConfigureGroup(keys) => ("change", "group", describe_keys(keys, format)),
             Action::AlterQuotas(_, keys) => ("change", "quota", describe_keys(keys, format)),
             Action::SetPassword { is_new: true, .. } => ("create", "user", String::new()),
             Action::SetPassword { .. } => {
@@ -202,6 +212,8 @@ pub(super) fn changes(
         .into_iter()
         .partition(|change| Some(&change.name) == current.caller.as_ref());
     let mut changes = topics(desired, current, prune, problems);
+    // A group's dead-letter topic should exist before the group uses it.
+    changes.extend(groups(desired, current, prune));
     changes.extend(quotas(desired, current, prune.contains(&ResourceKind::Quotas)));
     changes.extend(others);
     changes.extend(acls(
@@ -224,9 +236,24 @@ fn key_changes<T: Clone + PartialEq>(
     values.filter(|(_, (old, new))| old != new).collect()
 }
 
-/// Whether two spellings of a topic's setting mean the same, such as `0.5` and `0.50`.
-fn is_same_value(key: &str, old: &str, new: &str) -> bool {
-    match config_kind(ConfigScope::Topic, key) {
+fn config_changes(
+    scope: ConfigScope,
+    old: &BTreeMap<String, String>,
+    new: &BTreeMap<String, String>,
+    prunes: impl Fn(&str) -> bool,
+) -> KeyChanges<String> {
+    let mut keys = key_changes(old, new, prunes);
+    keys.retain(|key, (old, new)| {
+        !old.as_ref()
+            .zip(new.as_ref())
+            .is_some_and(|(old, new)| is_same_value(scope, key, old, new))
+    });
+    keys
+}
+
+/// Whether two spellings of a setting mean the same, such as `0.5` and `0.50`.
+fn is_same_value(scope: ConfigScope, key: &str, old: &str, new: &str) -> bool {
+    match config_kind(scope, key) {
         Ok(ConfigType::Double) => old.parse::<f64>().is_ok_and(|old| new.parse() == Ok(old)),
         Ok(ConfigType::Boolean) => old.eq_ignore_ascii_case(new),
         Ok(ConfigType::List) => old.split(',').map(str::trim).eq(new.split(',').map(str::trim)),
@@ -267,12 +294,7 @@ fn topics(
             push(Action::SetReplicationFactor { partitions, from, to });
         }
         let prunes = |key: &str| prune.contains(&ResourceKind::Configs) && is_prunable(key);
-        let mut keys = key_changes(&existing.configs, &topic.configs, prunes);
-        keys.retain(|key, (old, new)| {
-            !old.as_ref()
-                .zip(new.as_ref())
-                .is_some_and(|(old, new)| is_same_value(key, old, new))
-        });
+        let keys = config_changes(ConfigScope::Topic, &existing.configs, &topic.configs, prunes);
         if !keys.is_empty() {
             push(Action::Configure(topic.clone(), keys));
         }
@@ -294,6 +316,21 @@ fn topics(
         }
     }
     changes
+}
+
+fn groups(desired: &DesiredState, current: &CurrentState, prune: &BTreeSet<ResourceKind>) -> Vec<Change> {
+    let none = BTreeMap::new();
+    let names: BTreeSet<&String> = desired.groups.keys().chain(current.groups.keys()).collect();
+    let change = |name: &String| {
+        let (at, new, kind) = match desired.groups.get(name) {
+            Some((at, new)) => (at.as_str(), new, ResourceKind::Configs),
+            None => ("--prune groups", &none, ResourceKind::Groups),
+        };
+        let old = current.groups.get(name).unwrap_or(&none);
+        let keys = config_changes(ConfigScope::Group, old, new, |_| prune.contains(&kind));
+        (!keys.is_empty()).then(|| Change::new(name, at, Action::ConfigureGroup(keys)))
+    };
+    names.into_iter().filter_map(change).collect()
 }
 
 fn quotas(desired: &DesiredState, current: &CurrentState, prunes: bool) -> Vec<Change> {

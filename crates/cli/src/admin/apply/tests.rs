@@ -329,6 +329,10 @@ fn an_export_matches_its_cluster_whatever_the_names() {
         current
             .users
             .insert(name.to_owned(), vec![(ScramMechanism::Sha512, 4096)]);
+        current.groups.insert(
+            name.to_owned(),
+            [("ottla.share.retry.backoff.ms".to_owned(), "10000".to_owned())].into(),
+        );
         let owner = super::desired::QuotaOwner([Some(name.to_owned()), Some(String::new()), None]);
         current.quotas.insert(
             owner,

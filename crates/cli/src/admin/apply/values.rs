@@ -9,7 +9,7 @@ use serde::de::{Error, IgnoredAny};
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::Spanned;
 
-/// The value of a topic setting. Strimzi's files may write a comma-separated value as a list.
+/// The value of a topic's or group's setting. Strimzi's files may write a comma-separated value as a list.
 #[derive(Deserialize)]
 #[serde(untagged)]
 pub(super) enum ConfigValue {
@@ -23,7 +23,7 @@ pub(super) enum ConfigValue {
 
 impl ConfigValue {
     /// The value in the form in which the cluster stores it, so that the two can be compared.
-    pub(super) fn into_stored(self, key: &str) -> anyhow::Result<String> {
+    pub(super) fn into_stored(self, scope: ConfigScope, key: &str) -> anyhow::Result<String> {
         let text = match self {
             Self::Boolean(value) => value.to_string(),
             Self::Integer(value) => value.to_string(),
@@ -33,13 +33,17 @@ impl ConfigValue {
             Self::List(values) => values.join(","),
             Self::Invalid(_) => bail!("{key} needs a text, a number, true, false or a list of texts"),
         };
-        Ok(stored_value(ConfigScope::Topic, key, &text).unwrap_or(text))
+        Ok(stored_value(scope, key, &text).unwrap_or(text))
     }
 }
 
 /// Replaces what YAML has made of each value with its text in `source`. The exceptions are YAML's own spellings of the key's
 /// type, which the cluster would reject.
-pub(super) fn keep_as_typed(config: &mut BTreeMap<String, Spanned<ConfigValue>>, source: &str) {
+pub(super) fn keep_as_typed(
+    scope: ConfigScope,
+    config: &mut BTreeMap<String, Spanned<ConfigValue>>,
+    source: &str,
+) {
     for (key, setting) in config {
         let span = setting.defined.span();
         let range = span.byte_offset().zip(span.byte_len());
@@ -48,7 +52,7 @@ pub(super) fn keep_as_typed(config: &mut BTreeMap<String, Spanned<ConfigValue>>,
         else {
             continue;
         };
-        let kind = config_kind(ConfigScope::Topic, key).unwrap_or(ConfigType::Long);
+        let kind = config_kind(scope, key).unwrap_or(ConfigType::Long);
         let is_kept = match (&setting.value, kind) {
             (ConfigValue::Text(_) | ConfigValue::List(_) | ConfigValue::Invalid(_), _) => false,
             (ConfigValue::Boolean(_), ConfigType::Boolean) => false,
