@@ -227,6 +227,9 @@ suite_deployments() { slow_tests deployments; }
 suite queues full "java javac mvn $python_tools" "share groups and streams groups with killed clients and brokers"
 suite_queues() { slow_tests queues; }
 
+suite spring full "java javac mvn" "a Spring Boot application: three test layouts, and a redrive of its dead letters"
+suite_spring() { tests/system/spring/run.sh; }
+
 suite mirroring full "$python_tools" "gaps, restored sources, failovers and reversals of mirror links"
 suite_mirroring() { slow_tests mirroring; }
 
@@ -312,13 +315,14 @@ suite_images() {
   DEPLOY_BINARY=$binary deploy/test.sh
 }
 
-suite upgrade full "history kcat $python_tools" "rolling upgrades from 0.4.0, 0.3.0 and 0.2.0, and back"
+suite upgrade full "history kcat openssl pgrep strace java javac mvn $python_tools" "rolling upgrades from 0.4.0, 0.3.0 and 0.2.0, and back; the tests of 0.4.0"
 suite_upgrade() {
   local commit
   build_earlier_releases
   for commit in "${tested_releases[@]}"; do tests/upgrade/run.sh --from "$target/releases/ottla-$commit"; done
   OTTLA_LAST_RELEASE_BIN=$target/releases/ottla-$last_release OTTLA_RELEASED_BIN=$target/releases/ottla-$oldest_tested_release \
     tests/system/run.sh -m release
+  tests/upgrade/released-tests.sh
 }
 build_earlier_releases() (
   releases=$target/releases

@@ -1,0 +1,31 @@
+<!-- A Spring Boot application that tests the JUnit fixture and the redrive of Spring Kafka's dead letters. Run it with run.sh. -->
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <parent>
+    <groupId>org.springframework.boot</groupId>
+    <artifactId>spring-boot-starter-parent</artifactId>
+    <version>3.5.16</version>
+    <relativePath/>
+  </parent>
+  <groupId>ottla</groupId>
+  <artifactId>spring-test</artifactId>
+  <version>0</version>
+  <dependencies>
+    <dependency>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>spring-boot-starter-json</artifactId>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework.kafka</groupId>
+      <artifactId>spring-kafka</artifactId>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>spring-boot-starter-test</artifactId>
+    </dependency>
+  </dependencies>
+  <build>
+    <!-- The fixture is compiled from its source, so that the test installs nothing in the local repository. -->
+    <sourceDirectory>../../../fixtures/junit/src/main/java</sourceDirectory>
+  </build>
+</project>
