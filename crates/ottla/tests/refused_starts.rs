@@ -138,6 +138,10 @@ fn a_port_in_use_prevents_startup() {
             output.contains(&taken.to_string()) && output.contains("in use"),
             "{output}"
         );
+        assert!(
+            output.contains("--port") && !output.contains("`listeners`"),
+            "{output}"
+        );
         drop(holder);
     }
     // The directory that the failed start formatted is still usable.

@@ -19,6 +19,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 use protocol::{ClusterId, DirectoryId};
+use server::listener::BindError;
 use storage::format::meta_properties;
 use tokio_util::sync::CancellationToken;
 
@@ -123,6 +124,10 @@ impl DevArgs {
             move || shutdown::serve(&stop_requests, &brokers, &stop_node, temporary.as_deref())
         });
 
+        let sets_listeners = self
+            .settings
+            .iter()
+            .any(|setting| setting.starts_with("listeners="));
         let failure = Arc::new(OnceLock::new());
         let (running, failed) = (Arc::clone(&brokers), Arc::clone(&failure));
         let supervise = move || {
@@ -145,6 +150,13 @@ impl DevArgs {
         failure
             .get()
             .map_or(ended, |error| Err(anyhow::anyhow!("{error}")))
+            .map_err(|error| {
+                if sets_listeners {
+                    error
+                } else {
+                    with_port_advice(error)
+                }
+            })
     }
 
     /// Does everything that follows the start of this process's own node. With `--control`, returns when the input ends.
@@ -178,6 +190,17 @@ impl DevArgs {
             brokers.serve_commands()?;
         }
         Ok(())
+    }
+}
+
+/// Replaces the advice for a port in use. It edits the text, because the error may come from the log of a broker's process.
+fn with_port_advice(error: anyhow::Error) -> anyhow::Error {
+    match format!("{error:#}").split_once(BindError::IN_USE_HINT) {
+        Some((problem, _)) => anyhow::anyhow!(
+            "{problem} (is another broker running on this machine? Choose another --port. A second cluster also needs its \
+             own data: `ottla dev --port 0 --temporary`)"
+        ),
+        None => error,
     }
 }
 

@@ -22,11 +22,15 @@ pub struct BindError {
     pub source: io::Error,
 }
 
+impl BindError {
+    /// How the message ends if the port is in use.
+    pub const IN_USE_HINT: &str =
+        " (is another broker running on this machine? The port is set in `listeners`)";
+}
+
 fn hint(error: &io::Error) -> &'static str {
     match error.kind() {
-        io::ErrorKind::AddrInUse => {
-            " (is another broker running on this machine? The port is set in `listeners`)"
-        }
+        io::ErrorKind::AddrInUse => BindError::IN_USE_HINT,
         io::ErrorKind::PermissionDenied => " (ports below 1024 need root or CAP_NET_BIND_SERVICE)",
         _ => "",
     }
