@@ -310,10 +310,7 @@ fn refused_logins_and_denials_end_commands_and_explain_themselves() {
     );
 
     let alice = format!("--command-config {}", cluster.write("alice", &login(ALICES)));
-    fails_with(
-        &format!("consume typo --group billing --exit -X group.protocol=consumer {alice}"),
-        "typo does not exist",
-    );
+    fails_with(&format!("consume typo --exit {alice}"), "typo does not exist");
     for (line, permission) in [
         ("consume secret --group billing --exit", "READ on TOPIC secret"),
         ("consume orders --group export --count 1", "READ on GROUP export"),

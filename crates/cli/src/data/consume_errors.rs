@@ -1,5 +1,5 @@
-//! Decides which errors end `ottla consume`. A member that runs until it is stopped waits for a missing topic or ACL, but
-//! one that was told to end does not.
+//! Decides which errors end `ottla consume`. A group member waits for a missing topic. It waits for a missing ACL only if
+//! it runs until it is stopped.
 
 use std::time::{Duration, Instant};
 
@@ -48,6 +48,7 @@ impl ConsumeArgs {
         &self,
         consumer: &BaseConsumer<PrintingConsumerContext>,
         error: KafkaError,
+        topic: &str,
         log_limiter: &mut ErrorRateLimiter,
     ) -> anyhow::Result<()> {
         let code = error.rdkafka_error_code();
@@ -72,12 +73,13 @@ impl ConsumeArgs {
         if is_retried && !log_limiter.is_due(&error.to_string(), Instant::now()) {
             return Ok(());
         }
-        // Scripts rely on Kafka's console consumer to wait for its topic.
-        let waits_for_topic =
-            self.console.is_some() && code == Some(RDKafkaErrorCode::UnknownTopicOrPartition);
+        // Scripts start a consumer before the producer that creates its topic.
+        let waits_for_topic = matches!(
+            code,
+            Some(RDKafkaErrorCode::UnknownTopicOrPartition | RDKafkaErrorCode::UnknownTopic)
+        );
         let is_told_to_end = (self.exit || self.count.is_some()) && !waits_for_topic;
-        // The error does not say which topic it is about.
-        match code.and_then(|code| self.mistake(code, &self.topics.join(" or "))) {
+        match code.and_then(|code| self.mistake(code, topic)) {
             Some(mistake) if is_told_to_end || !is_retried => return Err(mistake),
             Some(mistake) => eprint_line!("ottla: {mistake}; retrying"),
             None if is_retried => eprint_line!("ottla: {error}"),
