@@ -12,6 +12,7 @@ mod avro;
 mod compatibility;
 mod definition;
 mod error;
+mod field_type;
 mod json;
 mod json_schema;
 pub mod limits;
@@ -27,6 +28,8 @@ pub mod tasks;
 
 pub use definition::{SchemaDefinition, SchemaReference, SchemaType};
 pub use error::{RegistryError, RegistryErrorCode};
+pub use field_type::{FieldKind, FieldType};
+pub use human_units::stored_time::TimeField;
 pub use parsed::{JsonStyle, ParsedSchema};
 pub use registry::{Registry, RegistryRecord, SchemaVersion, UnreadableRecordError};
 pub use source::{SchemaOrigin, SchemaSource};

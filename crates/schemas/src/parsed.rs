@@ -11,7 +11,8 @@ use crate::json_schema::JsonSchema;
 use crate::limits::PAYLOAD_BYTES;
 use crate::protobuf::{PrintStyle, ProtobufSchema};
 use crate::rows::RowRequest;
-use crate::{RegistryError, SchemaDefinition, SchemaOrigin, SchemaSource, SchemaType, json};
+use crate::tasks::DecodedBody;
+use crate::{FieldType, RegistryError, SchemaDefinition, SchemaOrigin, SchemaSource, SchemaType, json};
 
 /// The JSON form of Avro and Protobuf values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -204,6 +205,60 @@ impl ParsedSchema {
         }
     }
 
+    /// Decodes a payload without its schema id, for display and filters. `is_lossless` selects [`Self::decode_losslessly`],
+    /// and needs the readable style.
+    pub fn decode_body(&self, body: &[u8], style: JsonStyle, is_lossless: bool) -> DecodedBody {
+        let decoded = match &self.format {
+            Format::Avro(schema) => {
+                check_payload_size(body).and_then(|()| schema.decode_with_times(body, style))
+            }
+            _ if is_lossless => self.decode_losslessly(body).map(|json| (json, Vec::new())),
+            _ => self.decode_as(body, style).map(|json| (json, Vec::new())),
+        };
+        let message_name = self.message_name(body);
+        match decoded {
+            Ok((json, times)) => DecodedBody {
+                message_name,
+                json: Ok(json),
+                times,
+            },
+            Err(reason) => DecodedBody {
+                message_name,
+                ..DecodedBody::failed(&reason)
+            },
+        }
+    }
+
+    /// Like [`Self::decode_body`], for a Protobuf message that has neither a schema id nor message indexes.
+    pub fn decode_unframed(&self, message: Option<&str>, body: &[u8], is_lossless: bool) -> DecodedBody {
+        let schema = check_payload_size(body).and_then(|()| self.unframed());
+        match schema.and_then(|schema| schema.decode_unframed(message, body, is_lossless)) {
+            Ok((name, json)) => DecodedBody {
+                message_name: Some(name),
+                json: Ok(json),
+                times: Vec::new(),
+            },
+            Err(reason) => DecodedBody::failed(&reason),
+        }
+    }
+
+    /// Converts JSON to a Protobuf message that has neither a schema id nor message indexes.
+    pub fn encode_unframed(&self, message: Option<&str>, text: &str) -> Result<Vec<u8>, String> {
+        let value = json::parse(text)?;
+        json::check_unique_keys(text)?;
+        self.unframed()?.encode_unframed(message, value, text)
+    }
+
+    /// Avro data does not show its version, and another version often reads it into the wrong fields.
+    fn unframed(&self) -> Result<&ProtobufSchema, String> {
+        self.protobuf().ok_or_else(|| {
+            format!(
+                "only Protobuf works without a schema id, and this schema is {}",
+                self.schema_type()
+            )
+        })
+    }
+
     /// The result of a task that converts payloads to rows.
     pub(crate) fn rows(&self, request: &RowRequest, data: &[u8]) -> Vec<u8> {
         match &self.format {
@@ -225,6 +280,15 @@ impl ParsedSchema {
     /// Converts JSON to a payload with this schema's `id`. `message` names a Protobuf message other than the first.
     pub fn encode(&self, id: i32, message: Option<&str>, text: &str) -> Result<Vec<u8>, String> {
         self.encode_as(id, message, text, JsonStyle::Readable)
+    }
+
+    /// What [`Self::encode`] expects for a top-level field, or without a name for the whole value. `None` if there is no such field.
+    pub fn field_type(&self, message: Option<&str>, name: Option<&str>) -> Result<Option<FieldType>, String> {
+        match &self.format {
+            Format::Avro(schema) => Ok(schema.field_type(name)),
+            Format::Protobuf(schema) => schema.field_type(message, name),
+            Format::Json(schema) => Ok(Some(schema.field_type(name))),
+        }
     }
 
     pub(crate) fn encode_as(

@@ -4,6 +4,7 @@ pub mod client_errors;
 mod console_format;
 mod consume;
 mod consume_errors;
+mod csv_input;
 mod decoding;
 mod encoding;
 mod end_position;
@@ -35,8 +36,10 @@ use super::admin::{self, ConnectionArgs, OutputFormat};
 
 pub(crate) use console_format::ConsoleFormat;
 pub use consume::ConsumeArgs;
+pub(crate) use csv_input::CsvOptions;
 pub(crate) use encoding::SchemaOptions;
 pub(crate) use lines::{LineFormat, RecordEncoding};
+pub(crate) use produce::InputFormat;
 pub use produce::ProduceArgs;
 pub(crate) use start_position::StartPosition;
 

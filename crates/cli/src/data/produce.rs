@@ -2,7 +2,7 @@
 
 use std::{
     error::Error,
-    io::IsTerminal,
+    io::{IsTerminal, StdinLock},
     process::ExitCode,
     sync::{
         Arc,
@@ -19,8 +19,10 @@ use rdkafka::{
     error::{KafkaError, RDKafkaErrorCode},
     producer::{BaseRecord, DeliveryResult, Producer as _, ProducerContext, ThreadedProducer},
 };
+use schemas::payload::RecordPart;
 use security::acl::{Operation, ResourceType};
 
+use super::csv_input::{CsvOptions, CsvRecords};
 use super::encoding::{InputRecordEncoder, SchemaOptions};
 use super::input_lines::InputLines;
 use super::lines::{InputRecord, LineFormat, RecordEncoding};
@@ -34,6 +36,34 @@ use crate::profiles::PARTITIONERS;
 const DEFAULT_MAX_RECORD_BYTES: u64 = 1_000_000;
 /// How much longer than its record a line may be. JSON can need six characters for one byte.
 const MAX_LINE_BYTES_PER_RECORD_BYTE: u64 = 8;
+
+/// The format of standard input.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum InputFormat {
+    /// Plain lines.
+    #[default]
+    #[value(alias = "table")]
+    Text,
+    /// One JSON object per line.
+    Json,
+    /// A header, and rows that become JSON objects.
+    Csv,
+}
+
+enum Input<'a> {
+    Lines(InputLines<StdinLock<'static>>),
+    Csv(Box<CsvRecords<'a>>),
+}
+
+impl Input<'_> {
+    /// The line on which the last record or error began.
+    fn line(&self) -> u64 {
+        match self {
+            Self::Lines(lines) => lines.number(),
+            Self::Csv(records) => records.line(),
+        }
+    }
+}
 
 /// Write lines from standard input to a topic.
 #[derive(Debug, clap::Args)]
@@ -50,7 +80,7 @@ pub struct ProduceArgs {
     /// The input format. JSON is what `ottla consume --output json` prints; its records keep their partitions and
     /// timestamps.
     #[arg(long, value_enum, default_value_t)]
-    pub(crate) input: RecordEncoding,
+    pub(crate) input: InputFormat,
     /// With --input json, partition by key instead of keeping each record's partition.
     #[arg(long, conflicts_with = "partition")]
     pub(crate) repartition: bool,
@@ -59,6 +89,8 @@ pub struct ProduceArgs {
     pub(crate) output: RecordEncoding,
     #[command(flatten)]
     pub(crate) format: LineFormat,
+    #[command(flatten)]
+    pub(crate) csv: CsvOptions,
     #[command(flatten)]
     pub(crate) schemas: SchemaOptions,
     #[command(flatten)]
@@ -142,9 +174,21 @@ impl ProducerContext for DeliveryReportContext {
 impl ProduceArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
+        ensure!(
+            !self.repartition || self.input == InputFormat::Json,
+            "--repartition needs --input json"
+        );
+        ensure!(
+            self.input == InputFormat::Csv || self.csv == CsvOptions::default(),
+            "--key-column, --json-columns, --separator, --decimal-mark and --encoding need --input csv"
+        );
         match self.input {
-            RecordEncoding::Text => ensure!(!self.repartition, "--repartition needs --input json"),
-            RecordEncoding::Json => ensure!(
+            InputFormat::Text => {}
+            InputFormat::Csv => ensure!(
+                !self.format.has_separators(),
+                "--input csv takes its keys from --key-column: remove --key-separator and --headers"
+            ),
+            InputFormat::Json => ensure!(
                 !self.format.has_separators(),
                 "--input json has its own keys and headers: remove --key-separator and --headers"
             ),
@@ -183,30 +227,39 @@ impl ProduceArgs {
         let max_record_bytes = config.get("message.max.bytes").and_then(|text| text.parse().ok());
         let max_record_bytes = max_record_bytes.unwrap_or(DEFAULT_MAX_RECORD_BYTES);
         let max_line_bytes = max_record_bytes * MAX_LINE_BYTES_PER_RECORD_BYTE;
-        let mut lines = InputLines::new(std::io::stdin().lock(), max_line_bytes);
+        let stdin = std::io::stdin().lock();
+        let mut input = if self.input == InputFormat::Csv {
+            let schemas = [RecordPart::Key, RecordPart::Value].map(|part| encoder.schema(part));
+            Input::Csv(Box::new(CsvRecords::open(
+                stdin,
+                &self.csv,
+                schemas,
+                max_line_bytes,
+            )?))
+        } else {
+            Input::Lines(InputLines::new(stdin, max_line_bytes))
+        };
         let progress = progress();
         let mut send_all = || {
-            while let Some(line) = lines.read()? {
-                if let Some(record) = self.parse(&line, &mut encoder)? {
-                    if owes_notice && record.key.is_some() && self.partition_of(&record).is_none() {
-                        owes_notice = false;
-                        eprint_line!(
-                            "ottla: keys are hashed with CRC-32, but the Java client and the console use murmur2; choose with \
+            while let Some(record) = self.read(&mut input, &mut encoder)? {
+                if owes_notice && record.key.is_some() && self.partition_of(&record).is_none() {
+                    owes_notice = false;
+                    eprint_line!(
+                        "ottla: keys are hashed with CRC-32, but the Java client and the console use murmur2; choose with \
                              --partitioner crc32 or --partitioner murmur2"
-                        );
-                    }
-                    if !has_plain_json && record.value.as_ref().is_some_and(|value| value.starts_with(b"{")) {
-                        has_plain_json = true;
-                        hints::unused_schema(&self.client.target(), &self.topic);
-                    }
-                    ensure!(
-                        !counts.is_denied.load(Ordering::Relaxed),
-                        "an earlier record was denied"
                     );
-                    self.send(&producer, &record)?;
-                    counts.sent.fetch_add(1, Ordering::Relaxed);
-                    progress.set_position(counts.acknowledged());
                 }
+                if !has_plain_json && record.value.as_ref().is_some_and(|value| value.starts_with(b"{")) {
+                    has_plain_json = true;
+                    hints::unused_schema(&self.client.target(), &self.topic);
+                }
+                ensure!(
+                    !counts.is_denied.load(Ordering::Relaxed),
+                    "an earlier record was denied"
+                );
+                self.send(&producer, &record)?;
+                counts.sent.fetch_add(1, Ordering::Relaxed);
+                progress.set_position(counts.acknowledged());
             }
             anyhow::Ok(())
         };
@@ -222,9 +275,14 @@ impl ProduceArgs {
             rows.print(OutputFormat::Json);
         }
         if input_result.is_err() && sent > 0 {
+            let advice = if self.input == InputFormat::Csv {
+                "; to resume, remove their rows but keep the header"
+            } else {
+                ""
+            };
             eprint_line!(
-                "ottla: {acknowledged} of the {sent} records before line {} were acknowledged",
-                lines.number()
+                "ottla: {acknowledged} of the {sent} records before line {} were acknowledged{advice}",
+                input.line()
             );
         }
         let send_error = input_result
@@ -245,7 +303,7 @@ impl ProduceArgs {
         if let Some((_, reason)) = producer.client().fatal_error() {
             eprint_line!("ottla: the producer has failed: {reason}");
         }
-        input_result.with_context(|| format!("line {}", lines.number()))?;
+        input_result.with_context(|| format!("line {}", input.line()))?;
         flushed.context("some records were not acknowledged")?;
         if counts.failed.load(Ordering::Relaxed) > 0 {
             bail!("{failed} of {sent} records were not acknowledged");
@@ -256,13 +314,36 @@ impl ProduceArgs {
         Ok(ExitCode::SUCCESS)
     }
 
+    /// Reads and encodes the next record.
+    fn read(
+        &self,
+        input: &mut Input<'_>,
+        encoder: &mut InputRecordEncoder,
+    ) -> anyhow::Result<Option<InputRecord>> {
+        match input {
+            Input::Lines(lines) => {
+                while let Some(line) = lines.read()? {
+                    if let Some(record) = self.parse(&line, encoder)? {
+                        return Ok(Some(record));
+                    }
+                }
+            }
+            Input::Csv(records) => {
+                if let Some(mut record) = records.read()? {
+                    encoder.encode(&mut record, None)?;
+                    return Ok(Some(record));
+                }
+            }
+        }
+        Ok(None)
+    }
+
     /// Parses a line. A blank line is skipped if the format has no record that it could stand for.
     fn parse(&self, line: &str, encoder: &mut InputRecordEncoder) -> anyhow::Result<Option<InputRecord>> {
-        let parsed = match self.input {
-            RecordEncoding::Text => self.format.parse(line).map(|record| (record, None)),
-            RecordEncoding::Json => {
-                json_record::parse_with_schemas(line).map(|(record, fields)| (record, Some(fields)))
-            }
+        let parsed = if self.input == InputFormat::Json {
+            json_record::parse_with_schemas(line).map(|(record, fields)| (record, Some(fields)))
+        } else {
+            self.format.parse(line).map(|record| (record, None))
         };
         if line.trim().is_empty() && (parsed.is_err() || encoder.encodes_values()) {
             return Ok(None);

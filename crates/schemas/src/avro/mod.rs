@@ -7,6 +7,7 @@ mod compatibility;
 pub(crate) mod decimal;
 mod decode;
 mod encode;
+mod field_type;
 mod identity;
 mod parse;
 mod rows;
@@ -15,6 +16,7 @@ mod tests;
 
 use std::collections::HashMap;
 
+use human_units::stored_time::TimeUnit;
 use serde_json::Value;
 
 /// The most digits that a JSON reader is sure to keep in a number.
@@ -134,6 +136,30 @@ impl AvroSchema {
 
     pub(crate) fn root_name(&self) -> &str {
         self.types[self.root].name()
+    }
+
+    /// The unit of a type that is a date, a time or a timestamp.
+    fn time_unit(&self, index: TypeIndex) -> Option<TimeUnit> {
+        let LogicalUnit::Time(name) = self.units.get(&index)? else {
+            return None;
+        };
+        // The specification ignores a logical type on the wrong base type.
+        if matches!(self.types[index], AvroType::Int) != matches!(name.as_str(), "date" | "time-millis") {
+            return None;
+        }
+        let Some((kind, precision)) = name.rsplit_once('-') else {
+            return Some(TimeUnit::Date);
+        };
+        let places = match precision {
+            "millis" => 3,
+            "micros" => 6,
+            _ => 9,
+        };
+        Some(match kind {
+            "time" => TimeUnit::TimeOfDay(places),
+            "timestamp" => TimeUnit::Timestamp(places),
+            _ => TimeUnit::LocalTimestamp(places),
+        })
     }
 
     /// Whether the readable form of a union names the branch.

@@ -13,12 +13,12 @@ use crate::rows::{
 };
 
 impl AvroSchema {
-    fn is_null(&self, index: TypeIndex) -> bool {
+    pub(super) fn is_null(&self, index: TypeIndex) -> bool {
         matches!(self.types[index], AvroType::Null)
     }
 
     /// The type itself, or the only branch of a union that may be other than null.
-    fn without_null(&self, index: TypeIndex) -> TypeIndex {
+    pub(super) fn without_null(&self, index: TypeIndex) -> TypeIndex {
         match &self.types[index] {
             AvroType::Union(branches) if !self.is_wrapped(branches) => {
                 let branch = branches.iter().find(|&&branch| !self.is_null(branch));
@@ -162,6 +162,7 @@ impl RowFormat for AvroSchema {
             style: JsonStyle::Readable,
             input: body,
             json: Vec::new(),
+            times: Vec::new(),
             limit: row.limit,
         };
         let mut transcoder = Transcoder { decoder, row };

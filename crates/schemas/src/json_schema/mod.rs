@@ -6,6 +6,7 @@ mod compatibility;
 mod drafts;
 mod equality;
 mod evaluated;
+mod field_type;
 mod keywords;
 mod numbers;
 mod rows;

@@ -26,7 +26,7 @@ type Alternative<'a> = Vec<&'a Value>;
 /// The precision of a Kafka Connect decimal that states none.
 const DEFAULT_PRECISION: u64 = 38;
 
-fn items(value: &Value) -> &[Value] {
+pub(super) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
@@ -47,7 +47,7 @@ fn objects<'a>(parts: &[&'a Value], keyword: &str) -> Vec<&'a Value> {
 }
 
 /// The types that subschemas declare, or else that they are meant to have. It is empty if they allow any value.
-fn type_names<'a>(parts: &[&'a Value]) -> Vec<&'a str> {
+pub(super) fn type_names<'a>(parts: &[&'a Value]) -> Vec<&'a str> {
     let declared = parts.iter().map(|&part| {
         let names = items(&part["type"]).iter().chain([&part["type"]]);
         names.filter_map(Value::as_str).collect::<Vec<_>>()
@@ -130,7 +130,7 @@ impl JsonSchema {
     }
 
     /// Splits alternatives at their unions. Each branch is followed once, so the result is no product of the unions.
-    fn split<'a>(&'a self, alternatives: &[Alternative<'a>]) -> Vec<Alternative<'a>> {
+    pub(super) fn split<'a>(&'a self, alternatives: &[Alternative<'a>]) -> Vec<Alternative<'a>> {
         let (mut distinct, mut seen, mut found) = (HashSet::new(), HashSet::new(), Vec::new());
         let mut pending: Vec<(Alternative<'a>, Alternative<'a>)> = alternatives
             .iter()

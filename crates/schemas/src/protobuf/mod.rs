@@ -4,6 +4,7 @@
 
 mod compatibility;
 mod exact_json;
+mod field_type;
 mod imports;
 mod leniency;
 mod payload;

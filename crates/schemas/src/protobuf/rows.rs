@@ -23,12 +23,12 @@ use crate::rows::{
 type MessageTree = TreeBuilder<String>;
 
 /// The name of a message within `google.protobuf`.
-fn well_known_name(message: &MessageDescriptor) -> Option<&str> {
+pub(super) fn well_known_name(message: &MessageDescriptor) -> Option<&str> {
     message.full_name().strip_prefix("google.protobuf.")
 }
 
 /// The field of a message such as `Int64Value`, which only makes a scalar optional.
-fn wrapped_field(message: &MessageDescriptor) -> Option<FieldDescriptor> {
+pub(super) fn wrapped_field(message: &MessageDescriptor) -> Option<FieldDescriptor> {
     let wrapped = well_known_name(message)?.strip_suffix("Value")?;
     let scalars = [
         "Bool", "Bytes", "Double", "Float", "Int32", "Int64", "String", "UInt32", "UInt64",

@@ -1,0 +1,144 @@
+//! Converts a cell's text to JSON. Numbers are rewritten as text, so no digit is lost.
+
+use anyhow::{Context, bail, ensure};
+use schemas::{FieldKind, FieldType};
+use serde::de::IgnoredAny;
+
+/// The characters that separate thousands in some locale.
+const GROUP_MARKS: [char; 7] = [',', '.', ' ', '\u{a0}', '\u{202f}', '\'', '’'];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum DecimalMark {
+    #[value(alias = ".")]
+    Point,
+    #[value(alias = ",")]
+    Comma,
+}
+
+/// What is known about a file's numbers.
+pub(super) struct NumberFormat {
+    /// From the option, or else from the first number that depends on it.
+    pub(super) mark: Option<DecimalMark>,
+    /// Such a file is assumed to have decimal points, unless a number has shown otherwise.
+    pub(super) is_comma_separated: bool,
+}
+
+impl NumberFormat {
+    /// The JSON of a number, or `None` for other text. Fails if the text could be two numbers, or has the other mark.
+    fn parse(&mut self, text: &str, kind: FieldKind) -> anyhow::Result<Option<String>> {
+        let (point, comma) = (number(text, '.'), number(text, ','));
+        if point == comma {
+            return Ok(point);
+        }
+        let assumes_point = self.is_comma_separated && kind != FieldKind::Integer && !text.contains(',');
+        let mark = match (self.mark, &point, &comma) {
+            (Some(mark), ..) => mark,
+            (None, Some(point), Some(comma)) if !assumes_point => {
+                bail!(
+                    "{text} is {point} with --decimal-mark point, and {comma} with --decimal-mark comma: choose one"
+                )
+            }
+            (None, Some(_), _) => DecimalMark::Point,
+            (None, None, _) => DecimalMark::Comma,
+        };
+        self.mark = Some(mark);
+        let (number, name) = if mark == DecimalMark::Point {
+            (point, "point")
+        } else {
+            (comma, "comma")
+        };
+        ensure!(
+            number.is_some(),
+            "{text:.60} does not fit the decimal {name} of --decimal-mark or of the earlier numbers"
+        );
+        Ok(number)
+    }
+}
+
+/// The JSON of a number with this decimal mark, and with optional groups of three digits.
+fn number(text: &str, mark: char) -> Option<String> {
+    let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+    let sign = if text.starts_with(['-', '−']) { "-" } else { "" };
+    let text = text.strip_prefix(['-', '−', '+']).unwrap_or(text);
+    let (text, exponent) = text.split_at(text.find(['e', 'E']).unwrap_or(text.len()));
+    let (whole, fraction) = text.split_once(mark).unwrap_or((text, ""));
+    let group_mark = whole.chars().find(|character| GROUP_MARKS.contains(character));
+    let groups: Vec<&str> = whole.split(|character| Some(character) == group_mark).collect();
+    let has_valid_groups = groups.len() == 1
+        || (exponent.is_empty()
+            && (1..=3).contains(&groups[0].len())
+            && !whole.starts_with('0')
+            && groups[1..].iter().all(|group| group.len() == 3));
+    let whole = groups.concat();
+    let is_valid = has_valid_groups
+        && is_digits(&whole)
+        && is_digits(fraction)
+        && whole.len() + fraction.len() > 0
+        && (exponent.is_empty() || exponent[1..].parse::<i16>().is_ok());
+    let point = if fraction.is_empty() { "" } else { "." };
+    is_valid.then(|| {
+        format!(
+            "{sign}{:0>1}{point}{fraction}{exponent}",
+            whole.trim_start_matches('0')
+        )
+    })
+}
+
+pub(super) fn quoted(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
+}
+
+/// The JSON of a cell, or `None` if its field is omitted. Text that is no number stays a string for the schema's encoder, which
+/// accepts a time or `NaN`, and rejects the rest.
+pub(super) fn to_json(
+    cell: &str,
+    field: FieldType,
+    numbers: &mut NumberFormat,
+) -> anyhow::Result<Option<String>> {
+    let text = if field.kind == FieldKind::Text {
+        cell
+    } else {
+        cell.trim()
+    };
+    if text.is_empty() {
+        return Ok(field.empty.map(str::to_owned));
+    }
+    let is_boolean = text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false");
+    let json = match field.kind {
+        // Spreadsheets count days from 1900, and Avro from 1970.
+        FieldKind::Date if text.parse::<i64>().is_ok() => {
+            bail!("{text} is ambiguous as a date: write it like 2026-11-21")
+        }
+        FieldKind::Text | FieldKind::Date => None,
+        FieldKind::Boolean | FieldKind::Json if is_boolean => Some(text.to_ascii_lowercase()),
+        FieldKind::Boolean => matches!(text, "0" | "1").then(|| (text == "1").to_string()),
+        FieldKind::Integer => numbers.parse(text, field.kind)?.map(integer).transpose()?,
+        FieldKind::Number | FieldKind::Decimal | FieldKind::Json => match numbers.parse(text, field.kind)? {
+            Some(number) if field.kind == FieldKind::Decimal && !number.contains(['e', 'E']) => {
+                Some(quoted(&number))
+            }
+            None if field.kind == FieldKind::Json => {
+                let parsed = serde_json::from_str::<IgnoredAny>(text).ok();
+                parsed.with_context(|| format!("\"{text:.60}\" is not a number, a boolean or other JSON"))?;
+                // In valid JSON, a line break is only white space. Without it, the record prints as one line.
+                Some(text.replace(['\r', '\n'], ""))
+            }
+            number => number,
+        },
+    };
+    Ok(Some(json.unwrap_or_else(|| quoted(text))))
+}
+
+/// Removes a fraction of zeros.
+fn integer(number: String) -> anyhow::Result<String> {
+    ensure!(
+        !number.contains(['e', 'E']),
+        "{number:.60} may have been rounded by a spreadsheet: write all its digits"
+    );
+    let (whole, fraction) = number.split_once('.').unwrap_or((&number, ""));
+    ensure!(
+        fraction.bytes().all(|digit| digit == b'0'),
+        "{number:.60} is not an integer"
+    );
+    Ok(whole.to_owned())
+}

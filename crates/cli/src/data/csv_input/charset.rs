@@ -1,0 +1,107 @@
+//! Determines the encoding of CSV without reading ahead, and never replaces a character silently.
+
+use std::io::{Cursor, Read};
+
+use anyhow::{Context, bail, ensure};
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use encoding_rs_io::DecodeReaderBytesBuilder;
+
+use crate::printable::eprint_line;
+
+/// The first bytes of .xlsx and .ods files, and of .xls files.
+const WORKBOOK_SIGNATURES: [&[u8]; 2] = [b"PK\x03\x04", b"\xD0\xCF\x11\xE0"];
+
+pub(super) fn parse_encoding(name: &str) -> Result<&'static Encoding, &'static str> {
+    Encoding::for_label_no_replacement(name.as_bytes())
+        .ok_or("use a name such as utf-8, windows-1251, shift_jis or macintosh")
+}
+
+/// Whether text is plausible as Windows-1252. Other encodings use its five unassigned bytes, or have words without ASCII letters.
+fn is_western(text: &[u8]) -> bool {
+    !text
+        .iter()
+        .any(|byte| matches!(byte, 0x81 | 0x8D | 0x8F | 0x90 | 0x9D))
+        && text.split(u8::is_ascii).all(|run| run.len() < 5)
+}
+
+/// What is known about the encoding of the rows.
+#[derive(Clone, Copy)]
+pub(super) enum Charset {
+    /// All rows so far were ASCII. The first other one decides between UTF-8 and Windows-1252.
+    Undecided,
+    Utf8,
+    Windows1252,
+    /// The reader converts this encoding to UTF-8, with U+FFFD for invalid bytes.
+    Converted(&'static Encoding),
+}
+
+impl Charset {
+    /// Returns the input without its byte order mark, in an encoding in which separators and quotes are ASCII.
+    pub(super) fn detect<'a>(
+        mut input: impl Read + 'a,
+        given: Option<&'static Encoding>,
+    ) -> anyhow::Result<(Self, impl Read + 'a)> {
+        let mut start = Vec::new();
+        input.by_ref().take(4).read_to_end(&mut start)?;
+        ensure!(
+            !WORKBOOK_SIGNATURES.contains(&start.as_slice()),
+            "the input is a workbook or an archive: save the sheet as CSV"
+        );
+        let (encoding, mark_bytes) = match (Encoding::for_bom(&start), given, start.as_slice()) {
+            (Some((encoding, length)), ..) => (Some(encoding), length),
+            (None, None, [_, 0, ..]) => (Some(UTF_16LE), 0),
+            (None, None, [0, ..]) => (Some(UTF_16BE), 0),
+            _ => (given, 0),
+        };
+        let charset = match encoding {
+            None => Self::Undecided,
+            Some(encoding) if encoding == UTF_8 => Self::Utf8,
+            Some(encoding) => Self::Converted(encoding),
+        };
+        let reader = DecodeReaderBytesBuilder::new()
+            .bom_sniffing(false)
+            .encoding(encoding.filter(|&encoding| encoding != UTF_8))
+            .build(Cursor::new(start.split_off(mark_bytes)).chain(input));
+        Ok((charset, reader))
+    }
+
+    /// Checks the bytes of a row before its cells are decoded.
+    pub(super) fn check(&mut self, row: &[u8]) -> anyhow::Result<()> {
+        let text = str::from_utf8(row).ok();
+        match *self {
+            _ if row.is_ascii() => {}
+            Self::Undecided if text.is_some() => *self = Self::Utf8,
+            Self::Undecided | Self::Windows1252 if text.is_none() && !is_western(row) => bail!(
+                "the row seems to be neither UTF-8 nor Windows-1252: name its encoding with --encoding, or save the file as UTF-8"
+            ),
+            Self::Undecided => {
+                eprint_line!(
+                    "ottla: the input is not UTF-8, so it is read as Windows-1252; choose another with --encoding"
+                );
+                *self = Self::Windows1252;
+            }
+            Self::Utf8 => {
+                text.context("the row is not valid UTF-8: save the whole file in one encoding, and name it with --encoding")?;
+            }
+            Self::Windows1252 => ensure!(
+                text.is_none(),
+                "the row is UTF-8, but an earlier one was not: save the whole file in one encoding, and name it with --encoding"
+            ),
+            Self::Converted(encoding) => ensure!(
+                text.is_some_and(|text| !text.contains(char::REPLACEMENT_CHARACTER)),
+                "the row is not valid {}: check --encoding, or save the file as UTF-8",
+                encoding.name()
+            ),
+        }
+        Ok(())
+    }
+
+    pub(super) fn decode(self, cell: &[u8]) -> String {
+        let encoding = if matches!(self, Self::Windows1252) {
+            WINDOWS_1252
+        } else {
+            UTF_8
+        };
+        encoding.decode_without_bom_handling(cell).0.into_owned()
+    }
+}

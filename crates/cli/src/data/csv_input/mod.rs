@@ -1,0 +1,212 @@
+//! `ottla produce --input csv`: each row becomes a JSON object with the header's names.
+
+mod cells;
+mod charset;
+mod rows;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashSet;
+use std::io::Read;
+
+use anyhow::{Context, bail, ensure};
+use encoding_rs::Encoding;
+use schemas::{FieldKind, FieldType, ParsedSchema};
+
+use super::lines::InputRecord;
+use cells::{NumberFormat, quoted};
+use rows::Rows;
+
+/// The options for CSV input.
+#[derive(Debug, Default, PartialEq, Eq, clap::Args)]
+pub(crate) struct CsvOptions {
+    /// The CSV column that has each record's key.
+    #[arg(long, value_name = "NAME")]
+    key_column: Option<String>,
+    /// The CSV columns that have numbers, booleans or other JSON. The rest are strings, unless a schema has their types.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    json_columns: Vec<String>,
+    /// The character between CSV cells, or `tab`. Default: the one in the header.
+    #[arg(long, value_name = "CHARACTER", value_parser = rows::parse_separator)]
+    separator: Option<u8>,
+    /// The decimal mark of CSV numbers. Only an ambiguous number such as 1,234 needs it.
+    #[arg(long, value_enum, value_name = "MARK")]
+    decimal_mark: Option<cells::DecimalMark>,
+    /// The encoding of CSV without a byte order mark, such as windows-1251. Default: UTF-8, UTF-16 or Windows-1252.
+    #[arg(long, value_name = "NAME", value_parser = charset::parse_encoding)]
+    encoding: Option<&'static Encoding>,
+}
+
+/// The schema of keys or of values, with its Protobuf message.
+type Schema<'a> = Option<(&'a ParsedSchema, Option<&'a str>)>;
+
+const TEXT: FieldType = FieldType {
+    kind: FieldKind::Text,
+    empty: Some("\"\""),
+};
+const JSON: FieldType = FieldType {
+    kind: FieldKind::Json,
+    empty: Some("null"),
+};
+
+struct Column {
+    name: String,
+    /// `None` if the column is not part of the value.
+    field: Option<FieldType>,
+}
+
+/// How a cell becomes a key.
+#[derive(Clone, Copy)]
+enum KeyFormat {
+    Unchanged,
+    /// The cell is the whole value of the key's schema.
+    Whole(FieldKind),
+    /// The key's schema has a field with the column's name.
+    Field(FieldKind),
+}
+
+/// Reads records from CSV, one row at a time.
+pub(super) struct CsvRecords<'a> {
+    rows: Rows<'a>,
+    columns: Vec<Column>,
+    key: Option<(usize, KeyFormat)>,
+    numbers: NumberFormat,
+}
+
+impl<'a> CsvRecords<'a> {
+    /// Reads the header, and checks it against the options and the schemas.
+    pub(super) fn open(
+        input: impl Read + 'a,
+        options: &CsvOptions,
+        [key_schema, value_schema]: [Schema<'_>; 2],
+        max_row_bytes: u64,
+    ) -> anyhow::Result<Self> {
+        let (rows, names) = Rows::open(input, options, max_row_bytes).context("the CSV header")?;
+        let mut seen = HashSet::new();
+        if let Some(name) = names.iter().find(|name| !name.is_empty() && !seen.insert(*name)) {
+            bail!(
+                "the CSV header has two columns named {name:?}: rename one, or add a header if there is none"
+            );
+        }
+        let position = |wanted: &str| {
+            let found = names.iter().position(|name| name == wanted.trim());
+            found.with_context(|| {
+                format!(
+                    "the first row has no column {wanted:?}, but {:.300}",
+                    format!("{names:?}")
+                )
+            })
+        };
+        let key = options.key_column.as_deref().map(position).transpose()?;
+        let json_columns = options.json_columns.iter().map(|name| position(name));
+        let json_columns = json_columns.collect::<anyhow::Result<Vec<_>>>()?;
+        let mut columns = Vec::new();
+        for (index, name) in names.iter().enumerate() {
+            let field = match value_schema {
+                _ if name.is_empty() => None,
+                _ if json_columns.contains(&index) => Some(JSON),
+                None => Some(TEXT),
+                Some(schema) => {
+                    let field = field_type(schema, Some(name))?;
+                    ensure!(
+                        field.is_some() || key == Some(index),
+                        "the first row names the column {name:?}, but the value's schema has no such field"
+                    );
+                    field
+                }
+            };
+            columns.push(Column {
+                name: name.clone(),
+                field,
+            });
+        }
+        let key = match key {
+            Some(index) => Some((index, key_format(key_schema, &names[index])?)),
+            None => None,
+        };
+        let numbers = NumberFormat {
+            mark: options.decimal_mark,
+            is_comma_separated: rows.separator() == b',',
+        };
+        Ok(Self {
+            rows,
+            columns,
+            key,
+            numbers,
+        })
+    }
+
+    /// The line on which the last row began.
+    pub(super) fn line(&self) -> u64 {
+        self.rows.line()
+    }
+
+    /// Reads the next record. Its parts are still JSON if they have a schema.
+    pub(super) fn read(&mut self) -> anyhow::Result<Option<InputRecord>> {
+        let Some(cells) = self.rows.read()? else {
+            return Ok(None);
+        };
+        for (index, cell) in cells.iter().enumerate() {
+            ensure!(
+                cell.trim().is_empty()
+                    || self
+                        .columns
+                        .get(index)
+                        .is_some_and(|column| !column.name.is_empty()),
+                "column {} has \"{cell:.60}\" but no name in the first row: name it, remove any title above the header, or \
+                 put quotes around cells that contain {:?}",
+                index + 1,
+                char::from(self.rows.separator())
+            );
+        }
+        let cell = |index: usize| {
+            let name = &self.columns[index].name;
+            cells.get(index).with_context(|| {
+                format!("the row ends before the column {name:?}: an empty cell needs its separator too")
+            })
+        };
+        let mut to_json = |index: usize, field| {
+            cells::to_json(cell(index)?, field, &mut self.numbers)
+                .with_context(|| format!("column {:?}", self.columns[index].name))
+        };
+        let member = |index: usize, json: String| format!("{}:{json}", quoted(&self.columns[index].name));
+        let mut members = Vec::new();
+        for (index, column) in self.columns.iter().enumerate() {
+            if let Some(field) = column.field {
+                members.extend(to_json(index, field)?.map(|json| member(index, json)));
+            }
+        }
+        let key = match self.key {
+            None => None,
+            Some((index, KeyFormat::Unchanged)) => Some(cell(index)?.clone()).filter(|key| !key.is_empty()),
+            Some((index, KeyFormat::Whole(kind))) => to_json(index, FieldType { kind, empty: None })?,
+            Some((index, KeyFormat::Field(kind))) => to_json(index, FieldType { kind, empty: None })?
+                .map(|json| format!("{{{}}}", member(index, json))),
+        };
+        Ok(Some(InputRecord {
+            partition: None,
+            timestamp: None,
+            key: key.map(String::into_bytes),
+            headers: Vec::new(),
+            value: Some(format!("{{{}}}", members.join(",")).into_bytes()),
+        }))
+    }
+}
+
+fn field_type(
+    (schema, message): (&ParsedSchema, Option<&str>),
+    name: Option<&str>,
+) -> anyhow::Result<Option<FieldType>> {
+    schema.field_type(message, name).map_err(anyhow::Error::msg)
+}
+
+fn key_format(schema: Schema<'_>, column: &str) -> anyhow::Result<KeyFormat> {
+    let Some(schema) = schema else {
+        return Ok(KeyFormat::Unchanged);
+    };
+    let whole = field_type(schema, None)?.unwrap_or(JSON).kind;
+    Ok(match field_type(schema, Some(column))? {
+        Some(field) if whole == FieldKind::Json => KeyFormat::Field(field.kind),
+        _ => KeyFormat::Whole(whole),
+    })
+}

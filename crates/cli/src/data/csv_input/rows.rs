@@ -1,0 +1,243 @@
+//! Splits CSV into rows of bounded size, and finds its separator.
+
+use std::io::{self, BufRead, BufReader, Cursor, Read};
+
+use anyhow::{Context, bail, ensure};
+use csv::{ByteRecord, Reader, ReaderBuilder};
+
+use super::CsvOptions;
+use super::charset::Charset;
+
+const SEPARATORS: [u8; 4] = *b"\t,;|";
+/// Four times as many as Excel has. An empty cell takes much more memory than its one byte of input.
+const MAX_COLUMNS: usize = 65_536;
+
+pub(super) fn parse_separator(text: &str) -> Result<u8, &'static str> {
+    match text.as_bytes() {
+        b"tab" | b"\\t" => Ok(b'\t'),
+        &[byte] if byte != b'"' && !is_line_end(byte) => Ok(byte),
+        _ => Err("use one ASCII character, such as ';', or the word tab"),
+    }
+}
+
+fn is_line_end(byte: u8) -> bool {
+    matches!(byte, b'\r' | b'\n')
+}
+
+/// Keeps the text of the current row, because the library neither limits a row, nor checks its quotes, nor counts CR as a line.
+struct RecordingReader<'a> {
+    input: Box<dyn Read + 'a>,
+    /// The bytes from the end of the previous row to the end of the library's buffer.
+    text: Vec<u8>,
+    max_bytes: u64,
+}
+
+impl Read for RecordingReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.text.len() as u64 >= self.max_bytes {
+            return Err(io::Error::other(format!(
+                "the row is longer than {} bytes: close its quote, or raise the limit with -X message.max.bytes=N",
+                self.max_bytes
+            )));
+        }
+        let length = self.input.read(buffer)?;
+        self.text.extend(&buffer[..length]);
+        Ok(length)
+    }
+}
+
+/// Counts the line ends LF, CR and CRLF.
+#[derive(Clone, Copy, Default)]
+struct LineCounter {
+    ends: u64,
+    previous: u8,
+}
+
+impl LineCounter {
+    fn after(mut self, text: &[u8]) -> Self {
+        for &byte in text {
+            self.ends += u64::from(byte == b'\r' || (byte == b'\n' && self.previous != b'\r'));
+            self.previous = byte;
+        }
+        self
+    }
+}
+
+pub(super) struct Rows<'a> {
+    reader: Reader<RecordingReader<'a>>,
+    charset: Charset,
+    separator: u8,
+    /// Whether a space follows each separator of the header. It is then no part of a cell.
+    is_spaced: bool,
+    lines: LineCounter,
+    line: u64,
+}
+
+impl<'a> Rows<'a> {
+    /// Returns the rows below the header, and the header's names.
+    pub(super) fn open(
+        input: impl Read + 'a,
+        options: &CsvOptions,
+        max_bytes: u64,
+    ) -> anyhow::Result<(Self, Vec<String>)> {
+        let (charset, input) = Charset::detect(input, options.encoding)?;
+        let mut input = BufReader::new(input);
+        let (mut first, found) = first_row(input.by_ref().take(max_bytes))?;
+        let declared = declared_separator(&first);
+        if declared.is_some() {
+            first.retain(|&byte| is_line_end(byte));
+        }
+        let separator = options
+            .separator
+            .or(declared)
+            .map_or_else(|| detected_separator(found), Ok)?;
+        let input = RecordingReader {
+            input: Box::new(Cursor::new(first).chain(input)),
+            text: Vec::new(),
+            max_bytes,
+        };
+        let mut rows = Self {
+            reader: ReaderBuilder::new()
+                .delimiter(separator)
+                .has_headers(false)
+                .flexible(true)
+                .from_reader(input),
+            charset,
+            separator,
+            is_spaced: false,
+            lines: LineCounter::default(),
+            line: 1,
+        };
+        let mut header = rows.read()?.context("the input is empty")?;
+        ensure!(
+            !header.iter().any(|name| name.contains('\0')),
+            "it is not text: save the file as CSV in UTF-8"
+        );
+        rows.is_spaced = header[1..].iter().all(|name| name.starts_with(' '));
+        rows.remove_spaces(&mut header)?;
+        Ok((rows, header.iter().map(|name| name.trim().to_owned()).collect()))
+    }
+
+    pub(super) fn separator(&self) -> u8 {
+        self.separator
+    }
+
+    /// The line on which the last row began, starting at 1.
+    pub(super) fn line(&self) -> u64 {
+        self.line
+    }
+
+    /// Reads the next row that is not blank.
+    pub(super) fn read(&mut self) -> anyhow::Result<Option<Vec<String>>> {
+        let mut row = ByteRecord::new();
+        loop {
+            let start = self.reader.position().byte();
+            let has_row = self.reader.read_byte_record(&mut row);
+            let length = (self.reader.position().byte() - start) as usize;
+            let text: Vec<u8> = self.reader.get_mut().text.drain(..length).collect();
+            let blank = text.iter().take_while(|&&byte| is_line_end(byte)).count();
+            self.line = self.lines.after(&text[..blank]).ends + 1;
+            self.lines = self.lines.after(&text);
+            if !has_row? {
+                return Ok(None);
+            }
+            ensure!(
+                row.len() <= MAX_COLUMNS,
+                "the row has more than {MAX_COLUMNS} columns"
+            );
+            check_quotes(&text[blank..], &row)?;
+            self.charset.check(&text)?;
+            let mut cells: Vec<String> = row.iter().map(|cell| self.charset.decode(cell)).collect();
+            if cells.iter().any(|cell| !cell.trim().is_empty()) {
+                self.remove_spaces(&mut cells)?;
+                return Ok(Some(cells));
+            }
+        }
+    }
+
+    fn remove_spaces(&self, cells: &mut [String]) -> anyhow::Result<()> {
+        for cell in cells
+            .iter_mut()
+            .skip(1)
+            .filter(|cell| self.is_spaced && cell.starts_with(' '))
+        {
+            cell.remove(0);
+            ensure!(
+                !cell.starts_with('"'),
+                "remove the space before the quote of {cell:.60}"
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Reads to the end of the first row that is not blank, and finds which [`SEPARATORS`] are outside its quotes.
+fn first_row(input: impl BufRead) -> io::Result<(Vec<u8>, [bool; 4])> {
+    let (mut text, mut found) = (Vec::new(), [false; 4]);
+    let (mut is_quoted, mut may_quote, mut has_content) = (false, true, false);
+    for byte in input.bytes() {
+        let byte = byte?;
+        text.push(byte);
+        has_content |= !byte.is_ascii_whitespace();
+        if byte == b'"' && may_quote {
+            is_quoted = !is_quoted;
+        } else if !is_quoted {
+            let separator = SEPARATORS.iter().position(|&separator| separator == byte);
+            may_quote = separator.is_some() || is_line_end(byte);
+            if let Some(index) = separator {
+                found[index] = true;
+            } else if is_line_end(byte) && has_content {
+                break;
+            }
+        }
+    }
+    Ok((text, found))
+}
+
+/// The separator in Excel's first line `sep=;`.
+fn declared_separator(row: &[u8]) -> Option<u8> {
+    let row = str::from_utf8(row).ok()?.trim_matches(['\r', '\n', '"']);
+    let (name, separator) = row.split_once('=')?;
+    parse_separator(separator)
+        .ok()
+        .filter(|_| name.eq_ignore_ascii_case("sep"))
+}
+
+/// Spreadsheets quote only their own separator, so a name may contain the others. It is unlikely to contain a tab.
+fn detected_separator(found: [bool; 4]) -> anyhow::Result<u8> {
+    let mut candidates = SEPARATORS
+        .into_iter()
+        .zip(found)
+        .filter_map(|(byte, is_found)| is_found.then_some(byte));
+    match (candidates.next().unwrap_or(b','), candidates.next()) {
+        (first, Some(second)) if first != b'\t' => bail!(
+            "both {:?} and {:?} could separate its columns: choose one with --separator",
+            char::from(first),
+            char::from(second)
+        ),
+        (first, _) => Ok(first),
+    }
+}
+
+/// Checks that each quoted cell ends with its quote. The library would silently add the following rows to an unclosed one.
+fn check_quotes(mut text: &[u8], row: &ByteRecord) -> anyhow::Result<()> {
+    for (index, cell) in row.iter().enumerate() {
+        let mut length = cell.len();
+        if text.starts_with(b"\"") {
+            let mut quoted = Vec::with_capacity(length + 2);
+            for part in cell.split(|&byte| byte == b'"') {
+                quoted.push(b'"');
+                quoted.extend(part);
+                quoted.push(b'"');
+            }
+            ensure!(
+                text.starts_with(&quoted),
+                "column {} begins with a quote but does not end with it: close it, and write a quote inside it as \"\"",
+                index + 1
+            );
+            length = quoted.len();
+        }
+        text = text.get(length + 1..).unwrap_or_default();
+    }
+    Ok(())
+}

@@ -1,0 +1,195 @@
+use std::io;
+
+use clap::Parser;
+use schemas::{SchemaDefinition, SchemaOrigin, SchemaType};
+
+use super::*;
+
+#[derive(Parser)]
+#[command(no_binary_name = true)]
+struct Arguments {
+    #[command(flatten)]
+    options: CsvOptions,
+}
+
+/// Each record's key and value, with the error as the last line.
+fn read_with(input: impl Read, flags: &str, schemas: [Schema<'_>; 2]) -> String {
+    let options = Arguments::parse_from(flags.split_whitespace()).options;
+    let mut records = match CsvRecords::open(input, &options, schemas, 100_000) {
+        Ok(records) => records,
+        Err(error) => return format!("{error:#}"),
+    };
+    let mut lines = Vec::new();
+    loop {
+        match records.read() {
+            Ok(Some(record)) => {
+                let parts: Vec<_> = record.key.into_iter().chain(record.value).collect();
+                lines.push(String::from_utf8(parts.join(&b' ')).unwrap());
+                continue;
+            }
+            Ok(None) => {}
+            Err(error) => lines.push(format!("line {}: {error:#}", records.line())),
+        }
+        return lines.join("\n");
+    }
+}
+
+fn read(input: impl AsRef<[u8]>, flags: &str) -> String {
+    read_with(input.as_ref(), flags, [None; 2])
+}
+
+fn schema(schema_type: SchemaType, text: &str) -> ParsedSchema {
+    let definition = SchemaDefinition::new(schema_type, text.to_owned());
+    ParsedSchema::parse(&definition, ".", SchemaOrigin::Stored, |_, _| unreachable!()).unwrap()
+}
+
+/// A pipe that delivers one byte at a time.
+struct SlowReader<'a>(&'a [u8]);
+
+impl Read for SlowReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.by_ref().take(1).read(buffer)
+    }
+}
+
+#[test]
+fn every_separator_encoding_and_line_end_gives_the_same_records() {
+    let expected = r#"007 {"id":"007","a,b;c":"Zoë \"5 €\"\nx"}
+12345678901234567890123 {"id":"12345678901234567890123","a,b;c":""}"#;
+    let template = "id~\"a,b;c\"~$007~\"Zoë \"\"5 €\"\"\nx\"~$$12345678901234567890123~$~~$";
+    for separator in [",", ";", "\t", "|"] {
+        for (first, end) in [
+            ("", "\n"),
+            ("", "\r"),
+            ("", "\r\n"),
+            ("sep=~$", "\r\n"),
+            ("$~~$", "\n"),
+        ] {
+            let text = format!("{first}{template}")
+                .replace('~', separator)
+                .replace('$', end);
+            let marked = format!("\u{feff}{text}");
+            let mut files = vec![encoding_rs::WINDOWS_1252.encode(&text).0.into_owned()];
+            for text in [text, marked] {
+                files.push(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
+                files.push(text.encode_utf16().flat_map(u16::to_be_bytes).collect());
+                files.push(text.into_bytes());
+            }
+            for file in files {
+                assert_eq!(read(&file, "--key-column id"), expected, "{file:?}");
+                assert_eq!(
+                    read_with(SlowReader(&file), "--key-column id", [None; 2]),
+                    expected,
+                    "{file:?}"
+                );
+            }
+        }
+    }
+    assert_eq!(read(b"a\n\xC4\xE0", "--encoding windows-1251"), r#"{"a":"Да"}"#);
+    assert_eq!(read("a, b\n1, 5\"", ""), r#"{"a":"1","b":"5\""}"#);
+    assert_eq!(read("a,b;c\n1; 2", "--separator ;"), r#"{"a,b":"1","c":" 2"}"#);
+}
+
+#[test]
+fn malformed_input_is_rejected_with_its_line() {
+    let cases: [(&[u8], &str); 13] = [
+        (
+            b"a,b\r\"1\r\",2\r\r3",
+            "line 5: the row ends before the column \"b\"",
+        ),
+        (
+            b"sep=,\r\na,b\r\n1,2,3\r\n",
+            "line 3: column 3 has \"3\" but no name",
+        ),
+        (b"Title,\na,b\n", "line 2: column 2 has \"b\" but no name"),
+        (b"a,b\n1,\"x\n2,y\n", "line 2: column 2 begins with a quote"),
+        (b"a,b\n1,\"x\n2,\"y\"\n", "line 2: column 2 begins with a quote"),
+        (b"a\n\xC3\xA9\n\xE9\n", "line 3: the row is not valid UTF-8"),
+        (b"a\n\xE9\n\xC3\xA9\n", "line 3: the row is UTF-8"),
+        (b"\xFF\xFEa\0\n\0b", "line 2: the row is not valid UTF-16LE"),
+        (b"a\n\xCC\xEE\xF1\xEA\xE2\xE0", "neither UTF-8 nor Windows-1252"),
+        (b"a,a\n", "two columns named"),
+        (b"a,b;c\n", "--separator"),
+        (b"PK\x03\x04", "workbook"),
+        (b"", "empty"),
+    ];
+    for (input, expected) in cases {
+        let output = read(input, "");
+        assert!(output.contains(expected), "{expected}: {output}");
+    }
+    assert!(read("a\n1", "--key-column b").contains("no column \"b\""));
+}
+
+#[test]
+fn the_size_limit_applies_to_each_row() {
+    for start in ["", "\"", "a\n", "a\n\""] {
+        let endless = start.as_bytes().chain(io::repeat(b'x'));
+        assert!(read_with(endless, "", [None; 2]).contains("longer than 100000 bytes"));
+    }
+    let output = read(format!("{}\n", "x".repeat(1000)).repeat(301), "");
+    assert_eq!(output.lines().filter(|line| line.ends_with('}')).count(), 300);
+}
+
+#[test]
+fn numbers_keep_their_digits_and_are_never_guessed() {
+    let value =
+        |cell: &str, flags: &str| read(format!("a;b\n{cell};x"), &format!("--json-columns a {flags}"));
+    for (cell, flags, json) in [
+        ("12345678901234567890123", "", "12345678901234567890123"),
+        ("4,10", "", "4.10"),
+        ("0,125", "", "0.125"),
+        ("-1.234,5", "", "-1234.5"),
+        ("1,234,567", "", "1234567"),
+        ("1,5E-03", "", "1.5E-03"),
+        ("1.234", "--decimal-mark comma", "1234"),
+        ("1.234", "--decimal-mark point", "1.234"),
+        ("TRUE", "", "true"),
+        ("[1,2]", "", "[1,2]"),
+        ("", "", "null"),
+    ] {
+        assert_eq!(value(cell, flags), format!(r#"{{"a":{json},"b":"x"}}"#));
+    }
+    for cell in ["1,234", "1.234", "1.2.2026", "-", "5 kg", "1,\"c\":2"] {
+        assert!(value(cell, "").starts_with("line 2: column \"a\""), "{cell}");
+    }
+    assert!(read("a\n\"4,10\"\n1.234", "--json-columns a").ends_with(":1234}"));
+    assert!(read("a;b\n4.5;12.345", "--json-columns a,b").ends_with(":12.345}"));
+    assert!(read("a;b\n4.5;4,5", "--json-columns a,b").contains("does not fit"));
+    assert!(value("1.5", "--decimal-mark comma").contains("does not fit"));
+    assert_eq!(read("a,b\n1.234,", "--json-columns a"), r#"{"a":1.234,"b":""}"#);
+}
+
+#[test]
+fn a_schema_gives_each_column_its_type() {
+    let avro = r#"{"type":"record","name":"R","fields":[{"name":"id","type":"long"},{"name":"zip","type":["null","string"]},
+        {"name":"paid","type":"boolean"},{"name":"tags","type":{"type":"array","items":"int"}},{"name":"n","type":"int","default":1}]}"#;
+    let protobuf = "syntax = 'proto3'; message R { int64 id = 1; string zip = 2; bool paid = 3; repeated int32 tags = 4; int32 n = 5; }";
+    let json = r##"{"properties":{"id":{"$ref":"#/definitions/id"},"zip":{"type":["null","string"]},"paid":{"type":"boolean"},
+        "tags":{"type":"array"},"n":{"type":"integer"}},"definitions":{"id":{"type":"integer"}}}"##;
+    let expected = r#"{"id":9007199254740993,"zip":"12345","paid":true,"tags":[1]}"#;
+    for (schema_type, text) in [
+        (SchemaType::Avro, avro),
+        (SchemaType::Protobuf, protobuf),
+        (SchemaType::Json, json),
+    ] {
+        let schema = schema(schema_type, text);
+        let read = |input: &str| read_with(input.as_bytes(), "--key-column id", [Some((&schema, None)); 2]);
+        let output = read("id,zip,paid,tags,n\n9007199254740993.0,12345,TRUE,[1],");
+        assert_eq!(output, format!(r#"{{"id":9007199254740993}} {expected}"#));
+        schema.encode(1, None, expected).unwrap();
+        assert!(read("id\n9.0072E+15").contains("rounded by a spreadsheet"));
+    }
+    let (key, value) = (
+        schema(SchemaType::Avro, "\"string\""),
+        schema(SchemaType::Avro, avro),
+    );
+    let read = |flags| {
+        read_with(
+            &b"key,zip\n7,"[..],
+            flags,
+            [Some((&key, None)), Some((&value, None))],
+        )
+    };
+    assert_eq!(read("--key-column key"), r#""7" {"zip":null}"#);
+    assert!(read("").contains("no such field"));
+}
