@@ -1,6 +1,8 @@
 //! A filter as anybody types it into a search, up to the first line break, and the record that it is asked about.
 
-use record_filter::{FilterInput, MAX_CHARS, MAX_DEPTH, MAX_TERMS, RecordFilter};
+use record_filter::{FilterInput, MAX_CHARS, MAX_DEPTH, MAX_TERMS, Payload, PayloadFormat, RecordFilter};
+
+const NOW_MS: i64 = 1_700_000_060_000;
 
 /// Reads the filter, and asks it about the rest.
 pub fn run(data: &[u8]) {
@@ -13,11 +15,18 @@ pub fn run(data: &[u8]) {
         partition: 0,
         offset: i64::MAX,
         timestamp_ms: 1_700_000_000_000,
-        key: Some(b"key"),
-        value,
+        key: Some(Payload::raw(value.unwrap_or(b"key"))),
+        value: value.map(Payload::raw),
         headers: &headers,
     };
-    let filter = match RecordFilter::parse(&text) {
+    if let Some(value) = value {
+        Payload::raw(value).shown_times(usize::MAX);
+        if let PayloadFormat::Integer(shown) = PayloadFormat::of(value) {
+            let typed = RecordFilter::parse(&format!("value = {shown}"), NOW_MS);
+            assert!(typed.is_ok_and(|typed| typed.matches(&record)), "{shown}");
+        }
+    }
+    let filter = match RecordFilter::parse(&text, NOW_MS) {
         Ok(filter) => filter,
         Err(error) => {
             assert!(error.at >= 1 && error.at <= text.chars().count() + 1, "{error}");
@@ -29,13 +38,18 @@ pub fn run(data: &[u8]) {
         assert!(matches, "no filter is for all records");
         return;
     }
+    // A filter with a hint may be in the original syntax, where a lone single quote is text. Two copies would form a string.
+    if !filter.hints().is_empty() {
+        return;
+    }
     for (changed, expected) in [
         (format!("({text})"), matches),
         (format!("not ({text})"), !matches),
         (format!("({text}) and ({text})"), matches),
         (format!("({text}) or ({text})"), matches),
     ] {
-        match RecordFilter::parse(&changed) {
+        match RecordFilter::parse(&changed, NOW_MS) {
+            Ok(changed) if !changed.hints().is_empty() => {}
             Ok(changed) => assert_eq!(changed.matches(&record), expected, "{text:?}"),
             // Only for its size.
             Err(error) => {
@@ -75,6 +89,10 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         "key >",
         "a) or (b",
         "\"open",
+        "key.'a b'[*].c = d",
+        "time > 2h ago json.id < '1d ago'",
+        "level=error 'tis",
+        "key >= 17",
     ];
     let seeds = (0..).zip(filters).map(|(number, filter): (usize, _)| {
         (

@@ -7,4 +7,5 @@
 mod quantity;
 pub mod setting;
 pub mod size;
+pub mod stored_time;
 pub mod timestamp;

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use anyhow::{Context, bail, ensure};
-use chrono::DateTime;
+use chrono::{DateTime, FixedOffset};
 use regex::Regex;
 
 use crate::quantity::split_quantity;
@@ -20,15 +20,25 @@ const FRACTION: usize = 9;
 pub fn time(text: &str) -> anyhow::Result<i64> {
     let millis = match text.trim().parse() {
         Ok(number) => plausible_millis(number)?,
-        Err(_) => date_and_time(text.trim()).with_context(|| {
-            format!(
-                "{text:?} is neither a time such as 2026-11-21, \"2026-11-21 08:30\" (UTC) or \
+        Err(_) => date_and_time(text.trim())
+            .map(|time| time.timestamp_millis())
+            .with_context(|| {
+                format!(
+                    "{text:?} is neither a time such as 2026-11-21, \"2026-11-21 08:30\" (UTC) or \
                  2026-11-21T09:30:00+01:00, nor milliseconds since 1970"
-            )
-        })?,
+                )
+            })?,
     };
     ensure!(millis >= 0, "{text} is before 1970");
     Ok(millis)
+}
+
+/// Parses `now`, or a time such as `2h ago`, to milliseconds since 1970.
+pub fn relative(text: &str, now_ms: i64) -> Option<i64> {
+    if text == "now" {
+        return Some(now_ms);
+    }
+    now_ms.checked_sub(duration(text.strip_suffix(" ago")?).ok()?)
 }
 
 /// Rejects a timestamp that is almost certainly in another unit than milliseconds. Seconds would be a time in 1970.
@@ -56,7 +66,7 @@ static TIME_SYNTAX: LazyLock<Regex> = LazyLock::new(|| {
 /// The largest UTC offset that Java accepts, in seconds.
 const MAX_UTC_OFFSET: i32 = 18 * 3600;
 
-fn date_and_time(text: &str) -> Option<i64> {
+pub(crate) fn date_and_time(text: &str) -> Option<DateTime<FixedOffset>> {
     let parts = TIME_SYNTAX.captures(text)?;
     let part = |index, default| parts.get(index).map_or(default, |part| part.as_str());
     let (date, seconds) = (parts[1].replace('/', "-"), part(3, ":00").replace(',', "."));
@@ -67,7 +77,7 @@ fn date_and_time(text: &str) -> Option<i64> {
         part(5, "00")
     );
     let time = DateTime::parse_from_rfc3339(&text).ok()?;
-    (time.offset().local_minus_utc().abs() <= MAX_UTC_OFFSET).then(|| time.timestamp_millis())
+    (time.offset().local_minus_utc().abs() <= MAX_UTC_OFFSET).then_some(time)
 }
 
 /// Formats milliseconds since 1970 as a UTC time to the second, or as a number if they are out of range.

@@ -11,7 +11,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("record-filter", &["human-units"]),
     ("memory-budget", &[]),
     ("security", &[]),
-    ("schemas", &[]),
+    ("schemas", &["human-units"]),
     ("schema-worker", &["memory-budget", "schemas"]),
     ("transport", &["protocol", "security"]),
     ("metadata", &["protocol", "security"]),

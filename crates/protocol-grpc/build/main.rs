@@ -32,9 +32,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     // `bytes` fields that carry batches or payloads slice the received buffer instead of copying it.
     prost_build::Config::new()
         .bytes(["."])
-        // Most records have neither, and a response holds thousands of records.
+        // Most records have none of these, and a response holds thousands of records.
         .boxed(".ottla.v1.FetchedRecord.decoded_key")
         .boxed(".ottla.v1.FetchedRecord.decoded_value")
+        .boxed(".ottla.v1.FetchedRecord.display")
         .service_generator(Box::new(services::Generator::new()))
         .compile_fds(descriptors)?;
     Ok(())

@@ -1,18 +1,18 @@
-//! Recognizes the syntax of other query languages in unquoted text. Read as data, it would silently match nothing.
+//! Recognizes the syntax of other query languages in unquoted text. It is still read as data, and gets a hint.
 
 use std::sync::LazyLock;
 
 use regex::Regex;
 
 /// The list of fields, for error messages.
-const FIELDS: &str = "key, value, header.NAME, json.FIELD, offset, partition or time";
+const FIELDS: &str = "key, key.FIELD, value, header.NAME, json.FIELD, offset, partition or time";
 const PLAIN_FIELDS: [&str; 5] = ["key", "value", "offset", "partition", "time"];
 
 fn pattern(text: &str) -> Regex {
     Regex::new(text).expect("a valid pattern")
 }
 
-/// The error for text in the place of an operator.
+/// The message for text in the place of an operator.
 pub(super) fn unknown_operator(text: &str) -> String {
     format!(
         "`{text}` is not an operator: use =, !=, <, <=, >, >=, : (contains), ~ (regular expression), and, or, not. \
@@ -25,7 +25,7 @@ fn is_symbolic(word: &str) -> bool {
     word.chars().all(|sign| "=!<>:~&|^*%?+,;@≠≤≥∧∨¬".contains(sign))
 }
 
-/// Checks the unquoted search text `word`, with which `rest` begins. Returns the position in `rest` and the error.
+/// Checks the unquoted search text `word`, with which `rest` begins. Returns the position in `rest` and the hint.
 pub(super) fn in_search_text(word: &str, rest: &str) -> Option<(usize, String)> {
     // A colon is no sign of a comparison, because many keys contain one. Neither is an XML tag.
     static COMPARISON: LazyLock<Regex> =
@@ -35,13 +35,20 @@ pub(super) fn in_search_text(word: &str, rest: &str) -> Option<(usize, String)> 
             r#"(?i)^\s+(?:not\s+)?(in|is|has|like|contains|includes|matches|equals|between|exists|(?:starts|ends)\s+with)(?:$|\)|(\s*["'(\[]|\s+(?:not\s+)?null)|\s)"#,
         )
     });
+    static UNSPACED_PATH: LazyLock<Regex> =
+        LazyLock::new(|| pattern(r"^(?:key[.\[]|json\[\*)[^\s=!<>:~]+\s*[=!<>:~]"));
+    if UNSPACED_PATH.is_match(rest) {
+        let why =
+            "this is search text. To compare the field, put spaces around the operator, as in key.id = 17";
+        return Some((0, why.to_owned()));
+    }
     if let Some(found) = COMPARISON.captures(rest).filter(|_| !is_symbolic(word)) {
         let (name, operator) = (&found[1], found.get(2)?);
         let path = ["value.", "$.", "."]
             .iter()
             .find_map(|start| name.strip_prefix(start));
         let why = format!(
-            "an operator must follow {FIELDS}, but not `{name}`. Write json.{} for a field of the value, or put text \
+            "`{name}` is search text, because operators follow only {FIELDS}. Write json.{} for a field of the value, or put text \
              in quotes",
             path.unwrap_or(name)
         );
@@ -104,6 +111,19 @@ pub(super) fn in_value(operator: &str, value: &str) -> Option<String> {
     } else {
         SEPARATOR.captures(value).map(|found| unknown_operator(&found[1]))
     }
+}
+
+/// Checks whether an unquoted value, with which `rest` begins, is only the first word of a time.
+pub(super) fn in_time(rest: &str) -> Option<String> {
+    static TIME: LazyLock<Regex> = LazyLock::new(|| {
+        pattern(r"^(?:(?:[0-9.]+ ?[a-z]+ ?)+ ago|[0-9]{4}-[0-9-]{5} [0-9]+:[0-9:.]+(?: UTC[0-9:+-]*)?)")
+    });
+    let time = TIME.find(rest)?.as_str();
+    // A field that is a string is compared as text, and usually has a `T`.
+    let time = time.replacen(' ', "T", usize::from(time.contains(':')));
+    Some(format!(
+        "the words after the space are search text. For a time, write \"{time}\" in quotes"
+    ))
 }
 
 /// Checks the unquoted value with which a JSON field is compared.

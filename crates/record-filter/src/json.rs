@@ -1,17 +1,30 @@
-//! Finds one field in a JSON value without building the whole document, and compares integers without rounding.
+//! Tests the fields of a JSON value without building the whole document, and compares integers without rounding.
 
 use std::cmp::Ordering;
 use std::fmt;
 
+use human_units::stored_time::TypedTime;
+use human_units::timestamp;
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
+use super::Payload;
 use super::term::{ComparisonOperator, SearchPattern};
 
-/// The path to a field: object keys and array indexes.
+/// How [`PathStep::AnyElement`] is written.
+pub(super) const ANY_ELEMENT: &str = "[*]";
+
+/// The path to a field.
 #[derive(Debug)]
-pub(super) struct JsonPath(Vec<String>);
+pub(super) struct JsonPath(Vec<PathStep>);
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum PathStep {
+    /// An object's key or an array's index.
+    Name(String),
+    AnyElement,
+}
 
 /// A condition on a JSON field.
 #[derive(Debug)]
@@ -22,8 +35,12 @@ pub(super) enum JsonCondition {
         than: String,
         /// The literal's numeric value, if it is an unquoted number.
         number: Option<ExactNumber>,
-        /// Whether only JSON strings can match.
+        /// Whether only JSON strings and times can match.
         text_alone: bool,
+        /// The literal as a time, if it is one.
+        time: Option<TypedTime>,
+        /// Whether that time is one such as `2h ago`. Other times are compared with strings as text.
+        is_relative: bool,
     },
     Pattern(SearchPattern),
 }
@@ -64,27 +81,21 @@ impl ExactNumber {
 }
 
 impl JsonCondition {
-    /// A comparison with a quoted string.
-    pub(super) fn text(order: ComparisonOperator, than: String) -> Self {
+    /// A comparison with a literal. Without quotes, it can also be a number, `true` or `null`.
+    pub(super) fn compare(order: ComparisonOperator, than: String, quoted: bool, now_ms: i64) -> Self {
+        let relative = timestamp::relative(&than, now_ms).map(TypedTime::from_millis);
         Self::Compare {
             order,
+            number: ExactNumber::read(&than).filter(|_| !quoted),
+            text_alone: quoted,
+            time: relative.or_else(|| TypedTime::parse(&than)),
+            is_relative: relative.is_some(),
             than,
-            number: None,
-            text_alone: true,
         }
     }
 
-    /// A comparison with an unquoted literal: a number, `true`, `null` or plain text.
-    pub(super) fn bare(order: ComparisonOperator, than: String) -> Self {
-        Self::Compare {
-            order,
-            number: ExactNumber::read(&than),
-            than,
-            text_alone: false,
-        }
-    }
-
-    pub(super) fn holds(&self, found: &RawValue) -> bool {
+    /// Tests `found`, which is a part of `payload`.
+    pub(super) fn holds(&self, found: &RawValue, payload: &Payload<'_>) -> bool {
         let raw = found.get();
         let text: Option<String> = raw
             .starts_with('"')
@@ -97,7 +108,18 @@ impl JsonCondition {
                 than,
                 number,
                 text_alone,
+                time,
+                is_relative,
             } => {
+                let by_time = time.and_then(|time| match &text {
+                    // The filter expects a time, so the field's name does not matter.
+                    None => payload.time_of(raw.as_bytes(), true)?.compare(time),
+                    Some(text) if *is_relative => TypedTime::parse(text)?.compare(time),
+                    Some(_) => None,
+                });
+                if let Some(found) = by_time {
+                    return order.holds(found);
+                }
                 if *text_alone && text.is_none() {
                     return false;
                 }
@@ -113,29 +135,40 @@ impl JsonCondition {
 }
 
 impl JsonPath {
-    pub(super) fn new(steps: Vec<String>) -> Self {
+    pub(super) fn new(steps: Vec<PathStep>) -> Self {
         Self(steps)
     }
 
-    /// The field's raw JSON, or `None` if it is missing or the value is not JSON.
-    pub(super) fn find<'a>(&self, json: &'a [u8]) -> Option<&'a RawValue> {
+    /// Whether the text is JSON, and has a field at this path that passes the test.
+    pub(super) fn satisfies(&self, json: &[u8], test: &dyn Fn(&RawValue) -> bool) -> bool {
         let mut text = serde_json::Deserializer::from_slice(json);
-        let found = PathSegments(&self.0).deserialize(&mut text).ok()?;
-        text.end().ok()?;
-        found
+        let found = PathSegments { steps: &self.0, test }.deserialize(&mut text);
+        matches!(found, Ok(true)) && text.end().is_ok()
     }
 }
 
 /// The segments of a JSON path that remain to be followed while a value is parsed.
 #[derive(Clone, Copy)]
-struct PathSegments<'p>(&'p [String]);
+struct PathSegments<'p> {
+    steps: &'p [PathStep],
+    test: &'p dyn Fn(&RawValue) -> bool,
+}
+
+impl PathSegments<'_> {
+    fn after(self, count: usize) -> Self {
+        Self {
+            steps: &self.steps[count..],
+            ..self
+        }
+    }
+}
 
 impl<'de> DeserializeSeed<'de> for PathSegments<'_> {
-    type Value = Option<&'de RawValue>;
+    type Value = bool;
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Self::Value, D::Error> {
-        if self.0.is_empty() {
-            <&RawValue>::deserialize(json).map(Some)
+        if self.steps.is_empty() {
+            <&RawValue>::deserialize(json).map(self.test)
         } else {
             json.deserialize_any(self)
         }
@@ -143,86 +176,105 @@ impl<'de> DeserializeSeed<'de> for PathSegments<'_> {
 }
 
 impl<'de> Visitor<'de> for PathSegments<'_> {
-    type Value = Option<&'de RawValue>;
+    type Value = bool;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("JSON")
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let Some((step, rest)) = self.0.split_first() else {
-            return Ok(None);
-        };
-        let mut found = None;
-        while let Some(is_it) = map.next_key_seed(KeyMatcher(step))? {
-            if is_it {
-                found = map.next_value_seed(PathSegments(rest))?;
-            } else {
-                map.next_value::<IgnoredAny>()?;
+        let (mut found, mut found_literally) = (false, false);
+        while let Some(count) = map.next_key_seed(KeyMatcher(self.steps))? {
+            match count {
+                0 => {
+                    map.next_value::<IgnoredAny>()?;
+                }
+                1 => found = map.next_value_seed(self.after(1))?,
+                _ => found_literally = map.next_value_seed(self.after(count))?,
             }
         }
-        Ok(found)
+        Ok(found || found_literally)
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self::Value, A::Error> {
-        let Some((step, rest)) = self.0.split_first() else {
-            return Ok(None);
-        };
-        let before: Option<usize> = step.parse().ok();
-        let mut passed = 0;
-        while Some(passed) != before && items.next_element::<IgnoredAny>()?.is_some() {
-            passed += 1;
+        let mut found = false;
+        if let PathStep::Name(step) = &self.steps[0] {
+            let before: Option<usize> = step.parse().ok();
+            let mut passed = 0;
+            while Some(passed) != before && items.next_element::<IgnoredAny>()?.is_some() {
+                passed += 1;
+            }
+            found = items.next_element_seed(self.after(1))? == Some(true);
+        } else {
+            while !found && let Some(passes) = items.next_element_seed(self.after(1))? {
+                found = passes;
+            }
         }
-        let found = items.next_element_seed(PathSegments(rest))?.flatten();
         while items.next_element::<IgnoredAny>()?.is_some() {}
         Ok(found)
     }
 
     fn visit_bool<E>(self, _: bool) -> Result<Self::Value, E> {
-        Ok(None)
+        Ok(false)
     }
 
     fn visit_i64<E>(self, _: i64) -> Result<Self::Value, E> {
-        Ok(None)
+        Ok(false)
     }
 
     fn visit_u64<E>(self, _: u64) -> Result<Self::Value, E> {
-        Ok(None)
+        Ok(false)
     }
 
     fn visit_f64<E>(self, _: f64) -> Result<Self::Value, E> {
-        Ok(None)
+        Ok(false)
     }
 
     fn visit_str<E>(self, _: &str) -> Result<Self::Value, E> {
-        Ok(None)
+        Ok(false)
     }
 
     fn visit_unit<E>(self) -> Result<Self::Value, E> {
-        Ok(None)
+        Ok(false)
     }
 }
 
-/// Compares a JSON object key with a path segment without allocating the key.
+/// Counts the steps of a path that an object's key stands for, without allocating the key. A key that is literally
+/// `items[*]` stands for two, because release 0.3.0 read that as one name.
 #[derive(Clone, Copy)]
-struct KeyMatcher<'p>(&'p str);
+struct KeyMatcher<'p>(&'p [PathStep]);
 
 impl<'de> DeserializeSeed<'de> for KeyMatcher<'_> {
-    type Value = bool;
+    type Value = usize;
 
-    fn deserialize<D: Deserializer<'de>>(self, key: D) -> Result<bool, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, key: D) -> Result<usize, D::Error> {
         key.deserialize_str(self)
     }
 }
 
 impl Visitor<'_> for KeyMatcher<'_> {
-    type Value = bool;
+    type Value = usize;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a key")
     }
 
-    fn visit_str<E>(self, key: &str) -> Result<bool, E> {
-        Ok(key == self.0)
+    fn visit_str<E>(self, key: &str) -> Result<usize, E> {
+        let [PathStep::Name(name), rest @ ..] = self.0 else {
+            return Ok(0);
+        };
+        let wildcards = rest.iter().take_while(|step| **step == PathStep::AnyElement);
+        Ok(match key.strip_prefix(name.as_str()) {
+            Some("") => 1,
+            Some(end)
+                if wildcards
+                    .clone()
+                    .try_fold(end, |end, _| end.strip_prefix(ANY_ELEMENT))
+                    == Some("") =>
+            {
+                1 + wildcards.count()
+            }
+            _ => 0,
+        })
     }
 }

@@ -3,10 +3,12 @@
 //! ```text
 //! word  "two words"          in key, value or a header
 //! key = k1                   also `!=`; `key = null`; `value : part` contains, `value ~ regex`; also `header.NAME`
-//! json.customer.id >= 17     a field of a value that is JSON
-//! offset > 5 and partition = 0 and time < 2026-12-24T10:00:00Z
+//! json.customer.id >= 17     a field of a value that is JSON; `json.items[*].id` for any element; `key.id` for a key
+//! offset > 5 and partition = 0 and time < 2026-12-24T10:00:00Z and time > 2h ago
 //! not (a or b) c             adjacent terms are joined by `and`; also `==`, `&&`, `||` and `!`
 //! ```
+//!
+//! Every filter that a release accepted must keep running. A guess that something else was meant is only a hint.
 //!
 //! Any client with read access can send a filter. Recursion is therefore limited to [`MAX_DEPTH`], and matching never
 //! backtracks, so its time is linear in the record's size.
@@ -14,19 +16,22 @@
 mod foreign_syntax;
 mod json;
 mod parse;
+mod payload;
 mod term;
 
-use std::borrow::Cow;
-
 pub use parse::{FilterError, MAX_CHARS, MAX_DEPTH, MAX_TERMS};
+pub use payload::{Payload, PayloadFormat};
 use term::FilterCondition;
 
 /// A parsed record filter.
 #[derive(Debug)]
-pub struct RecordFilter(FilterExpression);
+pub struct RecordFilter {
+    expression: FilterExpression,
+    hints: Vec<String>,
+}
 
 /// The parts of a record that a filter can test.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct FilterInput<'a> {
     /// The record's partition.
     pub partition: i32,
@@ -35,9 +40,9 @@ pub struct FilterInput<'a> {
     /// Milliseconds since the Unix epoch.
     pub timestamp_ms: i64,
     /// The key, or `None` if it is null.
-    pub key: Option<&'a [u8]>,
+    pub key: Option<Payload<'a>>,
     /// The value, or `None` if it is null.
-    pub value: Option<&'a [u8]>,
+    pub value: Option<Payload<'a>>,
     /// The headers. Names may repeat.
     pub headers: &'a [(&'a [u8], Option<&'a [u8]>)],
 }
@@ -52,24 +57,20 @@ enum FilterExpression {
 }
 
 impl RecordFilter {
-    /// Parses a filter. An empty one matches every record.
-    pub fn parse(text: &str) -> Result<Self, FilterError> {
-        parse::parse(text).map(Self)
+    /// Parses a filter. An empty one matches every record. Relative times count back from `now_ms`.
+    pub fn parse(text: &str, now_ms: i64) -> Result<Self, FilterError> {
+        parse::parse(text, now_ms)
+    }
+
+    /// Guesses that the filter does not say what was meant, to be shown beside its result.
+    pub fn hints(&self) -> &[String] {
+        &self.hints
     }
 
     /// Whether the record matches the filter.
     pub fn matches(&self, record: &FilterInput<'_>) -> bool {
-        self.0.matches(record)
+        self.expression.matches(record)
     }
-}
-
-/// The bytes that a filter sees of a key or value that was decoded with a schema: its JSON, or a JSON string's own text.
-pub fn decoded_bytes(json: &str) -> Cow<'_, [u8]> {
-    let text = json
-        .starts_with('"')
-        .then(|| serde_json::from_str::<String>(json).ok())
-        .flatten();
-    text.map_or_else(|| json.as_bytes().into(), |text| text.into_bytes().into())
 }
 
 impl FilterExpression {

@@ -3,15 +3,17 @@
 use std::cmp::Ordering;
 use std::sync::LazyLock;
 
+use chrono::DateTime;
+use human_units::stored_time::TypedTime;
 use human_units::timestamp;
 use regex::Regex;
 
-use super::FilterExpression;
 use super::foreign_syntax::{self, unknown_operator};
-use super::json::{JsonCondition, JsonPath};
+use super::json::{ANY_ELEMENT, JsonCondition, JsonPath, PathStep};
 use super::term::{
-    BytesCondition, BytesField, ComparisonOperator, FilterCondition, NumericField, SearchPattern,
+    BytesCondition, BytesField, ComparisonOperator, FilterCondition, NumericField, SearchPattern, ShownValue,
 };
+use super::{FilterExpression, RecordFilter};
 
 /// The maximum length of a filter in characters.
 pub const MAX_CHARS: usize = 4096;
@@ -19,6 +21,8 @@ pub const MAX_CHARS: usize = 4096;
 pub const MAX_DEPTH: usize = 32;
 /// The maximum number of terms in a filter.
 pub const MAX_TERMS: usize = 64;
+/// The maximum number of hints about a filter.
+const MAX_HINTS: usize = 3;
 
 /// A syntax error in a filter.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -32,7 +36,16 @@ pub struct FilterError {
 
 /// The characters of comparison operators. A run of them is one operator, so that the end of an unknown one is never a value.
 const OPERATOR_CHARS: &str = "=!<>:~";
-const QUOTES: [char; 2] = ['"', '\''];
+/// The operators of [`Syntax::Original`]. Longer ones come first, so that `<=` is not parsed as `<`.
+const ORIGINAL_OPERATORS: [&str; 8] = ["!=", "<=", ">=", "=", "<", ">", ":", "~"];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Syntax {
+    Current,
+    /// That of release 0.3.0, in which `&&`, `||`, `!`, `'` and `[` are ordinary characters. It applies to a filter that is
+    /// invalid in the current syntax, and must never change.
+    Original,
+}
 
 fn operator_of(sign: &str) -> Option<(FilterOperator, Negation)> {
     let operator = match sign {
@@ -73,7 +86,7 @@ enum Negation {
 enum FilterField {
     Bytes(BytesField),
     Number(NumericField),
-    Json(JsonPath),
+    Json(BytesField, JsonPath),
 }
 
 /// A literal value in a filter.
@@ -97,31 +110,70 @@ struct FilterParser<'a> {
     at: usize,
     depth: usize,
     terms: usize,
+    syntax: Syntax,
+    now_ms: i64,
+    /// The places at which something else was probably meant.
+    guesses: Vec<FilterError>,
 }
 
-pub(super) fn parse(text: &str) -> Result<FilterExpression, FilterError> {
-    let mut parser = FilterParser {
+pub(super) fn parse(text: &str, now_ms: i64) -> Result<RecordFilter, FilterError> {
+    let parser = |syntax| FilterParser {
         text,
         at: 0,
         depth: 0,
         terms: 0,
+        syntax,
+        now_ms,
+        guesses: Vec::new(),
     };
-    if text.chars().count() > MAX_CHARS {
-        return Err(parser.error(format!("it has more than {MAX_CHARS} characters")));
-    }
-    parser.skip_space();
-    if parser.rest().is_empty() {
-        return Ok(FilterExpression::All(Vec::new()));
-    }
-    let whole = parser.any()?;
-    if parser.rest().is_empty() {
-        Ok(whole)
-    } else {
-        Err(parser.error("this `)` has no matching `(`"))
-    }
+    let mut current = parser(Syntax::Current);
+    let parsed = current.whole();
+    let mut guesses = current.guesses;
+    let expression = match parsed {
+        Ok(expression) => expression,
+        Err(mut error) => {
+            let Ok(expression) = parser(Syntax::Original).whole() else {
+                // In `status = paid`, the guess about `status` explains the error at `=`.
+                return Err(guesses
+                    .into_iter()
+                    .find(|guess| guess.at == error.at)
+                    .unwrap_or(error));
+            };
+            error.why.push_str(
+                ". The filter runs as in Ottla 0.3, which has no ==, &&, ||, !, [ ] or single quotes",
+            );
+            guesses.insert(0, error);
+            expression
+        }
+    };
+    guesses.dedup_by_key(|guess| guess.at);
+    let hints = guesses
+        .iter()
+        .take(MAX_HINTS)
+        .map(|FilterError { at, why }| format!("the filter may have a mistake at character {at}: {why}"));
+    Ok(RecordFilter {
+        expression,
+        hints: hints.collect(),
+    })
 }
 
 impl<'a> FilterParser<'a> {
+    fn whole(&mut self) -> Result<FilterExpression, FilterError> {
+        if self.text.chars().count() > MAX_CHARS {
+            return Err(self.error(format!("it has more than {MAX_CHARS} characters")));
+        }
+        self.skip_space();
+        if self.rest().is_empty() {
+            return Ok(FilterExpression::All(Vec::new()));
+        }
+        let whole = self.any()?;
+        if self.rest().is_empty() {
+            Ok(whole)
+        } else {
+            Err(self.error("this `)` has no matching `(`"))
+        }
+    }
+
     fn any(&mut self) -> Result<FilterExpression, FilterError> {
         let mut parts = vec![self.all()?];
         while self.take_word(FilterKeyword::Or) {
@@ -141,7 +193,7 @@ impl<'a> FilterParser<'a> {
                 return Ok(only(parts, FilterExpression::All));
             }
             if !joined && let Some(why) = foreign_syntax::between_conditions(self.rest()) {
-                return Err(self.error(why));
+                self.guess(self.at, why);
             }
             parts.push(self.one()?);
         }
@@ -206,7 +258,10 @@ impl<'a> FilterParser<'a> {
             && let Some((at, why)) =
                 foreign_syntax::in_search_text(&self.text[began..self.at], &self.text[began..])
         {
-            return Err(self.error_at(began + at, why));
+            self.guess(began + at, why);
+        }
+        if !quoted && is_operator(&self.text[began..self.at]) {
+            return Err(self.error_at(began, unknown_operator(&self.text[began..self.at])));
         }
         Ok(bytes)
     }
@@ -215,7 +270,13 @@ impl<'a> FilterParser<'a> {
     fn field(&mut self) -> Result<Option<FilterField>, FilterError> {
         let began = self.at;
         let name = self.run(|sign| sign.is_ascii_alphabetic());
+        let is_current = self.syntax == Syntax::Current;
+        let has_steps = self.rest().starts_with('.') || (is_current && self.rest().starts_with('['));
         let field = match name {
+            "key" if is_current && has_steps => self.path_before_separate_operator(BytesField::Key),
+            "json" if is_current && self.rest().starts_with(ANY_ELEMENT) => {
+                self.path_before_separate_operator(BytesField::Value)
+            }
             "key" => Some(FilterField::Bytes(BytesField::Key)),
             "value" => Some(FilterField::Bytes(BytesField::Value)),
             "offset" => Some(FilterField::Number(NumericField::Offset)),
@@ -225,16 +286,41 @@ impl<'a> FilterParser<'a> {
                 let name = self.name(|_| false)?;
                 Some(FilterField::Bytes(BytesField::Header(name.into_bytes())))
             }
-            "json" if self.rest().starts_with(['.', '[']) => Some(FilterField::Json(self.json_path()?)),
+            "json" if has_steps => Some(FilterField::Json(BytesField::Value, self.json_path()?)),
             _ => None,
         };
         self.skip_space();
-        let has_path = matches!(name, "header" | "json");
-        if field.is_some() && (has_path || self.rest().starts_with(|sign| OPERATOR_CHARS.contains(sign))) {
+        let needs_operator = is_current && matches!(name, "header" | "json");
+        if field.is_some() && (needs_operator || !self.operator().is_empty()) {
             return Ok(field);
         }
         self.at = began;
         Ok(None)
+    }
+
+    /// Parses a path if its operator is a word of its own, or is followed by a double quote. Without that, as in
+    /// `key.serializer=x`, released versions search for the text.
+    fn path_before_separate_operator(&mut self, part: BytesField) -> Option<FilterField> {
+        let path = self.json_path().ok()?;
+        let has_space = !self.run(char::is_whitespace).is_empty();
+        let operator = self.operator();
+        let after = &self.rest()[operator.len()..];
+        let is_separate = after.starts_with('"') || (has_space && after.starts_with(char::is_whitespace));
+        (is_separate && !operator.is_empty()).then_some(FilterField::Json(part, path))
+    }
+
+    /// The operator at the current position, which may be unknown or empty.
+    fn operator(&self) -> &'a str {
+        let rest = self.rest();
+        match self.syntax {
+            Syntax::Current => rest.split(|sign| !OPERATOR_CHARS.contains(sign)).next(),
+            Syntax::Original => ORIGINAL_OPERATORS.into_iter().find(|sign| rest.starts_with(sign)),
+        }
+        .unwrap_or_default()
+    }
+
+    fn is_at_quote(&self) -> bool {
+        self.rest().starts_with('"') || (self.syntax == Syntax::Current && self.rest().starts_with('\''))
     }
 
     /// Parses steps such as `.items[0]."a b"`.
@@ -242,9 +328,13 @@ impl<'a> FilterParser<'a> {
         let mut steps = Vec::new();
         loop {
             if self.take(".") {
-                steps.push(self.name(|sign| sign == '.')?);
+                steps.push(PathStep::Name(self.name(|sign| sign == '.')?));
+            } else if self.syntax == Syntax::Original {
+                return Ok(JsonPath::new(steps));
+            } else if self.take(ANY_ELEMENT) {
+                steps.push(PathStep::AnyElement);
             } else if self.take("[") {
-                steps.push(self.name(|sign| !sign.is_ascii_digit())?);
+                steps.push(PathStep::Name(self.name(|sign| !sign.is_ascii_digit())?));
                 if !self.take("]") {
                     return Err(self.error("a `]` is missing"));
                 }
@@ -256,17 +346,20 @@ impl<'a> FilterParser<'a> {
 
     /// Parses one path segment, which must be quoted if it contains special characters.
     fn name(&mut self, ends: fn(char) -> bool) -> Result<String, FilterError> {
-        if self.rest().starts_with(QUOTES) {
+        if self.is_at_quote() {
             let at = self.at;
             let name = String::from_utf8(self.quoted()?);
             return name.map_err(|_| self.error_at(at, "a name must be text"));
         }
-        let name =
-            self.run(|sign| !sign.is_whitespace() && !"=!<>:~()\"[&|*^?+%".contains(sign) && !ends(sign));
+        let special = match self.syntax {
+            Syntax::Current => "=!<>:~()\"[&|*^?+%",
+            Syntax::Original => "=!<>:~()\"",
+        };
+        let name = self.run(|sign| !sign.is_whitespace() && !special.contains(sign) && !ends(sign));
         // `$=` means "ends with" in CSS.
-        if name.is_empty() || name.ends_with('$') {
+        if self.syntax == Syntax::Current && (name.is_empty() || name.ends_with('$')) {
             return Err(
-                self.error("expected a name or an index; put a name with special characters in quotes")
+                self.error("expected a name, an index or [*]; put a name with special characters in quotes")
             );
         }
         Ok(name.to_owned())
@@ -274,7 +367,8 @@ impl<'a> FilterParser<'a> {
 
     fn comparison(&mut self, field: FilterField) -> Result<FilterExpression, FilterError> {
         let began = self.at;
-        let sign = self.run(|sign| OPERATOR_CHARS.contains(sign));
+        let sign = self.operator();
+        self.at += sign.len();
         let Some((operator, negation)) = operator_of(sign) else {
             let is_joined = matches!(self.word(), Some((FilterKeyword::And | FilterKeyword::Or, _)));
             let why = match (sign, self.bare_text()) {
@@ -293,16 +387,31 @@ impl<'a> FilterParser<'a> {
                 return Err(self.error("a value is missing; an empty one is written \"\""));
             }
             if let Some(why) = foreign_syntax::in_value(sign, &self.text[literal.at..self.at]) {
-                return Err(self.error_at(literal.at, why));
+                self.guess(literal.at, why);
             }
-            if matches!(field, FilterField::Number(NumericField::Time)) {
-                literal.bytes.extend(self.rest_of_time().bytes());
+            let value = &self.text[literal.at..self.at];
+            if matches!(
+                (&field, operator),
+                (FilterField::Json(..), FilterOperator::Compare(_))
+            ) && let Some(why) = foreign_syntax::in_json_value(value)
+            {
+                self.guess(literal.at, why);
+            }
+            if self.syntax == Syntax::Current && matches!(field, FilterField::Number(NumericField::Time)) {
+                literal.bytes.extend(self.rest_of_time(value).bytes());
+            }
+            if literal.bytes.len() == value.len()
+                && let Some(why) = foreign_syntax::in_time(&self.text[literal.at..])
+            {
+                self.guess(literal.at, why);
             }
         }
         let term = FilterExpression::Term(match field {
             FilterField::Bytes(part) => FilterCondition::Bytes(part, self.bytes_test(operator, literal)?),
             FilterField::Number(number) => self.number(number, operator, &literal)?,
-            FilterField::Json(path) => FilterCondition::Json(path, self.json_test(operator, literal)?),
+            FilterField::Json(part, path) => {
+                FilterCondition::Json(part, path, self.json_test(operator, literal)?)
+            }
         });
         Ok(match negation {
             Negation::AsIs => term,
@@ -310,8 +419,8 @@ impl<'a> FilterParser<'a> {
         })
     }
 
-    /// Consumes the time of day and the zone that follow a date after spaces, which would otherwise be search text.
-    fn rest_of_time(&mut self) -> String {
+    /// Consumes the time of day and the zone after a date, or `ago` after a duration. They would otherwise be search text.
+    fn rest_of_time(&mut self, start: &str) -> String {
         static PART: LazyLock<Regex> = LazyLock::new(|| {
             Regex::new(r"^(?:[0-9]+:[0-9]|[+-][0-9]|UTC|GMT|(?:Z|[aApP][mM]|[A-Z]{1,2}[SDE]T)$)")
                 .expect("a valid pattern")
@@ -320,7 +429,12 @@ impl<'a> FilterParser<'a> {
         loop {
             self.skip_space();
             let part = self.bare_text();
-            if !PART.is_match(part) {
+            let belongs = if timestamp::duration(start).is_ok() {
+                part == "ago" && text.is_empty()
+            } else {
+                start != "now" && PART.is_match(part)
+            };
+            if !belongs {
                 return text;
             }
             self.at += part.len();
@@ -333,15 +447,36 @@ impl<'a> FilterParser<'a> {
         operator: FilterOperator,
         literal: FilterLiteral,
     ) -> Result<BytesCondition, FilterError> {
+        let text = str::from_utf8(&literal.bytes).unwrap_or_default();
+        let byte = |pair: &str| {
+            u8::from_str_radix(pair, 16)
+                .ok()
+                .filter(|byte| format!("{byte:02x}") == pair)
+        };
+        let shown = ShownValue {
+            integer: text
+                .parse()
+                .ok()
+                .filter(|number: &i64| !literal.quoted && number.to_string() == text),
+            time: timestamp::relative(text, self.now_ms)
+                .map(TypedTime::from_millis)
+                .or_else(|| TypedTime::parse(text)),
+            binary: text.split(' ').map(byte).collect(),
+        };
         Ok(match operator {
             FilterOperator::Compare(ComparisonOperator::Equal)
                 if !literal.quoted && literal.bytes == b"null" =>
             {
                 BytesCondition::Null
             }
-            FilterOperator::Compare(ComparisonOperator::Equal) => BytesCondition::Equal(literal.bytes),
+            FilterOperator::Compare(ComparisonOperator::Equal) => BytesCondition::Equal(literal.bytes, shown),
+            FilterOperator::Compare(order)
+                if self.syntax == Syntax::Current && (shown.integer.is_some() || shown.time.is_some()) =>
+            {
+                BytesCondition::Ordered(order, shown)
+            }
             FilterOperator::Compare(..) => {
-                let why = "keys, values and headers are compared with =, !=, : (contains) and ~ (regular expression)";
+                let why = "text in keys, values and headers is compared with =, !=, : (contains) and ~ (regular expression)";
                 return Err(self.error_at(literal.at, why));
             }
             FilterOperator::Contains | FilterOperator::Matches => {
@@ -361,14 +496,7 @@ impl<'a> FilterParser<'a> {
         let FilterLiteral { bytes, quoted, at } = literal;
         let text = String::from_utf8(bytes)
             .map_err(|_| self.error_at(at, "JSON values can only be compared with text"))?;
-        if !quoted && let Some(why) = foreign_syntax::in_json_value(&text) {
-            return Err(self.error_at(at, why));
-        }
-        Ok(if quoted {
-            JsonCondition::text(order, text)
-        } else {
-            JsonCondition::bare(order, text)
-        })
+        Ok(JsonCondition::compare(order, text, quoted, self.now_ms))
     }
 
     fn pattern(
@@ -399,8 +527,15 @@ impl<'a> FilterParser<'a> {
         let text = String::from_utf8_lossy(&literal.bytes);
         let than = match (number, text.parse()) {
             // A record without a timestamp has -1.
-            (NumericField::Time, Ok(0..) | Err(_)) => {
-                timestamp::time(&text).map_err(|error| error.to_string())
+            (NumericField::Time, Ok(0..) | Err(_)) if self.syntax == Syntax::Current => {
+                match timestamp::relative(&text, self.now_ms) {
+                    Some(time) => Ok(time),
+                    None => timestamp::time(&text)
+                        .map_err(|error| format!("{error}. A relative time is written 2h ago")),
+                }
+            }
+            (NumericField::Time, Err(_)) => {
+                original_time(&text).ok_or_else(|| format!("{text:?} is not a time"))
             }
             (_, parsed) => parsed.map_err(|_| format!("{text:?} is not a whole number")),
         };
@@ -410,7 +545,7 @@ impl<'a> FilterParser<'a> {
 
     fn literal(&mut self) -> Result<FilterLiteral, FilterError> {
         let at = self.at;
-        if self.rest().starts_with(QUOTES) {
+        if self.is_at_quote() {
             let bytes = self.quoted()?;
             return Ok(FilterLiteral {
                 bytes,
@@ -418,7 +553,8 @@ impl<'a> FilterParser<'a> {
                 at,
             });
         }
-        if self.rest().starts_with(['`', '“', '”', '„', '‘', '’', '«']) {
+        if self.syntax == Syntax::Current && self.rest().starts_with(['`', '“', '”', '„', '‘', '’', '«'])
+        {
             return Err(self.error("use straight quotes, \" or '"));
         }
         let bare = self.bare_text();
@@ -440,8 +576,8 @@ impl<'a> FilterParser<'a> {
         let end = rest.char_indices().find(|&(at, sign)| {
             sign.is_whitespace()
                 || "()\"".contains(sign)
-                || rest[at..].starts_with("&&")
-                || rest[at..].starts_with("||")
+                || (self.syntax == Syntax::Current
+                    && (rest[at..].starts_with("&&") || rest[at..].starts_with("||")))
         });
         end.map_or(rest, |(end, _)| &rest[..end])
     }
@@ -513,11 +649,12 @@ impl<'a> FilterParser<'a> {
 
     /// The keyword at the current position, if any, and its length.
     fn word(&self) -> Option<(FilterKeyword, usize)> {
+        let has_symbols = self.syntax == Syntax::Current;
         match self.rest().as_bytes() {
-            [b'&', b'&', ..] => Some((FilterKeyword::And, 2)),
-            [b'|', b'|', ..] => Some((FilterKeyword::Or, 2)),
+            [b'&', b'&', ..] if has_symbols => Some((FilterKeyword::And, 2)),
+            [b'|', b'|', ..] if has_symbols => Some((FilterKeyword::Or, 2)),
             [b'!', b'=' | b'~', ..] => None,
-            [b'!', ..] => Some((FilterKeyword::Not, 1)),
+            [b'!', ..] if has_symbols => Some((FilterKeyword::Not, 1)),
             _ => [
                 ("and", FilterKeyword::And),
                 ("or", FilterKeyword::Or),
@@ -536,6 +673,10 @@ impl<'a> FilterParser<'a> {
         self.at += length;
         self.skip_space();
         true
+    }
+
+    fn guess(&mut self, at: usize, why: impl Into<String>) {
+        self.guesses.push(self.error_at(at, why));
     }
 
     fn error(&self, why: impl Into<String>) -> FilterError {
@@ -562,6 +703,17 @@ fn only(
             join(parts)
         }
     }
+}
+
+fn is_operator(word: &str) -> bool {
+    word.chars().all(|sign| OPERATOR_CHARS.contains(sign))
+}
+
+/// Parses a time of [`Syntax::Original`], which includes leap seconds and years before 1970.
+fn original_time(text: &str) -> Option<i64> {
+    let mut endings = ["", "Z", ":00Z", "T00:00:00Z"].into_iter();
+    let time = endings.find_map(|end| DateTime::parse_from_rfc3339(&format!("{text}{end}")).ok())?;
+    Some(time.timestamp_millis())
 }
 
 fn put(bytes: &mut Vec<u8>, sign: char) {

@@ -1,10 +1,12 @@
 //! The individual conditions of a record filter.
 
+use human_units::stored_time::TypedTime;
 use memchr::memmem::Finder;
 use regex::bytes::{Regex, RegexBuilder};
 
-use super::FilterInput;
 use super::json::{JsonCondition, JsonPath};
+use super::payload::binary_integer;
+use super::{FilterInput, Payload, PayloadFormat};
 
 /// The maximum size of a compiled regular expression, which bounds its work per byte.
 const REGEX_BYTES: usize = 1 << 20;
@@ -18,10 +20,10 @@ pub(super) enum FilterCondition {
     Text(SearchPattern),
     Bytes(BytesField, BytesCondition),
     Number(NumericField, ComparisonOperator, i64),
-    Json(JsonPath, JsonCondition),
+    Json(BytesField, JsonPath, JsonCondition),
 }
 
-/// The record field that a filter compares as bytes: the key, the value or a header.
+/// A part of a record that consists of bytes: the key, the value or a header.
 #[derive(Debug)]
 pub(super) enum BytesField {
     Key,
@@ -33,8 +35,18 @@ pub(super) enum BytesField {
 #[derive(Debug)]
 pub(super) enum BytesCondition {
     Null,
-    Equal(Vec<u8>),
+    Equal(Vec<u8>, ShownValue),
+    Ordered(ComparisonOperator, ShownValue),
     Pattern(SearchPattern),
+}
+
+/// What a literal stands for if it is the shown form of a payload other than text.
+#[derive(Debug)]
+pub(super) struct ShownValue {
+    pub(super) integer: Option<i64>,
+    pub(super) time: Option<TypedTime>,
+    /// The bytes of hexadecimal text such as `ff 00`.
+    pub(super) binary: Option<Vec<u8>>,
 }
 
 /// A numeric field of a record.
@@ -85,12 +97,52 @@ impl SearchPattern {
     }
 }
 
+impl ShownValue {
+    fn time_holds(&self, order: ComparisonOperator, payload: &Payload<'_>) -> bool {
+        // Text is shown as it is, so it equals only the same text.
+        let may_guess = order != ComparisonOperator::Equal;
+        let found = self
+            .time
+            .and_then(|time| payload.time_of(&payload.bytes, may_guess)?.compare(time));
+        found.is_some_and(|found| order.holds(found))
+    }
+}
+
 impl BytesCondition {
-    fn holds(&self, bytes: Option<&[u8]>) -> bool {
+    fn holds(&self, payload: Option<&Payload<'_>>) -> bool {
+        let Some(payload) = payload else {
+            return matches!(self, Self::Null);
+        };
+        let bytes = &*payload.bytes;
         match self {
-            Self::Null => bytes.is_none(),
-            Self::Equal(expected) => bytes == Some(expected),
-            Self::Pattern(pattern) => bytes.is_some_and(|bytes| pattern.is_in(bytes)),
+            Self::Null => false,
+            Self::Equal(expected, shown) => {
+                bytes == expected.as_slice()
+                    || (shown.integer.is_some() && shown.integer == binary_integer(bytes))
+                    || (shown.binary.as_deref() == Some(bytes)
+                        && PayloadFormat::of(bytes) == PayloadFormat::Bytes)
+                    || shown.time_holds(ComparisonOperator::Equal, payload)
+            }
+            Self::Ordered(order, shown) => match shown.integer {
+                Some(than) => payload
+                    .integer()
+                    .is_some_and(|found| order.holds(found.cmp(&than))),
+                None => shown.time_holds(*order, payload),
+            },
+            Self::Pattern(pattern) => pattern.is_in(bytes),
+        }
+    }
+}
+
+impl BytesField {
+    fn satisfies(&self, record: &FilterInput<'_>, test: impl Fn(Option<&Payload<'_>>) -> bool) -> bool {
+        match self {
+            Self::Key => test(record.key.as_ref()),
+            Self::Value => test(record.value.as_ref()),
+            Self::Header(wanted) => record
+                .headers
+                .iter()
+                .any(|(name, value)| name == wanted && test(value.map(Payload::raw).as_ref())),
         }
     }
 }
@@ -99,17 +151,15 @@ impl FilterCondition {
     pub(super) fn matches(&self, record: &FilterInput<'_>) -> bool {
         match self {
             Self::Text(pattern) => {
-                let main = [record.key, record.value].into_iter().flatten();
+                let main = [&record.key, &record.value]
+                    .into_iter()
+                    .flatten()
+                    .map(|payload| &*payload.bytes);
                 let headers = record.headers.iter();
                 let headers = headers.flat_map(|(name, value)| [Some(*name), *value]).flatten();
                 main.chain(headers).any(|bytes| pattern.is_in(bytes))
             }
-            Self::Bytes(BytesField::Key, test) => test.holds(record.key),
-            Self::Bytes(BytesField::Value, test) => test.holds(record.value),
-            Self::Bytes(BytesField::Header(wanted), test) => {
-                let named = record.headers.iter().filter(|(name, _)| name == wanted);
-                named.into_iter().any(|(_, value)| test.holds(*value))
-            }
+            Self::Bytes(field, test) => field.satisfies(record, |payload| test.holds(payload)),
             Self::Number(number, order, than) => {
                 let found = match number {
                     NumericField::Offset => record.offset,
@@ -118,10 +168,11 @@ impl FilterCondition {
                 };
                 order.holds(found.cmp(than))
             }
-            Self::Json(path, test) => {
-                let found = record.value.and_then(|value| path.find(value));
-                found.is_some_and(|found| test.holds(found))
-            }
+            Self::Json(field, path, test) => field.satisfies(record, |payload| {
+                payload.is_some_and(|payload| {
+                    path.satisfies(&payload.bytes, &|found| test.holds(found, payload))
+                })
+            }),
         }
     }
 }

@@ -1,5 +1,9 @@
+use human_units::stored_time::TimeUnit;
+
 use super::*;
 
+/// An hour after the timestamp of [`record`].
+const NOW: i64 = 1_798_110_000_000;
 const JSON: &[u8] =
     br#"{"id":9007199254740993,"name":"A \"b\"","items":[{"price":2.50},{"price":17}],"ok":true,
     "none":null,"a b":{"c.d":"-5"},"at":"2026-12-24"}"#;
@@ -9,8 +13,8 @@ fn record<'a>() -> FilterInput<'a> {
         partition: 3,
         offset: 9_007_199_254_740_993,
         timestamp_ms: 1_798_106_400_000,
-        key: Some(b"order-17"),
-        value: Some(JSON),
+        key: Some(Payload::raw(b"order-17")),
+        value: Some(Payload::raw(JSON)),
         headers: &[
             (b"trace-id", Some(b"a b")),
             (b"trace-id", None),
@@ -20,7 +24,8 @@ fn record<'a>() -> FilterInput<'a> {
 }
 
 fn matches(filter: &str, record: &FilterInput<'_>) -> bool {
-    let parsed = RecordFilter::parse(filter).unwrap_or_else(|error| panic!("{filter}: {error}"));
+    let parsed = RecordFilter::parse(filter, NOW).unwrap_or_else(|error| panic!("{filter}: {error}"));
+    assert!(parsed.hints().is_empty(), "{filter}: {:?}", parsed.hints());
     parsed.matches(record)
 }
 
@@ -94,7 +99,7 @@ fn json_fields_are_compared_without_rounding() {
     }
     for broken in [&b"{\"id\":1"[..], b"{\"id\":1} x", b"", b"\xFF", b"[[[["] {
         let record = FilterInput {
-            value: Some(broken),
+            value: Some(Payload::raw(broken)),
             ..record()
         };
         assert!(!matches("json.id = 1", &record), "{broken:?}");
@@ -129,8 +134,8 @@ fn null_and_empty_differ() {
             ..record()
         },
         FilterInput {
-            key: Some(b""),
-            value: Some(b"null"),
+            key: Some(Payload::raw(b"")),
+            value: Some(Payload::raw(b"null")),
             ..record()
         },
     );
@@ -175,7 +180,7 @@ fn syntax_errors_report_their_position() {
         (many.as_str(), 2 * MAX_TERMS + 1, "terms"),
         (long.as_str(), 1, "characters"),
     ] {
-        let error = RecordFilter::parse(filter).expect_err(filter);
+        let error = RecordFilter::parse(filter, NOW).expect_err(filter);
         assert_eq!(error.at, at, "{filter}: {error}");
         assert!(error.to_string().contains(needle), "{filter}: {error}");
     }
@@ -212,7 +217,7 @@ fn common_spellings_of_operators_have_their_usual_meaning() {
 }
 
 #[test]
-fn an_unknown_operator_is_never_data() {
+fn an_unknown_operator_gets_a_hint_or_an_error() {
     for filter in [
         "json.a == json.b",
         "json.a == x|y",
@@ -235,7 +240,11 @@ fn an_unknown_operator_is_never_data() {
         "json.id % 2 = 0",
         "json.id > 1 + 1",
         "json.a?.b = 1",
-        "json.items[*].price = 17",
+        "json.items.*.price = 17",
+        "key.id=17",
+        "time > 2 hours ago",
+        "json.at > 2h ago",
+        "json.at > 2026-12-24 10:00",
         "json.ok",
         "!json.ok",
         "json.name contains b",
@@ -263,7 +272,8 @@ fn an_unknown_operator_is_never_data() {
         "time > 1798106400",
         "time > 2026-12-24 10:00 CET",
     ] {
-        RecordFilter::parse(filter).expect_err(filter);
+        let parsed = RecordFilter::parse(filter, NOW);
+        assert!(!parsed.is_ok_and(|parsed| parsed.hints().is_empty()), "{filter}");
     }
 }
 
@@ -281,17 +291,211 @@ fn ordinary_text_is_still_data() {
         "größe",
     ] {
         let record = FilterInput {
-            value: Some(text.as_bytes()),
+            value: Some(Payload::raw(text.as_bytes())),
             ..record()
         };
         assert!(matches(text, &record), "{text}");
     }
     for key in ["YQ==", "a|b", "a=b", "-1", "+49"] {
         let record = FilterInput {
-            key: Some(key.as_bytes()),
+            key: Some(Payload::raw(key.as_bytes())),
             ..record()
         };
         assert!(matches(&format!("key = {key}"), &record), "{key}");
     }
     assert!(matches("'x=y'", &record()));
+}
+
+/// A record with this payload as its key and its value.
+fn record_of(payload: Payload<'_>) -> FilterInput<'_> {
+    FilterInput {
+        key: Some(payload.clone()),
+        value: Some(payload),
+        ..record()
+    }
+}
+
+#[test]
+fn filters_of_release_0_3_run_with_a_hint() {
+    let texts = [
+        "level=error",
+        "dXNlcg==",
+        "OPEN->PAID",
+        "customer is null",
+        "a - b",
+        "key.serializer=x",
+        "key.id:5",
+        "json[*]=1",
+        "header.png",
+        "json.parse failed",
+        "'tis",
+        "`id`",
+        "a &&",
+        "key !x",
+    ];
+    let comparisons = [
+        ("json.user = oidc|123", r#"{"user":"oidc|123"}"#),
+        ("json.a = None", r#"{"a":"None"}"#),
+        ("json.a = ****1234", r#"{"a":"****1234"}"#),
+        ("json.a = header.png", r#"{"a":"header.png"}"#),
+        ("json.cpu% > 5 json.c++ = 1", r#"{"cpu%":6,"c++":1}"#),
+        ("json.a[] = 1 json..* = 2", r#"{"a[]":1,"":{"*":2}}"#),
+        ("value:<id>", "<id>"),
+        ("key==", "="),
+        ("time > 1969-12-31", ""),
+        ("time > 2016-12-31T23:59:60Z", ""),
+        ("time > 1798106400", ""),
+        ("time > 2026-01-01 TEST", "TEST"),
+        ("time > 2 days ago", "days ago"),
+        ("json.a = 2h ago", r#"{"a":"2h","b":"ago"}"#),
+    ];
+    for (filter, value) in texts.map(|text| (text, text)).into_iter().chain(comparisons) {
+        let parsed = RecordFilter::parse(filter, NOW).expect(filter);
+        assert!(
+            parsed.matches(&record_of(Payload::raw(value.as_bytes()))),
+            "{filter}"
+        );
+        assert!(!parsed.hints().is_empty(), "{filter}");
+    }
+}
+
+#[test]
+fn release_0_4_decides_where_the_releases_disagree() {
+    for (filter, value) in [
+        ("!important", "other"),
+        ("'id'", "id"),
+        ("key = a||b", "b"),
+        ("key==a", "a"),
+        ("json.a[0] = 1", r#"{"a":[1]}"#),
+        ("time > 2026-12-24 9:00", ""),
+        ("level=error && !debug", "level=error"),
+    ] {
+        let parsed = RecordFilter::parse(filter, NOW).expect(filter);
+        assert!(
+            parsed.matches(&record_of(Payload::raw(value.as_bytes()))),
+            "{filter}"
+        );
+    }
+}
+
+#[test]
+fn paths_reach_keys_and_any_element() {
+    let json = br#"{"id":"x","a":[{"n":1},7,{"n":2,"b":[[3],[4]]}],"e":[],"o":{"n":1},"l[*]":5,"l":[6]}"#;
+    for (path, expected) in [
+        (".id = x", true),
+        (".id=\"x\"", true),
+        (".a[*].n = 2", true),
+        (".a[*].n > 2", false),
+        (".a[*].n != 2", false),
+        (".a[*] = 7", true),
+        (".a[*].b[*][*] = 4", true),
+        (".a.n = 1", false),
+        (".e[*] ~ \"\"", false),
+        (".o[*] = 1", false),
+        (".l[*] = 5", true),
+        (".l[*] = 6", true),
+    ] {
+        let key_only = FilterInput {
+            key: Some(Payload::raw(json)),
+            ..record()
+        };
+        assert_eq!(matches(&format!("key{path}"), &key_only), expected, "{path}");
+        assert_eq!(
+            matches(&format!("json{path}"), &record_of(Payload::raw(json))),
+            expected,
+            "{path}"
+        );
+    }
+    assert!(matches(
+        "json[*] = 2 key[0] = 1",
+        &record_of(Payload::raw(b"[1,2]"))
+    ));
+}
+
+#[test]
+fn relative_times_count_back_from_now() {
+    let record = record_of(Payload::raw(
+        br#"{"n":1798106400000,"s":"2026-12-24T11:00:00+01:00","t":"1h ago"}"#,
+    ));
+    for filter in [
+        "time = 1h ago",
+        "(time>1h30m ago)&&time<now",
+        "time < '59 minutes ago'",
+        "json.n = '1h ago' json.s = '1h ago' json.t = '1h ago'",
+        "not json.s < '2h ago'",
+        "json.t >= '1h ago'",
+    ] {
+        assert!(matches(filter, &record), "{filter}");
+    }
+}
+
+#[test]
+fn shown_integers_and_bytes_can_be_typed() {
+    for (bytes, format, filter) in [
+        (
+            &1019_i64.to_be_bytes()[..],
+            PayloadFormat::Integer(1019),
+            "key = 1019 key > 999 key != '1019' key != 01019",
+        ),
+        (
+            &(-2_i32).to_be_bytes(),
+            PayloadFormat::Integer(-2),
+            "value = -2 value < 0",
+        ),
+        (b"1019", PayloadFormat::Text, "key = 1019 key > 999"),
+        (b"\x01AAC", PayloadFormat::Integer(21_053_763), "key > 1000"),
+        (b"AAAA", PayloadFormat::Text, "key = 1094795585"),
+        (
+            b"1798106400000",
+            PayloadFormat::Text,
+            "key != 2026-12-24T10:00 key > '2h ago'",
+        ),
+        (b"007", PayloadFormat::Text, "key != 7"),
+        (b"A", PayloadFormat::Text, "key != 41"),
+        (b"bell \x07", PayloadFormat::Text, "bell"),
+        (b" [1]", PayloadFormat::Json, "json.0 = 1"),
+        (
+            &[0xFF, 0],
+            PayloadFormat::Bytes,
+            "key = 'ff 00' header.'x=y' = 'ff 00'",
+        ),
+    ] {
+        assert_eq!(PayloadFormat::of(bytes), format, "{filter}");
+        assert!(matches(filter, &record_of(Payload::raw(bytes))), "{filter}");
+    }
+}
+
+#[test]
+fn shown_times_can_be_typed() {
+    let json = r#"{"d":20811,"é\"1":-1.5e3,"id":1798106400000,"paidAt":1798106400000,"t":[1798106400000001],"n":20811}"#;
+    let times = [
+        (5, TimeUnit::Date),
+        (json.find('[').unwrap() + 1, TimeUnit::Timestamp(6)),
+    ];
+    let payload = Payload::decoded(json, &times);
+    let shown = payload.shown_times(usize::MAX);
+    assert_eq!(
+        shown.iter().map(|(index, _)| *index).collect::<Vec<_>>(),
+        [0, 3, 4]
+    );
+    assert_eq!(payload.shown_times(9), []);
+    let record = record_of(payload);
+    for (name, (_, time)) in ["d", "paidAt", "t[*]"].iter().zip(&shown) {
+        assert!(
+            matches(&format!("json.{name} = {time} not key.{name} > {time}"), &record),
+            "{name}"
+        );
+    }
+    assert!(matches(
+        "json.t.0 = '2026-12-24 11:00:00.000001 UTC+01:00'",
+        &record
+    ));
+    assert!(matches(
+        "json.d = 20811 json.n != 2026-12-24 not json.d > 10:00",
+        &record
+    ));
+    assert!(matches(
+        "key = 2026-12-24",
+        &record_of(Payload::decoded("20811", &[(0, TimeUnit::Date)]))
+    ));
 }

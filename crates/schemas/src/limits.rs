@@ -41,6 +41,8 @@ pub const COMPARISON_DEPTH: usize = 128;
 pub const PAYLOAD_BYTES: usize = 4 << 20;
 /// The longest JSON text of a decoded key or value, in bytes.
 pub const DECODED_BYTES: usize = 8 << 20;
+/// The most Avro dates and times that are recognized in one key or value. Further ones are plain numbers.
+pub const TIME_FIELDS: usize = 10_000;
 
 /// The longest JSON text of a payload of this size. It grows with the payload, so that a batch of small records cannot
 /// keep a search busy.

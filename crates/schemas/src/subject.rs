@@ -24,7 +24,7 @@ pub fn qualify(context: &str, name: &str) -> String {
 }
 
 /// The stored form of a subject that a client wrote.
-pub(crate) fn canonical(subject: &str) -> String {
+pub fn canonical(subject: &str) -> String {
     let (context, name) = split(subject);
     qualify(context, name)
 }

@@ -1,20 +1,20 @@
 //! Filters stored records, and decodes them with the schema registry, for Search and Fetch.
 
-use std::borrow::Cow;
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 
 use protocol::batch::BatchHeader;
-use protocol::grpc::v1::{DecodedPayload, FetchedRecord};
+use protocol::grpc::v1::{DecodedPayload, DisplayFormat, FetchedRecord, RecordDisplay};
 use protocol::records::RecordView;
-use protocol::{ErrorCode, PartitionIndex};
-use record_filter::{FilterInput, RecordFilter, decoded_bytes};
+use protocol::{ErrorCode, PartitionIndex, wall_ms};
+use record_filter::{FilterInput, Payload, PayloadFormat, RecordFilter};
+use schemas::RegistryError;
 use schemas::payload::{FramedPayload, RecordPart};
 use tokio_util::sync::DropGuard;
 use tonic::Status;
 
 use super::fetch::{BatchDecodeError, BatchRecordIterator, fetched, timestamp};
 use super::status;
-use broker::service::schemas::RecordDecoder;
+use broker::service::schemas::{DecodedPart, RecordDecoder};
 
 /// Records are decoded in groups, because each call to a schema worker costs two context switches. These limits keep the JSON
 /// of a group, without its last record, within 12 MiB.
@@ -37,15 +37,70 @@ pub(super) struct RecordSelection {
     decoder: Option<RecordDecoder>,
 }
 
-/// The bytes that a filter sees: those of the decoded payload, or else the raw bytes.
-fn filter_bytes<'a>(raw: Option<&'a [u8]>, decoded: Option<&'a DecodedPayload>) -> Option<Cow<'a, [u8]>> {
-    let Some(json) = decoded
-        .map(|decoded| &decoded.json)
-        .filter(|json| !json.is_empty())
-    else {
-        return raw.map(Cow::Borrowed);
+/// A key or a value as filters and the display see it: decoded if possible, or else the raw bytes.
+fn payload<'a>(raw: Option<&'a [u8]>, decoded: Option<&'a DecodedPart>) -> Option<Payload<'a>> {
+    match decoded.filter(|decoded| has_json(decoded)) {
+        Some(decoded) => Some(Payload::decoded(&decoded.payload.json, &decoded.times)),
+        None => raw.map(Payload::raw),
+    }
+}
+
+fn has_json(decoded: &DecodedPart) -> bool {
+    !decoded.payload.json.is_empty()
+}
+
+fn format_of(raw: Option<&[u8]>) -> DisplayFormat {
+    match raw.map(PayloadFormat::of) {
+        Some(PayloadFormat::Text) => DisplayFormat::Text,
+        Some(PayloadFormat::Json) => DisplayFormat::Json,
+        Some(PayloadFormat::Integer(_)) => DisplayFormat::Integer,
+        Some(PayloadFormat::Bytes) | None => DisplayFormat::Bytes,
+    }
+}
+
+/// The format of a key or a value, and the times in its first `limit` bytes.
+fn display(raw: Option<&[u8]>, decoded: Option<&DecodedPart>, limit: usize) -> (i32, HashMap<u32, String>) {
+    let format = if decoded.is_some_and(has_json) {
+        DisplayFormat::Json
+    } else {
+        format_of(raw)
     };
-    Some(decoded_bytes(json))
+    let json = payload(raw, decoded).filter(|_| format == DisplayFormat::Json);
+    (
+        format.into(),
+        json.iter().flat_map(|json| json.shown_times(limit)).collect(),
+    )
+}
+
+/// Decodes the keys or the values of some records, with the schemas that they or their topic name.
+fn decode_parts<'a>(
+    decoder: &RecordDecoder,
+    part: RecordPart,
+    records: impl Iterator<Item = (&'a RecordView, &'a [u8])>,
+) -> Result<Vec<Option<DecodedPart>>, RegistryError> {
+    let (mut framed, mut unframed, mut positions) = (Vec::new(), Vec::new(), Vec::new());
+    for (position, (view, bytes)) in records.enumerate() {
+        let range = if part == RecordPart::Key {
+            view.key
+        } else {
+            view.value
+        };
+        let raw = range.map(|range| range.of(bytes));
+        let payload = raw.and_then(|raw| FramedPayload::parse(part, raw, &view.headers(bytes)));
+        if let (Some(raw), None) = (raw, &payload) {
+            unframed.push(raw);
+            positions.push(position);
+        }
+        framed.push(payload);
+    }
+    let mut parts = decoder.decode(part, &framed)?;
+    for (position, decoded) in positions
+        .into_iter()
+        .zip(decoder.decode_unframed(part, &unframed)?)
+    {
+        parts[position] = Some(decoded);
+    }
+    Ok(parts)
 }
 
 fn truncated(mut decoded: DecodedPayload, limit: usize) -> Box<DecodedPayload> {
@@ -60,7 +115,7 @@ fn truncated(mut decoded: DecodedPayload, limit: usize) -> Box<DecodedPayload> {
 
 impl RecordSelection {
     pub(super) fn new(filter: &str, decoder: Option<RecordDecoder>) -> Result<Self, Status> {
-        let filter = RecordFilter::parse(filter)
+        let filter = RecordFilter::parse(filter, wall_ms())
             .map_err(|error| status::refused(ErrorCode::InvalidRequest, error.to_string()))?;
         Ok(Self { filter, decoder })
     }
@@ -70,6 +125,11 @@ impl RecordSelection {
         if let Some(decoder) = &self.decoder {
             decoder.refresh().await;
         }
+    }
+
+    /// Guesses that the filter does not say what was meant.
+    pub(super) fn hints(&self) -> &[String] {
+        self.filter.hints()
     }
 
     pub(super) fn decodes(&self) -> bool {
@@ -112,15 +172,7 @@ impl RecordSelection {
             let Some(decoder) = &self.decoder else {
                 return Ok(Vec::new());
             };
-            let payloads = records.clone().map(|(view, bytes)| {
-                let range = if part == RecordPart::Key {
-                    view.key
-                } else {
-                    view.value
-                };
-                FramedPayload::parse(part, range?.of(bytes), &view.headers(bytes))
-            });
-            let decoded = decoder.decode(part, &payloads.collect::<Vec<_>>());
+            let decoded = decode_parts(decoder, part, records.clone());
             decoded.map_err(|error| BatchDecodeError::Unfinished(error.message))
         };
         let (mut keys, mut values) = (
@@ -139,8 +191,8 @@ impl RecordSelection {
         batch: SelectedBatch<'_>,
         view: &RecordView,
         bytes: &[u8],
-        decoded_key: Option<DecodedPayload>,
-        decoded_value: Option<DecodedPayload>,
+        decoded_key: Option<DecodedPart>,
+        decoded_value: Option<DecodedPart>,
     ) -> Option<FetchedRecord> {
         let SelectedBatch {
             partition,
@@ -153,15 +205,33 @@ impl RecordSelection {
             partition: partition.get(),
             offset: header.base_offset.get() + i64::from(view.offset_delta),
             timestamp_ms: timestamp(header, view),
-            key: filter_bytes(key, decoded_key.as_ref()).as_deref(),
-            value: filter_bytes(value, decoded_value.as_ref()).as_deref(),
+            key: payload(key, decoded_key.as_ref()),
+            value: payload(value, decoded_value.as_ref()),
             headers: &headers,
         });
         let limit = cut_to.unwrap_or(usize::MAX);
-        is_match.then(|| FetchedRecord {
-            decoded_key: decoded_key.map(|decoded| truncated(decoded, limit)),
-            decoded_value: decoded_value.map(|decoded| truncated(decoded, limit)),
-            ..fetched(header, view, bytes, cut_to)
-        })
+        if !is_match {
+            return None;
+        }
+        let mut record = fetched(header, view, bytes, cut_to);
+        if self.decodes() {
+            let (key, key_times) = display(key, decoded_key.as_ref(), limit);
+            let (value, value_times) = display(value, decoded_value.as_ref(), limit);
+            let headers = record
+                .headers
+                .iter()
+                .map(|header| format_of(header.value.as_deref()).into())
+                .collect();
+            record.display = Some(Box::new(RecordDisplay {
+                key,
+                value,
+                headers,
+                key_times,
+                value_times,
+            }));
+        }
+        record.decoded_key = decoded_key.map(|decoded| truncated(decoded.payload, limit));
+        record.decoded_value = decoded_value.map(|decoded| truncated(decoded.payload, limit));
+        Some(record)
     }
 }

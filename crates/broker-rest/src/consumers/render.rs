@@ -102,7 +102,8 @@ fn decode(
             .collect();
         FramedPayload::parse(part, part_of(record, part)?, &headers)
     });
-    Ok(decoder.decode(part, &payloads.collect::<Vec<_>>())?)
+    let decoded = decoder.decode(part, &payloads.collect::<Vec<_>>())?;
+    Ok(decoded.into_iter().map(|part| Some(part?.payload)).collect())
 }
 
 impl RecordRenderer {

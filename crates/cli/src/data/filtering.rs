@@ -1,9 +1,7 @@
 //! `ottla consume --filter`: evaluates the console's filter language in the client.
 
-use std::borrow::Cow;
-
 use rdkafka::Message;
-use record_filter::{FilterInput, RecordFilter, decoded_bytes};
+use record_filter::{FilterInput, Payload, RecordFilter};
 
 use super::decoding::DecodedRecord;
 use super::record_headers::readable_headers;
@@ -17,14 +15,14 @@ pub(super) fn matches(filter: &RecordFilter, record: &impl Message, decoded: &De
         partition: record.partition(),
         offset: record.offset(),
         timestamp_ms: record.timestamp().to_millis().unwrap_or(-1),
-        key: bytes(record.key(), decoded.key.as_ref()).as_deref(),
-        value: bytes(record.payload(), decoded.value.as_ref()).as_deref(),
+        key: payload(record.key(), decoded.key.as_ref()),
+        value: payload(record.payload(), decoded.value.as_ref()),
         headers: &headers,
     })
 }
 
-fn bytes<'a>(raw: Option<&'a [u8]>, decoded: Option<&'a DecodedPart>) -> Option<Cow<'a, [u8]>> {
+fn payload<'a>(raw: Option<&'a [u8]>, decoded: Option<&'a DecodedPart>) -> Option<Payload<'a>> {
     decoded
-        .map(|part| decoded_bytes(&part.json))
-        .or_else(|| raw.map(Cow::Borrowed))
+        .map(|part| Payload::decoded(&part.json, &part.times))
+        .or_else(|| raw.map(Payload::raw))
 }

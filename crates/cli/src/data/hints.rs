@@ -53,11 +53,12 @@ pub(super) fn unused_schema(target: &ConnectionArgs, topic: &str) {
         let registry = RegistryClient::connect(target).await.ok()?;
         latest_schema(&registry, topic, RecordPart::Value).await.ok()?
     });
-    if let Some(schema) = schema {
+    let named = describe(target, topic).and_then(|topic| topic.value_schema);
+    let subject = named.map(|named| named.subject).or_else(|| Some(schema?.subject));
+    if let Some(subject) = subject {
         eprint_line!(
-            "ottla: warning: the values are stored as plain JSON, which consumers that use the schema {} cannot read; \
-             add --value-schema latest",
-            schema.subject
+            "ottla: warning: the values are stored as plain JSON, which consumers that use the schema {subject} cannot read; \
+             add --value-schema latest"
         );
     }
 }

@@ -44,6 +44,8 @@ fn part(name: &str, bytes: Option<&[u8]>, decoded: Option<&DecodedPart>) -> Stri
         schema_id,
         message,
         json,
+        unframed,
+        ..
     }) = decoded
     else {
         return field(name, bytes);
@@ -51,9 +53,11 @@ fn part(name: &str, bytes: Option<&[u8]>, decoded: Option<&DecodedPart>) -> Stri
     let message = message
         .as_deref()
         .map(|message| format!(r#""{name}_message":{},"#, Value::from(message)));
+    let unframed = unframed.then(|| format!(r#""{name}_unframed":true,"#));
     format!(
-        r#""{name}_schema_id":{schema_id},{}"{name}":{json}"#,
-        message.unwrap_or_default()
+        r#""{name}_schema_id":{schema_id},{}{}"{name}":{json}"#,
+        message.unwrap_or_default(),
+        unframed.unwrap_or_default()
     )
 }
 
@@ -81,8 +85,12 @@ struct JsonRecord<'a> {
     key_base64: Option<String>,
     key_schema_id: Option<i32>,
     key_message: Option<String>,
+    #[serde(default)]
+    key_unframed: bool,
     value_schema_id: Option<i32>,
     value_message: Option<String>,
+    #[serde(default)]
+    value_unframed: bool,
     #[serde(borrow, default)]
     headers: Vec<JsonHeader<'a>>,
     #[serde(borrow, default, deserialize_with = "present")]
@@ -143,14 +151,25 @@ pub(super) fn parse_with_schemas(line: &str) -> anyhow::Result<(InputRecord, [In
         anyhow::Ok((header.key, value))
     };
     let headers = record.headers.into_iter().map(header);
-    let fields = |schema_id, message, json: Option<&RawValue>| InputSchemaFields {
+    let fields = |schema_id, message, unframed, json: Option<&RawValue>| InputSchemaFields {
         schema_id,
         message,
+        unframed,
         json: json.map(|json| json.get().to_owned()),
     };
     let schemas = [
-        fields(record.key_schema_id, record.key_message, record.key),
-        fields(record.value_schema_id, record.value_message, record.value),
+        fields(
+            record.key_schema_id,
+            record.key_message,
+            record.key_unframed,
+            record.key,
+        ),
+        fields(
+            record.value_schema_id,
+            record.value_message,
+            record.value_unframed,
+            record.value,
+        ),
     ];
     let record = InputRecord {
         partition: record.partition,

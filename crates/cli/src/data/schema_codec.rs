@@ -2,24 +2,54 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
+use protocol::ErrorCode;
+use protocol::grpc::v1::{DescribeTopicsRequest, TopicSchema};
 use schemas::payload::{FramedPayload, RecordPart, SchemaIdentifier};
-use schemas::{ParsedSchema, RegistryError, RegistryErrorCode, SchemaOrigin, subject};
+use schemas::tasks::DecodedBody;
+use schemas::{JsonStyle, ParsedSchema, RegistryError, RegistryErrorCode, SchemaOrigin, TimeField, subject};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Runtime;
 
-use crate::admin::{ConnectionArgs, RegisteredSchema, RegistryClient, encoded, subject_and_version};
+use crate::admin::{
+    ConnectionArgs, RegisteredSchema, RegistryClient, block_on, encoded, response_of, subject_and_version,
+};
+use crate::printable::eprint_line;
 
 /// The most schemas that are remembered. Binary data that only looks framed can name any number of ids.
 const MAX_CACHED_SCHEMAS: usize = 10_000;
+/// The timeout for asking which schemas a topic names. It includes the timeouts of bootstrap servers that are down.
+const TOPIC_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A schema and its id.
 #[derive(Debug)]
 pub(super) struct CodecSchema {
     pub(super) id: i32,
+    subject: String,
     pub(super) parsed: ParsedSchema,
+}
+
+/// A schema, and the way in which records use it.
+#[derive(Clone, Debug)]
+pub(super) struct ChosenSchema {
+    pub(super) schema: Arc<CodecSchema>,
+    /// A Protobuf message other than the first.
+    pub(super) message: Option<String>,
+    /// Whether the records have no schema id.
+    pub(super) unframed: bool,
+}
+
+/// The schema that a topic names for its keys or its values.
+#[derive(Debug)]
+enum NamedSchema {
+    None,
+    Found(ChosenSchema),
+    Unusable(String),
+    /// The topic could not be described. The cluster may be Kafka, or the login may be known only to librdkafka.
+    Unknown(String),
 }
 
 /// A key or a value as JSON.
@@ -29,6 +59,23 @@ pub(super) struct DecodedPart {
     /// The name of a Protobuf message.
     pub(super) message: Option<String>,
     pub(super) json: String,
+    pub(super) times: Vec<TimeField>,
+    /// Whether the topic names the schema, and the record has no schema id.
+    pub(super) unframed: bool,
+}
+
+impl DecodedPart {
+    fn new(schema_id: i32, body: DecodedBody, unframed: bool) -> anyhow::Result<Self> {
+        Ok(Self {
+            schema_id,
+            message: body.message_name,
+            json: body
+                .json
+                .map_err(|reason| anyhow!("it does not fit schema {schema_id}: {reason}"))?,
+            times: body.times,
+            unframed,
+        })
+    }
 }
 
 #[derive(Deserialize)]
@@ -44,6 +91,8 @@ pub(super) struct SchemaCodec {
     connection: Option<(Runtime, RegistryClient)>,
     /// By the subject in which the schema was expected. `None` if the registry lacks it or denies access.
     schemas: HashMap<(String, SchemaIdentifier), Option<Arc<CodecSchema>>>,
+    /// By topic, for its keys and its values.
+    topics: HashMap<String, [NamedSchema; 2]>,
 }
 
 impl SchemaCodec {
@@ -52,6 +101,7 @@ impl SchemaCodec {
             target,
             connection: None,
             schemas: HashMap::new(),
+            topics: HashMap::new(),
         }
     }
 
@@ -94,7 +144,11 @@ impl SchemaCodec {
             },
         );
         let parsed = parsed.with_context(|| format!("schema {} cannot be used", found.id))?;
-        Ok(Arc::new(CodecSchema { id: found.id, parsed }))
+        Ok(Arc::new(CodecSchema {
+            id: found.id,
+            subject: found.subject.clone(),
+            parsed,
+        }))
     }
 
     /// The schema with an id or a GUID, or `None` if the registry lacks it or denies access.
@@ -155,13 +209,102 @@ impl SchemaCodec {
         })
     }
 
-    /// The schema that an option names: `latest`, an id, or `SUBJECT[@VERSION]`.
-    pub(super) fn named(
+    fn describe(&self, topic: &str) -> anyhow::Result<[Option<TopicSchema>; 2]> {
+        let request = DescribeTopicsRequest {
+            names: vec![topic.to_owned()],
+        };
+        let call = async { response_of(self.target.connect().await?.describe_topics(request).await) };
+        let response = block_on(async { tokio::time::timeout(TOPIC_TIMEOUT, call).await })?;
+        let found = response
+            .context("the broker does not respond")??
+            .topics
+            .pop()
+            .unwrap_or_default();
+        // A producer may be about to create the topic.
+        if let Some(error) = found
+            .error
+            .filter(|error| error.code != i32::from(ErrorCode::UnknownTopicOrPartition.code()))
+        {
+            bail!("{}", error.message);
+        }
+        Ok([found.key_schema, found.value_schema])
+    }
+
+    /// Fails only if the registry cannot be used.
+    fn load(&mut self, named: Option<TopicSchema>) -> anyhow::Result<NamedSchema> {
+        let Some(TopicSchema {
+            subject,
+            message_name,
+        }) = named
+        else {
+            return Ok(NamedSchema::None);
+        };
+        match self
+            .version(&subject, -1, false)
+            .and_then(|found| self.parse(&found))
+        {
+            Ok(schema) => Ok(NamedSchema::Found(ChosenSchema {
+                schema,
+                message: message_name,
+                unframed: true,
+            })),
+            Err(error)
+                if error
+                    .downcast_ref()
+                    .is_some_and(|error: &RegistryError| !error.is_transient()) =>
+            {
+                Ok(NamedSchema::Unusable(format!(
+                    "the topic names the subject {subject}: {error:#}"
+                )))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn named_by_topic(&mut self, topic: &str, part: RecordPart) -> anyhow::Result<&NamedSchema> {
+        if !self.topics.contains_key(topic) {
+            // If a broker stops during the call, another gets one try.
+            let named = match self.describe(topic).or_else(|_| self.describe(topic)) {
+                Ok([key, value]) => [self.load(key)?, self.load(value)?],
+                Err(error) => std::array::from_fn(|_| {
+                    NamedSchema::Unknown(format!("cannot ask whether the topic names a schema: {error:#}"))
+                }),
+            };
+            self.topics.insert(topic.to_owned(), named);
+        }
+        Ok(&self.topics[topic][usize::from(part == RecordPart::Value)])
+    }
+
+    /// The schema that an option chooses. If the topic names a subject, `latest` means that one, and its versions
+    /// are written as the topic's consumers expect.
+    pub(super) fn choose(
         &mut self,
         name: &str,
         topic: &str,
         part: RecordPart,
-    ) -> anyhow::Result<Arc<CodecSchema>> {
+    ) -> anyhow::Result<ChosenSchema> {
+        let (message, subject) = match (self.named_by_topic(topic, part)?, name) {
+            (NamedSchema::Found(chosen), "latest") => return Ok(chosen.clone()),
+            (NamedSchema::Unusable(reason) | NamedSchema::Unknown(reason), "latest") => bail!("{reason}"),
+            (NamedSchema::Found(chosen), _) => (chosen.message.clone(), Some(chosen.schema.subject.clone())),
+            _ => (None, None),
+        };
+        let schema = self.named(name, topic, part)?;
+        let unframed = subject.as_ref() == Some(&schema.subject);
+        if let Some(subject) = subject.filter(|_| !unframed) {
+            eprint_line!(
+                "ottla: warning: each {part} gets a schema id, although the topic names {subject} for records without one; for that, use --{part}-schema latest"
+            );
+        }
+        Ok(ChosenSchema {
+            schema,
+            message: message.filter(|_| unframed),
+            unframed,
+        })
+    }
+
+    /// The schema that an option names: `latest`, an id, or `SUBJECT[@VERSION]`.
+    fn named(&mut self, name: &str, topic: &str, part: RecordPart) -> anyhow::Result<Arc<CodecSchema>> {
         if let Ok(id) = name.parse() {
             return self.by_id(id, topic, part);
         }
@@ -172,7 +315,7 @@ impl SchemaCodec {
         self.parse(&found)
     }
 
-    /// Decodes a key or a value. The result is `None` if it names no schema, and an inner error if its schema is unknown or
+    /// Decodes a key or a value. The result is `None` if it has no schema, and an inner error if its schema is unknown or
     /// does not fit. The outer error means that the registry cannot be used.
     pub(super) fn decode(
         &mut self,
@@ -182,30 +325,39 @@ impl SchemaCodec {
         headers: &[(&[u8], Option<&[u8]>)],
         is_lossless: bool,
     ) -> anyhow::Result<Option<anyhow::Result<DecodedPart>>> {
-        let framed = FramedPayload::parse(part, payload, headers);
-        // Small binary numbers start with zero bytes too.
-        let Some(framed) = framed.filter(|framed| !matches!(framed.identifier, SchemaIdentifier::Id(..=0)))
-        else {
-            return Ok(None);
+        let Some(framed) = FramedPayload::parse(part, payload, headers) else {
+            return Ok(match self.named_by_topic(topic, part)? {
+                NamedSchema::Found(ChosenSchema { schema, message, .. }) => {
+                    let body = schema
+                        .parsed
+                        .decode_unframed(message.as_deref(), payload, is_lossless);
+                    Some(DecodedPart::new(schema.id, body, true))
+                }
+                NamedSchema::None => None,
+                // Nearly every Protobuf message has a tag or a length that is a control character.
+                NamedSchema::Unknown(_)
+                    if payload.starts_with(b"{") || !payload.iter().any(u8::is_ascii_control) =>
+                {
+                    None
+                }
+                NamedSchema::Unusable(reason) | NamedSchema::Unknown(reason) => {
+                    Some(Err(anyhow!("{reason}")))
+                }
+            });
         };
+        // Small binary numbers start with zero bytes too.
+        if matches!(framed.identifier, SchemaIdentifier::Id(..=0)) {
+            return Ok(None);
+        }
         let Some(schema) = self.find(framed.identifier, part.subject(topic))? else {
             return Ok(Some(Err(anyhow!(
                 "the registry has no schema {} that you may read",
                 framed.identifier
             ))));
         };
-        let json = if is_lossless {
-            schema.parsed.decode_losslessly(&framed.body)
-        } else {
-            schema.parsed.decode(&framed.body)
-        };
-        let decoded = json.map(|json| DecodedPart {
-            schema_id: schema.id,
-            message: schema.parsed.message_name(&framed.body),
-            json,
-        });
-        Ok(Some(decoded.map_err(|reason| {
-            anyhow!("it does not fit schema {}: {reason}", schema.id)
-        })))
+        let body = schema
+            .parsed
+            .decode_body(&framed.body, JsonStyle::Readable, is_lossless);
+        Ok(Some(DecodedPart::new(schema.id, body, false)))
     }
 }

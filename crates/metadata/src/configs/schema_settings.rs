@@ -1,7 +1,8 @@
-//! The topic keys of the schema registry: its ownership of `_schemas`, and the validation of schema ids.
+//! The topic keys of the schema registry: its ownership of `_schemas`, the validation of schema ids, and records without one.
 
 use protocol::TopicName;
-use protocol::features::{METADATA_VERSION, SCHEMA_REGISTRY};
+use protocol::features::{METADATA_VERSION, SCHEMA_REGISTRY, TOPIC_SCHEMAS};
+use protocol::grpc::v1::TopicSchema;
 
 use super::def::ConfigError;
 use super::resolve::NodeDefaults;
@@ -17,6 +18,11 @@ pub const SCHEMA_REGISTRY_KEY: &str = topic_keys::OTTLA_SCHEMA_REGISTRY.name;
 pub const SCHEMA_VALIDATION_KEYS: [&str; 2] = [
     topic_keys::CONFLUENT_KEY_SCHEMA_VALIDATION.name,
     topic_keys::CONFLUENT_VALUE_SCHEMA_VALIDATION.name,
+];
+/// The keys that name the schemas of Protobuf keys and values without a schema id.
+pub const PROTOBUF_SCHEMA_KEYS: [&str; 2] = [
+    topic_keys::OTTLA_PROTOBUF_KEY_SCHEMA.name,
+    topic_keys::OTTLA_PROTOBUF_VALUE_SCHEMA.name,
 ];
 const STRATEGY_KEYS: [super::TopicKey<String>; 2] = [
     topic_keys::CONFLUENT_KEY_SUBJECT_NAME_STRATEGY,
@@ -56,6 +62,29 @@ pub(super) fn schema_validation(lookup: &TopicConfigLookup<'_>) -> [Option<Subje
     })
 }
 
+/// The schemas that a topic names for its Protobuf keys and values without a schema id.
+pub fn protobuf_schemas(image: &ClusterImage, topic: &TopicName) -> [Option<TopicSchema>; 2] {
+    PROTOBUF_SCHEMA_KEYS.map(|key| {
+        let text = image.config(&ConfigResource::Topic(topic.clone()), key)?.trim();
+        let (subject, message) = text.rsplit_once('#').unwrap_or((text, ""));
+        (!text.is_empty()).then(|| TopicSchema {
+            subject: subject.to_owned(),
+            message_name: (!message.is_empty()).then(|| message.to_owned()),
+        })
+    })
+}
+
+fn check_level(image: &ClusterImage, key: &str, level: i16) -> Result<(), ConfigError> {
+    if image.metadata_version() >= level {
+        return Ok(());
+    }
+    Err(ConfigError::Conflict(format!(
+        "{key} needs {METADATA_VERSION} {level}, and the cluster is at {}: run `ottla features upgrade` once \
+         every node runs this version",
+        image.metadata_version()
+    )))
+}
+
 fn is_true(image: &ClusterImage, topic: &TopicName, key: &str) -> bool {
     let value = image.config(&ConfigResource::Topic(topic.clone()), key);
     value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
@@ -69,14 +98,21 @@ pub fn is_registry_topic(image: &ClusterImage, topic: &TopicName) -> bool {
 /// Checks a topic's schema keys against the cluster's feature level, and that the registry's topic keeps its records.
 pub(super) fn check(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> Result<(), ConfigError> {
     let mut keys = SCHEMA_VALIDATION_KEYS.into_iter().chain([SCHEMA_REGISTRY_KEY]);
-    if let Some(key) = keys.find(|key| is_true(image, topic, key))
-        && image.metadata_version() < SCHEMA_REGISTRY
+    if let Some(key) = keys.find(|key| is_true(image, topic, key)) {
+        check_level(image, key, SCHEMA_REGISTRY)?;
+    }
+    for (key, schema) in PROTOBUF_SCHEMA_KEYS
+        .into_iter()
+        .zip(protobuf_schemas(image, topic))
     {
-        return Err(ConfigError::Conflict(format!(
-            "{key} needs {METADATA_VERSION} {SCHEMA_REGISTRY}, and the cluster is at {}: run `ottla features upgrade` once \
-             every node runs this version",
-            image.metadata_version()
-        )));
+        if image.config(&ConfigResource::Topic(topic.clone()), key).is_some() {
+            check_level(image, key, TOPIC_SCHEMAS)?;
+        }
+        if schema.is_some_and(|schema| schema.subject.is_empty()) {
+            return Err(ConfigError::Conflict(format!(
+                "{key} must be SUBJECT or SUBJECT#MESSAGE"
+            )));
+        }
     }
     if !is_true(image, topic, SCHEMA_REGISTRY_KEY) {
         return Ok(());

@@ -240,6 +240,43 @@ fn records_are_validated_decoded_and_filtered() {
         (1, &json!(r#"{"total":50}"#), &json!("typed-value"))
     );
 
+    let proto =
+        json!({"schemaType": "PROTOBUF", "schema": "syntax = 'proto3'; message M { int64 sent_at = 1; }"});
+    succeeded(&cluster, 1, "POST /subjects/m/versions", &proto);
+    succeed(&mut command(
+        &cluster,
+        "topics create bare -p 1 --config ottla.protobuf.value.schema=m",
+    ));
+    let input = json!({"json": r#"{"sent_at":1798106400000}"#, "unframed": true});
+    let encoded = succeeded(&cluster, 1, "POST /subjects/m/versions/1/encode", &input);
+    call(
+        &cluster,
+        1,
+        "Records/Produce",
+        &json!({"topic": "bare", "records": [{"key": "AAAD+w==", "value": encoded["payload"]}]}),
+    );
+    let filter = "key = 1019 and json.sent_at > 2026-12-01 or level=error";
+    let lines = call(
+        &cluster,
+        1,
+        "Records/Search",
+        &json!({"topic": "bare", "filter": filter, "decode": true}),
+    )
+    .lines();
+    let record = &lines[0]["records"][0]["record"];
+    assert_eq!(record["decodedValue"]["unframed"], true, "{lines:?}");
+    assert_eq!(record["display"]["key"], "DISPLAY_FORMAT_INTEGER");
+    assert_eq!(
+        record["display"]["valueTimes"],
+        json!({"0": "2026-12-24T10:00:00Z"})
+    );
+    assert!(
+        lines[0]["filterHints"][0]
+            .as_str()
+            .unwrap()
+            .contains("json.level")
+    );
+
     let emptied = call(&cluster, 2, "Admin/EmptyTopic", &json!({"topic": "typed"})).json();
     assert_eq!(
         emptied["partitions"],

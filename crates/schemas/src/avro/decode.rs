@@ -6,9 +6,9 @@
 use serde::Serialize;
 
 use super::{AvroSchema, AvroType, EXACT_DIGITS, TypeIndex, decimal};
-use crate::JsonStyle;
-use crate::limits::{JSON_DEPTH, decoded_bytes};
+use crate::limits::{JSON_DEPTH, TIME_FIELDS, decoded_bytes};
 use crate::payload::read_zigzag;
+use crate::{JsonStyle, TimeField};
 
 const TRUNCATED: &str = "the data ends in the middle of a value";
 
@@ -17,17 +17,27 @@ pub(super) struct AvroDecoder<'a> {
     pub(super) style: JsonStyle,
     pub(super) input: &'a [u8],
     pub(super) json: Vec<u8>,
+    pub(super) times: Vec<TimeField>,
     /// The most bytes of JSON.
     pub(super) limit: usize,
 }
 
 impl AvroSchema {
     pub(crate) fn decode(&self, body: &[u8], style: JsonStyle) -> Result<String, String> {
+        self.decode_with_times(body, style).map(|(json, _)| json)
+    }
+
+    pub(crate) fn decode_with_times(
+        &self,
+        body: &[u8],
+        style: JsonStyle,
+    ) -> Result<(String, Vec<TimeField>), String> {
         let mut decoder = AvroDecoder {
             schema: self,
             style,
             input: body,
             json: Vec::new(),
+            times: Vec::new(),
             limit: decoded_bytes(body.len()),
         };
         if matches!(self.types[self.root], AvroType::Bytes { decimal_scale: None }) {
@@ -40,7 +50,10 @@ impl AvroSchema {
         if !decoder.input.is_empty() {
             return Err(format!("{} bytes follow the value", decoder.input.len()));
         }
-        Ok(String::from_utf8(decoder.json).expect("JSON is UTF-8"))
+        Ok((
+            String::from_utf8(decoder.json).expect("JSON is UTF-8"),
+            decoder.times,
+        ))
     }
 }
 
@@ -145,7 +158,14 @@ impl<'a> AvroDecoder<'a> {
                 [byte @ (0 | 1)] => self.write(byte == 1),
                 [other] => return Err(format!("{other} is not a boolean")),
             },
-            AvroType::Int | AvroType::Long => self.long().map(|number| self.write(number))?,
+            AvroType::Int | AvroType::Long => {
+                if self.times.len() < TIME_FIELDS
+                    && let Some(unit) = schema.time_unit(index)
+                {
+                    self.times.push((self.json.len(), unit));
+                }
+                self.long().map(|number| self.write(number))?;
+            }
             AvroType::Float => self
                 .array()
                 .map(|bytes| self.write_float(f32::from_le_bytes(bytes)))?,

@@ -21,6 +21,8 @@ struct AvroEncoder<'a> {
     rounded: HashSet<u64>,
     /// Whether the current value is part of a default. A schema gives decimals as raw bytes there.
     is_default: bool,
+    /// Whether a date or a time may be given as text.
+    reads_times: bool,
 }
 
 impl AvroSchema {
@@ -37,6 +39,7 @@ impl AvroSchema {
             out.extend(raw_bytes(value)?);
             return Ok(());
         }
+        let start = out.len();
         let mut encoder = AvroEncoder {
             schema: self,
             style,
@@ -44,7 +47,16 @@ impl AvroSchema {
             budget: &mut StepBudget::default(),
             rounded: json::rounded_numbers(text),
             is_default: false,
+            reads_times: false,
         };
+        // A value that fits without reading text as times keeps the branches that it selects that way.
+        let encoded = encoder.value(self.root, value, 0);
+        if encoded.is_ok() || style == JsonStyle::Standard || self.units.is_empty() {
+            return encoded;
+        }
+        encoder.out.truncate(start);
+        *encoder.budget = StepBudget::default();
+        encoder.reads_times = true;
         encoder.value(self.root, value, 0)
     }
 
@@ -61,6 +73,7 @@ impl AvroSchema {
             budget,
             rounded: HashSet::new(),
             is_default: true,
+            reads_times: false,
         };
         let is_valid = encoder.field(field, None, 0).is_ok();
         budget.spend(1).map(|()| is_valid)
@@ -174,6 +187,20 @@ impl AvroEncoder<'_> {
             .map_err(|error| error.to_string())?;
         if depth > JSON_DEPTH || self.out.len() > DECODED_BYTES {
             return Err("the defaults make it too large or too deeply nested".to_owned());
+        }
+        if self.reads_times
+            && !self.is_default
+            && let Some(text) = value.as_str()
+            && let Some(unit) = self.schema.time_unit(index)
+        {
+            let number = unit.parse(text).ok_or_else(|| {
+                let (name, example) = (&self.schema.units[&index], unit.format(1).unwrap_or_default());
+                format!(
+                    "expected {name} as a number or as text such as {example:?}, found {}",
+                    excerpt(value)
+                )
+            })?;
+            return self.value(index, &number.into(), depth);
         }
         let expected = &self.schema.types[index];
         let mismatch = || format!("expected {}, found {}", expected.name(), excerpt(value));
@@ -290,6 +317,8 @@ impl AvroEncoder<'_> {
         let mut plain: Vec<_> = (0..branches.len()).map(|position| (position, value)).collect();
         if value.is_number() && !self.is_default {
             plain.sort_by_key(|&(position, _)| rounding(&types[branches[position]], value));
+        } else if value.is_string() && self.reads_times {
+            plain.sort_by_key(|&(position, _)| self.schema.time_unit(branches[position]).is_some());
         }
         let (start, mut reasons) = (self.out.len(), Vec::new());
         for (position, value) in before.into_iter().chain(plain).chain(after) {

@@ -1,3 +1,4 @@
+use human_units::stored_time::TimeUnit;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -263,4 +264,28 @@ proptest! {
             prop_assert!(json::parse(&text).is_ok(), "{text}");
         }
     }
+}
+
+#[test]
+fn times_are_located_and_can_be_given_as_text() {
+    let date = json!({"type": "int", "logicalType": "date"});
+    let schema = parse(&record(json!([
+        {"name": "at", "type": ["null", {"type": "long", "logicalType": "timestamp-micros"}]},
+        {"name": "days", "type": {"type": "array", "items": [date, "string"]}},
+    ])))
+    .unwrap();
+    let typed = r#"{"at":"1970-01-01 01:00:01 UTC+01:00","days":["1970-01-02",{"int":"1970-01-03"}]}"#;
+    let (text, times) = schema
+        .decode_with_times(&encode(&schema, typed).unwrap(), Readable)
+        .unwrap();
+    assert_eq!(
+        text,
+        r#"{"at":1000000,"days":[{"string":"1970-01-02"},{"int":2}]}"#
+    );
+    assert_eq!(
+        times,
+        [(6, TimeUnit::Timestamp(6)), (text.len() - 4, TimeUnit::Date)]
+    );
+    let error = encode(&schema, r#"{"at":"24.12.2026","days":[]}"#).unwrap_err();
+    assert!(error.contains("1970-01-01T00:00:00.000001Z"), "{error}");
 }

@@ -113,6 +113,21 @@ fn from_json(descriptor: MessageDescriptor, value: Value) -> Result<DynamicMessa
     Ok(message)
 }
 
+/// Fails if encoding `json`, the decoded form of a message, would lose data.
+fn check_copy(descriptor: MessageDescriptor, body: &[u8], json: Value) -> Result<(), String> {
+    let original = DynamicMessage::decode(descriptor.clone(), body).map_err(|error| error.to_string())?;
+    // Sizes do not depend on the order of map entries, and they cover the contents of an `Any`.
+    if from_json(descriptor, json)?.encoded_len() < original.encoded_len() {
+        return Err("it has fields that the schema lacks".to_owned());
+    }
+    Ok(())
+}
+
+fn encode_message(descriptor: MessageDescriptor, value: Value, text: &str) -> Result<Vec<u8>, String> {
+    exact_json::check(&descriptor, &value, &crate::json::rounded_numbers(text))?;
+    Ok(from_json(descriptor, value)?.encode_to_vec())
+}
+
 /// Whether the message declares each top-level field of `data`, with that wire type. It decodes no values, because
 /// schema validation calls it on the produce path.
 fn fits(message: &MessageDescriptor, mut data: &[u8]) -> bool {
@@ -145,12 +160,7 @@ impl ProtobufSchema {
         let descriptor = self
             .message_of(&mut body)
             .ok_or("its message indexes name no message of the schema")?;
-        let original = DynamicMessage::decode(descriptor.clone(), body).map_err(|error| error.to_string())?;
-        // Sizes do not depend on the order of map entries, and they cover the contents of an `Any`.
-        if from_json(descriptor, json)?.encoded_len() < original.encoded_len() {
-            return Err("it has fields that the schema lacks".to_owned());
-        }
-        Ok(())
+        check_copy(descriptor, body, json)
     }
 
     /// Reads the message indexes from the start of `body`.
@@ -213,14 +223,9 @@ impl ProtobufSchema {
         to_json(&message, style, decoded_bytes(body.len()))
     }
 
-    pub(crate) fn encode(
-        &self,
-        name: Option<&str>,
-        value: Value,
-        text: &str,
-        out: &mut Vec<u8>,
-    ) -> Result<(), String> {
-        let descriptor = match name {
+    /// The message with this name, or else the first one.
+    pub(super) fn message_named(&self, name: Option<&str>) -> Result<MessageDescriptor, String> {
+        Ok(match name {
             None => self.file.messages().next().ok_or("the schema has no message")?,
             Some(name) => {
                 let names = [format!("{}.{name}", self.file.package_name()), name.to_owned()];
@@ -230,7 +235,47 @@ impl ProtobufSchema {
                 let found = found.filter(|message| message.parent_file() == self.file);
                 found.ok_or_else(|| format!("the schema has no message {name:?}"))?
             }
-        };
+        })
+    }
+
+    /// The full name and the JSON of a message without indexes.
+    pub(crate) fn decode_unframed(
+        &self,
+        name: Option<&str>,
+        body: &[u8],
+        is_lossless: bool,
+    ) -> Result<(String, String), String> {
+        let descriptor = self.message_named(name)?;
+        let full_name = descriptor.full_name().to_owned();
+        let message = DynamicMessage::decode(descriptor.clone(), body).map_err(|error| error.to_string())?;
+        // Much other data is valid Protobuf too, and would be shown as a message with default values.
+        if message.unknown_fields().next().is_some() && message.fields().next().is_none() {
+            return Err(format!("it has none of the fields of {full_name}"));
+        }
+        let json = to_json(&message, JsonStyle::Readable, decoded_bytes(body.len()))?;
+        if is_lossless {
+            check_copy(descriptor, body, crate::json::parse(&json)?)?;
+        }
+        Ok((full_name, json))
+    }
+
+    pub(crate) fn encode_unframed(
+        &self,
+        name: Option<&str>,
+        value: Value,
+        text: &str,
+    ) -> Result<Vec<u8>, String> {
+        encode_message(self.message_named(name)?, value, text)
+    }
+
+    pub(crate) fn encode(
+        &self,
+        name: Option<&str>,
+        value: Value,
+        text: &str,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
+        let descriptor = self.message_named(name)?;
         let lineage = std::iter::successors(Some(descriptor.clone()), MessageDescriptor::parent_message);
         let indexes = lineage.map(|message| match message.parent_message() {
             Some(parent) => self
@@ -247,8 +292,7 @@ impl ProtobufSchema {
         for &index in indexes {
             write_zigzag(out, index as i64);
         }
-        exact_json::check(&descriptor, &value, &crate::json::rounded_numbers(text))?;
-        out.extend(from_json(descriptor, value)?.encode_to_vec());
+        out.extend(encode_message(descriptor, value, text)?);
         Ok(())
     }
 }

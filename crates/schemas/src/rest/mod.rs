@@ -105,6 +105,7 @@ pub fn plan_with(
             let task = TaskKind::Encode {
                 id: version.id,
                 message: input.message.clone(),
+                unframed: input.unframed,
             };
             let payload: String = registry
                 .source(version)?

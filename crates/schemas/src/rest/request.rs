@@ -48,6 +48,9 @@ pub(super) struct EncodingInput {
     pub(super) json: String,
     /// A Protobuf message other than the first.
     pub(super) message: Option<String>,
+    /// Whether to omit the schema id and the message indexes.
+    #[serde(default)]
+    pub(super) unframed: bool,
 }
 
 #[derive(Debug)]

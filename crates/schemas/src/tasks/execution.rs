@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::to_vec;
 
-use super::{DecodedBody, SchemaAnalysis, SchemaTask, TaskKind};
+use super::{SchemaAnalysis, SchemaTask, TaskKind};
 use crate::avro::AvroSchema;
 use crate::compatibility::{CompatibilityLevel, MAX_INCOMPATIBILITIES, StepBudget, TooComplexError};
 use crate::limits::{RECORD_BYTES, SUBJECT_BYTES};
@@ -55,12 +55,12 @@ impl LoadedSchema {
             )),
             TaskKind::Decode { sizes, style } => {
                 let bodies = sizes.iter().map_while(|&size| data.split_off(..size));
-                let decoded = bodies.map(|body| DecodedBody {
-                    message_name: parsed.message_name(body),
-                    json: parsed
-                        .decode_as(body, *style)
-                        .map_err(|reason| format!("{reason:.500}")),
-                });
+                let decoded = bodies.map(|body| parsed.decode_body(body, *style, false));
+                to_vec(&decoded.collect::<Vec<_>>())
+            }
+            TaskKind::DecodeUnframed { sizes, message } => {
+                let bodies = sizes.iter().map_while(|&size| data.split_off(..size));
+                let decoded = bodies.map(|body| parsed.decode_unframed(message.as_deref(), body, false));
                 to_vec(&decoded.collect::<Vec<_>>())
             }
             TaskKind::Rows(request) => return Ok(parsed.rows(request, data)),
@@ -75,8 +75,17 @@ impl LoadedSchema {
                 });
                 to_vec(&payloads.collect::<Vec<_>>())
             }
-            TaskKind::Encode { id, message } => {
-                let payload = parsed.encode(*id, message.as_deref(), &String::from_utf8_lossy(data));
+            TaskKind::Encode {
+                id,
+                message,
+                unframed,
+            } => {
+                let (message, text) = (message.as_deref(), String::from_utf8_lossy(data));
+                let payload = if *unframed {
+                    parsed.encode_unframed(message, &text)
+                } else {
+                    parsed.encode(*id, message, &text)
+                };
                 let misfit = |reason| {
                     RegistryErrorCode::InvalidBody
                         .error(format!("The JSON does not fit schema {id}: {reason}"))

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::compatibility::{CompatibilityLevel, StepBudget};
 use crate::parsed::{Fingerprint, check_payload_size};
 use crate::rows::{Layout, RowBatch, RowRequest};
-use crate::{JsonStyle, RegistryError, RegistryErrorCode, SchemaSource};
+use crate::{JsonStyle, RegistryError, RegistryErrorCode, SchemaSource, TimeField};
 pub use execution::LoadedSchema;
 
 /// One piece of work on a schema.
@@ -44,6 +44,11 @@ pub(crate) enum TaskKind {
     RecordName,
     /// A [`DecodedBody`] for each of the payloads that the data consists of.
     Decode { sizes: Vec<usize>, style: JsonStyle },
+    /// Like `Decode`, for Protobuf payloads without message indexes.
+    DecodeUnframed {
+        sizes: Vec<usize>,
+        message: Option<String>,
+    },
     /// A [`RowBatch`] for the payloads that the data consists of. Unlike the other results, it is not JSON.
     Rows(RowRequest),
     /// The schema's [`Layout`].
@@ -51,7 +56,11 @@ pub(crate) enum TaskKind {
     /// For each of the JSON texts that the data consists of, its payload in Base64 or the reason why it does not fit.
     EncodeEach { id: i32, sizes: Vec<usize> },
     /// The payload in Base64 for the JSON in the data.
-    Encode { id: i32, message: Option<String> },
+    Encode {
+        id: i32,
+        message: Option<String>,
+        unframed: bool,
+    },
 }
 
 impl SchemaTask {
@@ -77,6 +86,28 @@ pub struct DecodedBody {
     pub message_name: Option<String>,
     /// The JSON, or the reason why there is none.
     pub json: Result<String, String>,
+    /// The numbers in the JSON that are dates or times.
+    pub times: Vec<TimeField>,
+}
+
+impl DecodedBody {
+    /// The result for a payload that cannot be decoded.
+    pub fn failed(reason: &str) -> Self {
+        Self {
+            message_name: None,
+            json: Err(format!("{reason:.500}")),
+            times: Vec::new(),
+        }
+    }
+}
+
+fn checked_sizes(bodies: &[&[u8]]) -> Result<Vec<usize>, RegistryError> {
+    let sizes = bodies
+        .iter()
+        .map(|body| check_payload_size(body).map(|()| body.len()));
+    sizes
+        .collect::<Result<_, _>>()
+        .map_err(|reason| RegistryErrorCode::TooLarge.error(reason))
 }
 
 /// Runs the tasks of one request.
@@ -105,11 +136,23 @@ impl SchemaSource {
         bodies: &[&[u8]],
         style: JsonStyle,
     ) -> Result<Vec<DecodedBody>, RegistryError> {
-        for body in bodies {
-            check_payload_size(body).map_err(|reason| RegistryErrorCode::TooLarge.error(reason))?;
-        }
-        let sizes = bodies.iter().map(|body| body.len()).collect();
+        let sizes = checked_sizes(bodies)?;
         self.run(runner, TaskKind::Decode { sizes, style }, &bodies.concat())
+    }
+
+    /// Converts Protobuf messages that have neither schema ids nor message indexes to JSON.
+    pub fn decode_unframed(
+        &self,
+        runner: &dyn TaskRunner,
+        bodies: &[&[u8]],
+        message: Option<&str>,
+    ) -> Result<Vec<DecodedBody>, RegistryError> {
+        let (sizes, message) = (checked_sizes(bodies)?, message.map(str::to_owned));
+        self.run(
+            runner,
+            TaskKind::DecodeUnframed { sizes, message },
+            &bodies.concat(),
+        )
     }
 
     /// Converts payloads without their schema ids to rows. Unless `is_framed`, Protobuf payloads also lack message indexes.
@@ -122,11 +165,8 @@ impl SchemaSource {
         is_framed: bool,
         result_bytes: usize,
     ) -> Result<RowBatch, RegistryError> {
-        for body in bodies {
-            check_payload_size(body).map_err(|reason| RegistryErrorCode::TooLarge.error(reason))?;
-        }
         let task = SchemaTask(TaskKind::Rows(RowRequest {
-            sizes: bodies.iter().map(|body| body.len()).collect(),
+            sizes: checked_sizes(bodies)?,
             is_framed,
             result_bytes,
         }));

@@ -292,6 +292,7 @@ pub(in crate::records) fn fetched(
         headers_left_out,
         decoded_key: None,
         decoded_value: None,
+        display: None,
     }
 }
 

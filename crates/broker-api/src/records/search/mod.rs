@@ -175,10 +175,11 @@ impl RecordSearch {
             let (records, end) = self.round().await?;
             let mut responses = responses(records);
             self.progress.end = end.into();
-            responses
+            let last = responses
                 .last_mut()
-                .expect("a response always exists, at least to report progress")
-                .progress = Some(self.progress.clone());
+                .expect("a response always exists, at least to report progress");
+            last.progress = Some(self.progress.clone());
+            last.filter_hints = self.wanted.selection.hints().to_vec();
             for response in responses {
                 if out.send(Ok(response)).await.is_err() {
                     return Ok(());

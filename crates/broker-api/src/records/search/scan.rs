@@ -91,6 +91,7 @@ impl RangeMatches {
                 + of(record.value.as_ref())
                 + headers
                 + decoded
+                + record.display.as_ref().map_or(0, prost::Message::encoded_len)
         };
         self.bytes += size(&record);
         let offset = record.offset;

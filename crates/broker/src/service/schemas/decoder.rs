@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use metadata::configs::SCHEMAS_TOPIC;
+use metadata::configs::{SCHEMAS_TOPIC, protobuf_schemas};
 use parking_lot::Mutex;
-use protocol::grpc::v1::DecodedPayload;
+use protocol::grpc::v1::{DecodedPayload, TopicSchema};
 use schema_worker::{CpuAccount, WorkerQueue};
 use schemas::payload::{FramedPayload, RecordPart, SchemaIdentifier};
-use schemas::tasks::DecodedBody;
-use schemas::{JsonStyle, RegistryError, RegistryErrorCode, SchemaSource};
+use schemas::tasks::{DecodedBody, TaskRunner};
+use schemas::{JsonStyle, RegistryError, RegistryErrorCode, SchemaSource, SchemaVersion, TimeField, subject};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -21,6 +21,43 @@ use crate::service::{AuthorizationGrant, AuthorizedMetadataView, CallerScopedBro
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
 /// A larger payload is decoded in a task of its own.
 const LARGE_PAYLOAD_BYTES: usize = 64 << 10;
+const NOT_LOADED: &str = "this broker has not loaded the schema registry yet";
+
+/// The task that converts payloads to JSON.
+type DecodingTask<'a> =
+    &'a dyn Fn(&SchemaSource, &dyn TaskRunner, &[&[u8]]) -> Result<Vec<DecodedBody>, RegistryError>;
+
+/// A key or a value that has a schema.
+#[derive(Clone, Debug)]
+pub struct DecodedPart {
+    /// Its JSON, or the reason why there is none.
+    pub payload: DecodedPayload,
+    /// The numbers in the JSON that are dates or times.
+    pub times: Vec<TimeField>,
+}
+
+impl DecodedPart {
+    fn failed(schema_id: i32, error: String) -> Self {
+        Self {
+            payload: DecodedPayload {
+                schema_id,
+                error,
+                ..DecodedPayload::default()
+            },
+            times: Vec::new(),
+        }
+    }
+}
+
+impl AuthorizedMetadataView {
+    /// The schemas of a topic's Protobuf keys and values without a schema id. The caller must be allowed to describe the topic.
+    pub fn protobuf_schemas(&self, topic: &str) -> [Option<TopicSchema>; 2] {
+        let image = self.whole(AuthorizationGrant::FREE);
+        image
+            .topic(topic)
+            .map_or([None, None], |topic| protobuf_schemas(image, &topic.name))
+    }
+}
 
 /// Decodes the records of one topic for one caller.
 #[derive(Debug)]
@@ -85,7 +122,7 @@ impl RecordDecoder {
         &self,
         part: RecordPart,
         payloads: &[Option<FramedPayload<'_>>],
-    ) -> Result<Vec<Option<DecodedPayload>>, RegistryError> {
+    ) -> Result<Vec<Option<DecodedPart>>, RegistryError> {
         let mut groups = HashMap::<SchemaIdentifier, (Vec<usize>, Vec<&[u8]>)>::new();
         for (position, payload) in payloads.iter().enumerate() {
             if let Some(payload) = payload {
@@ -108,24 +145,78 @@ impl RecordDecoder {
                 }
                 continue;
             };
-            let decoded = match snapshot.registry.source_for_reading(version) {
-                Ok(source) => self.decode_bodies(&source, &bodies, &CpuAccount::default())?,
-                Err(error) => vec![undecoded(&error.message); bodies.len()],
-            };
-            for (position, body) in positions.into_iter().zip(decoded) {
-                results[position] = Some(DecodedPayload {
-                    schema_id: version.id,
-                    schema_type: version.definition.schema_type.to_string(),
-                    subject: version.subject.to_string(),
-                    version: version.version,
-                    error: body.json.as_ref().err().cloned().unwrap_or_default(),
-                    json: body.json.unwrap_or_default(),
-                    json_bytes: None,
-                    message_name: body.message_name.unwrap_or_default(),
-                });
+            let decoded = self.decode_with(&snapshot, version, &bodies, &|source, runner, bodies| {
+                source.decode(runner, bodies, self.style)
+            })?;
+            for (position, part) in positions.into_iter().zip(decoded) {
+                results[position] = Some(part);
             }
         }
         Ok(results)
+    }
+
+    /// Decodes keys or values that name no schema with the one that their topic names. The result is empty if there is none.
+    pub fn decode_unframed(
+        &self,
+        part: RecordPart,
+        bodies: &[&[u8]],
+    ) -> Result<Vec<DecodedPart>, RegistryError> {
+        let view = self.service.view();
+        let [key, value] = view.protobuf_schemas(&self.topic);
+        let schema = if part == RecordPart::Key { key } else { value };
+        let Some(schema) = schema.filter(|_| !bodies.is_empty()) else {
+            return Ok(Vec::new());
+        };
+        let (snapshot, subject) = (self.cache().latest(), subject::canonical(&schema.subject));
+        let latest = snapshot.registry.versions_of(&subject, false).next_back();
+        let Some(version) = latest.filter(|_| may_read(&view, &subject)) else {
+            let error = if !may_read(&view, &subject) {
+                format!(
+                    "its schema needs the Describe permission on the topic {:.255}",
+                    subject::acl_resource(&subject)
+                )
+            } else if is_loading(&snapshot, &view) {
+                NOT_LOADED.to_owned()
+            } else {
+                format!("the topic names the subject {subject:.255}, which has no schema")
+            };
+            return Ok(vec![DecodedPart::failed(0, error); bodies.len()]);
+        };
+        let mut decoded = self.decode_with(&snapshot, version, bodies, &|source, runner, bodies| {
+            source.decode_unframed(runner, bodies, schema.message_name.as_deref())
+        })?;
+        for part in &mut decoded {
+            part.payload.unframed = Some(true);
+        }
+        Ok(decoded)
+    }
+
+    fn decode_with(
+        &self,
+        snapshot: &RegistrySnapshot,
+        version: &SchemaVersion,
+        bodies: &[&[u8]],
+        task: DecodingTask<'_>,
+    ) -> Result<Vec<DecodedPart>, RegistryError> {
+        let decoded = match snapshot.registry.source_for_reading(version) {
+            Ok(source) => self.decode_bodies(&source, bodies, &CpuAccount::default(), task)?,
+            Err(error) => vec![DecodedBody::failed(&error.message); bodies.len()],
+        };
+        let parts = decoded.into_iter().map(|body| DecodedPart {
+            payload: DecodedPayload {
+                schema_id: version.id,
+                schema_type: version.definition.schema_type.to_string(),
+                subject: version.subject.to_string(),
+                version: version.version,
+                error: body.json.as_ref().err().cloned().unwrap_or_default(),
+                json: body.json.unwrap_or_default(),
+                json_bytes: None,
+                message_name: body.message_name.unwrap_or_default(),
+                unframed: None,
+            },
+            times: body.times,
+        });
+        Ok(parts.collect())
     }
 
     fn cache(&self) -> &SchemaCache {
@@ -139,11 +230,12 @@ impl RecordDecoder {
         source: &SchemaSource,
         bodies: &[&[u8]],
         account: &CpuAccount,
+        task: DecodingTask<'_>,
     ) -> Result<Vec<DecodedBody>, RegistryError> {
         if let ([body], Some(rejected)) = (bodies, self.rejected.lock().get(&source.key()))
             && rejected.rules_out(body)
         {
-            return Ok(vec![undecoded(&format!(
+            return Ok(vec![DecodedBody::failed(&format!(
                 "it was skipped after similar records failed. {}",
                 rejected.reason
             ))]);
@@ -153,13 +245,13 @@ impl RecordDecoder {
             && !others.is_empty()
             && last.len() > LARGE_PAYLOAD_BYTES
         {
-            let mut decoded = self.decode_bodies(source, others, account)?;
-            decoded.extend(self.decode_bodies(source, &[*last], account)?);
+            let mut decoded = self.decode_bodies(source, others, account, task)?;
+            decoded.extend(self.decode_bodies(source, &[*last], account, task)?);
             return Ok(decoded);
         }
         let workers = &self.cache().workers;
         match workers.run_blocking(WorkerQueue::Decoding, &self.cancel, account, |runner| {
-            source.decode(runner, bodies, self.style)
+            task(source, runner, bodies)
         }) {
             Err(error) if error.is_transient() => Err(error),
             Err(error) if bodies.len() == 1 => {
@@ -169,23 +261,16 @@ impl RecordDecoder {
                     rejected.sizes.push(bodies[0].len());
                     rejected.reason.clone_from(&error.message);
                 }
-                Ok(vec![undecoded(&error.message)])
+                Ok(vec![DecodedBody::failed(&error.message)])
             }
             Err(_) => {
                 let each = bodies
                     .chunks(1)
-                    .map(|body| self.decode_bodies(source, body, account));
+                    .map(|body| self.decode_bodies(source, body, account, task));
                 Ok(each.collect::<Result<Vec<_>, _>>()?.concat())
             }
             decoded => decoded,
         }
-    }
-}
-
-fn undecoded(reason: &str) -> DecodedBody {
-    DecodedBody {
-        message_name: None,
-        json: Err(format!("{reason:.500}")),
     }
 }
 
@@ -195,7 +280,7 @@ fn without_schema(
     is_known: bool,
     snapshot: &RegistrySnapshot,
     view: &AuthorizedMetadataView,
-) -> Option<DecodedPayload> {
+) -> Option<DecodedPart> {
     let schema_id = match identifier {
         // Small binary numbers start with zero bytes too.
         SchemaIdentifier::Id(..=0) => return None,
@@ -204,21 +289,20 @@ fn without_schema(
     };
     let error = if is_known {
         format!("schema {identifier} needs the Describe permission on the topic of one of its subjects")
-    } else if snapshot.current_at.is_none()
-        && view
-            .whole(AuthorizationGrant::FREE)
-            .topic(SCHEMAS_TOPIC)
-            .is_some()
-    {
-        "this broker has not loaded the schema registry yet".to_owned()
+    } else if is_loading(snapshot, view) {
+        NOT_LOADED.to_owned()
     } else {
         // Without a registry, the bytes are more likely something else.
         snapshot.position?;
         format!("the registry has no schema {identifier}")
     };
-    Some(DecodedPayload {
-        schema_id,
-        error,
-        ..DecodedPayload::default()
-    })
+    Some(DecodedPart::failed(schema_id, error))
+}
+
+fn is_loading(snapshot: &RegistrySnapshot, view: &AuthorizedMetadataView) -> bool {
+    snapshot.current_at.is_none()
+        && view
+            .whole(AuthorizationGrant::FREE)
+            .topic(SCHEMAS_TOPIC)
+            .is_some()
 }

@@ -19,7 +19,7 @@ use schemas::{RegistryError, RegistryErrorCode};
 use security::acl::Operation;
 use tokio::time::{Instant, sleep, timeout_at};
 
-pub use decoder::RecordDecoder;
+pub use decoder::{DecodedPart, RecordDecoder};
 pub use encoder::RecordEncoder;
 
 use super::{AuthorizationGrant, AuthorizedMetadataView, CallerScopedBrokerService};

@@ -163,6 +163,11 @@ impl FetchStreamReader {
             next_offset: cursor.next.get(),
             leader_epoch: LeaderEpoch::to_wire(cursor.epoch),
             high_watermark: end.map_or(-1, Offset::get),
+            filter_hints: self
+                .reading
+                .selection
+                .as_ref()
+                .map_or_else(Vec::new, |selection| selection.hints().to_vec()),
             ..message
         };
         match timeout(TIMEOUT, self.out.reserve()).await {
