@@ -1,22 +1,22 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-EEXSBUOO.js",
+        path: "console/app-CPOCCJJR.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-EEXSBUOO.js"),
+        content: include_bytes!("app-CPOCCJJR.js"),
     },
     ConsoleFile {
-        path: "console/chunk-PF5F55A7.js",
+        path: "console/chunk-DTZQ3N7F.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("chunk-PF5F55A7.js"),
+        content: include_bytes!("chunk-DTZQ3N7F.js"),
     },
     ConsoleFile {
-        path: "console/chunk-UGOFDBLD.js",
+        path: "console/chunk-LXSVLF6X.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("chunk-UGOFDBLD.js"),
+        content: include_bytes!("chunk-LXSVLF6X.js"),
     },
     ConsoleFile {
         path: "console/icon.svg",
@@ -31,10 +31,10 @@
         content: include_bytes!("index.html"),
     },
     ConsoleFile {
-        path: "console/lag_chart-WJGIDUT4.js",
+        path: "console/lag_chart-FRWX2GLQ.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("lag_chart-WJGIDUT4.js"),
+        content: include_bytes!("lag_chart-FRWX2GLQ.js"),
     },
     ConsoleFile {
         path: "console/licences.txt",
@@ -43,10 +43,10 @@
         content: include_bytes!("licences.txt"),
     },
     ConsoleFile {
-        path: "console/other_pages-J623LFDP.js",
+        path: "console/other_pages-YLE5WSBE.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("other_pages-J623LFDP.js"),
+        content: include_bytes!("other_pages-YLE5WSBE.js"),
     },
     ConsoleFile {
         path: "console/start.js",

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fromBase64, fromHex, fromUtf8, hexDump, toBase64 } from "../src/lib/bytes.ts";
-import { decode, numbers, schemaId } from "../src/lib/decode.ts";
+import { conversions, fromBase64, fromHex, fromInteger, fromUtf8, hexDump, toBase64 } from "../src/lib/bytes.ts";
+import { decode } from "../src/lib/decode.ts";
 import { isJson, layOut } from "../src/lib/json.ts";
 import { oneLine, parts, plain } from "../src/lib/text.ts";
 
@@ -39,23 +39,21 @@ test("JSON of brackets alone stays small", () => {
   assert.ok(written < depth * 2 * 90, `${written}`);
 });
 
-test("null, empty, text, numbers and bytes are told apart", () => {
-  assert.deepEqual(decode(null), { reading: "null", text: "null" });
-  assert.deepEqual(decode(utf8("")), { reading: "empty", text: "" });
-  assert.deepEqual(decode(utf8("null")), { reading: "text", text: "null" });
-  assert.equal(decode(utf8('{"a":1}')).reading, "json");
-  assert.deepEqual(decode(Uint8Array.of(0, 0, 0, 42)), { reading: "integer", text: "42" });
-  assert.deepEqual(decode(Uint8Array.of(0, 32, 0, 0, 0, 0, 0, 1)), { reading: "integer", text: "9007199254740993" });
-  assert.deepEqual(decode(Uint8Array.of(255)), { reading: "bytes", text: "ff" });
-  assert.equal(decode(utf8("bell \u0007 rings")).reading, "text");
-  assert.equal(numbers(Uint8Array.of(1, 2, 3)).length, 0);
+test("bytes are written in the broker's format, and a shown integer can be typed", () => {
+  assert.deepEqual(decode(null, "DISPLAY_FORMAT_BYTES"), { reading: "null", text: "null" });
+  assert.deepEqual(decode(utf8(""), "DISPLAY_FORMAT_TEXT"), { reading: "empty", text: "" });
+  assert.deepEqual(decode(utf8("null"), undefined), { reading: "text", text: "null" });
+  assert.deepEqual(decode(Uint8Array.of(1), "DISPLAY_FORMAT_BYTES"), { reading: "bytes", text: "01" });
+  assert.equal(decode(fromInteger("-42", 32), "DISPLAY_FORMAT_INTEGER").text, "-42");
+  assert.equal(decode(fromInteger("9007199254740993", 64), "DISPLAY_FORMAT_INTEGER").text, "9007199254740993");
+  for (const text of ["", "1.5", "2147483648"]) assert.equal(fromInteger(text, 32), null);
 });
 
 test("text that was cut in the middle of a character is text", () => {
   const cut = utf8("grün").subarray(0, 3);
   assert.equal(fromUtf8(cut), null);
   assert.equal(fromUtf8(cut, true), "gr");
-  assert.equal(decode(cut, true).reading, "text");
+  assert.equal(decode(cut, "DISPLAY_FORMAT_TEXT", true).reading, "text");
 });
 
 test("bytes go to text and back", () => {
@@ -63,9 +61,8 @@ test("bytes go to text and back", () => {
   assert.deepEqual(fromBase64(toBase64(all)), all);
   assert.deepEqual(fromHex("0xFF 00,1a"), Uint8Array.of(255, 0, 26));
   assert.deepEqual(fromHex(""), new Uint8Array());
+  assert.match(conversions(Uint8Array.of(0x40, 0x35, 0x80, 0, 0, 0, 0, 0)).join(), /double: 21\.5/);
   assert.equal(fromHex("f"), null);
   assert.equal(fromHex("zz"), null);
   assert.equal(hexDump(utf8("<b>\0")), `000000  3c 62 3e 00${" ".repeat(36)}  <b>·`);
-  assert.equal(schemaId(Uint8Array.of(0, 0, 0, 0, 17, 2)), 17);
-  assert.equal(schemaId(utf8("hello there")), null);
 });

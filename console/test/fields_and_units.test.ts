@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { asTime, avroTimeFields } from "../src/lib/field_times.ts";
 import { joinColumns, jsonFields, splitColumns, suggestedFields } from "../src/lib/fields.ts";
 import { time } from "../src/lib/format.ts";
 import { parseMoment } from "../src/lib/moment.ts";
@@ -65,8 +64,6 @@ test("times name their zone, and are read as they are shown", () => {
   assert.match(JSON.stringify(parseMoment(`${noon / 1000}`)), /looks like seconds/);
   for (const text of ["2026-02-30", "1/2/2026", "5", "long ago", ""])
     assert.equal(typeof parseMoment(text), "object", text);
-  const schema = avroTimeFields('{"fields":[{"name":"paid","type":["null",{"logicalType":"timestamp-micros"}]}]}');
-  assert.equal(asTime("paid", `${noon}000`, schema), time(noon));
-  assert.equal(asTime("createdAt", `${noon}`, schema), time(noon));
-  assert.equal(asTime("id", `${noon}`, schema), undefined);
+  const fields = jsonFields('{"a":-1,"b":"2","c":3,"d":[4]}', { 1: "2026-07-01T12:00:00.000001Z", 2: "2026-07-01" });
+  assert.deepEqual([...fields.values()], ["-1", "2", "2026-07-01 14:00:00.000001 UTC+02:00", "2026-07-01"]);
 });

@@ -87,6 +87,7 @@ test("live keeps the newest thousand records", () => {
     nextOffset: "",
     leaderEpoch: 0,
     highWatermark: "",
+    filterHints: [],
   });
   const rows = withNewest(withNewest([], response(0)), response(600));
   assert.equal(rows.length, 1000);

@@ -64,6 +64,35 @@ test("an Avro record is found by a field, and exported", async () => {
   });
 });
 
+test("Protobuf without a schema id is typed, and found by the values that are shown", async () => {
+  const proto = 'syntax = "proto3"; message A {} message Trip { int64 start_time = 1; repeated string stops = 2; }';
+  await fetch(`${address(2)}subjects/travel/versions`, {
+    method: "POST",
+    headers: { "Content-Type": "application/json" },
+    body: JSON.stringify({ schemaType: "PROTOBUF", schema: proto }),
+  });
+  ottla("topics", "create", "trips", "--config", "ottla.protobuf.value.schema=travel#Trip");
+  await visit("/topics/trips/produce", async (page) => {
+    await page.getByText("Encoded with travel version 1").waitFor();
+    await page.getByRole("group", { name: "Key" }).getByLabel("int64").check();
+    await page.getByRole("textbox", { name: "Key", exact: true }).fill("1019");
+    const value = '{"start_time":1798106400000,"stops":["Bern","Oslo"]}';
+    await page.getByRole("textbox", { name: "Value", exact: true }).fill(value);
+    await page.getByRole("button", { name: "Produce the record" }).click();
+    await page.getByRole("link", { name: /offset 0/ }).click();
+    await page.getByText("named by the topic").waitFor();
+    const shown = await page.locator("[data-time]").getAttribute("data-time");
+    const filter = page.getByRole("searchbox", { name: "Filter" });
+    await filter.fill(`key = 1019 json.stops[*] = Oslo json.start_time = "${shown}" or level=error`);
+    await filter.press("Enter");
+    await page.getByText(", 1 found").waitFor();
+    await page.getByRole("note").getByText("json.level").waitFor();
+    await picture(page, "protobuf-search");
+    const consumed = ottla("consume", "trips", "--until", "end", "--decode", "--output", "json");
+    assert.equal((await exported(page, "JSON Lines")).trim(), consumed.trim());
+  });
+});
+
 test("live mode applies the filter to decoded records", async () => {
   await visit("/topics/payments?from=live&q=json.customer.city%20%3D%20Oslo", async (page) => {
     await page.getByText("Waiting for the next matching record").waitFor();

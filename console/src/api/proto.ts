@@ -345,6 +345,7 @@ export interface AdminMethods {
   EmptyTopic: { request: EmptyTopicRequest; response: EmptyTopicResponse; kind: "single" };
   DescribeActivity: { request: DescribeActivityRequest; response: DescribeActivityResponse; kind: "single" };
   DescribeConfigs: { request: DescribeConfigsRequest; response: DescribeConfigsResponse; kind: "single" };
+  ListConfiguredGroups: { request: ListConfiguredGroupsRequest; response: ListConfiguredGroupsResponse; kind: "single" };
   AdminAlterConfigs: { request: AdminAlterConfigsRequest; response: AdminAlterConfigsResponse; kind: "single" };
   AdminElectLeaders: { request: AdminElectLeadersRequest; response: AdminElectLeadersResponse; kind: "single" };
   AdminRecoverPartitions: { request: AdminRecoverPartitionsRequest; response: AdminRecoverPartitionsResponse; kind: "single" };
@@ -389,6 +390,7 @@ export interface AdminMethods {
   DescribeGroupLag: { request: DescribeGroupLagRequest; response: DescribeGroupLagResponse; kind: "single" };
   ListGroupLag: { request: ListGroupLagRequest; response: ListGroupLagResponse; kind: "single" };
   AdminDeleteGroups: { request: AdminDeleteGroupsRequest; response: AdminDeleteGroupsResponse; kind: "single" };
+  DeleteGroupOffsets: { request: DeleteGroupOffsetsRequest; response: DeleteGroupOffsetsResponse; kind: "single" };
   ResetGroupOffsets: { request: ResetGroupOffsetsRequest; response: ResetGroupOffsetsResponse; kind: "single" };
   SkipRecord: { request: SkipRecordRequest; response: SkipRecordResponse; kind: "single" };
   AdminListOffsets: { request: AdminListOffsetsRequest; response: AdminListOffsetsResponse; kind: "single" };
@@ -690,6 +692,13 @@ export interface TopicDescription {
   error?: KafkaError;
   partitions: PartitionDescription[];
   configs: Record<string, string>;
+  keySchema?: TopicSchema;
+  valueSchema?: TopicSchema;
+}
+
+export interface TopicSchema {
+  subject: string;
+  messageName?: string;
 }
 
 export interface PartitionDescription {
@@ -795,6 +804,12 @@ export interface ConfigDescription {
   source: string;
   readOnly: boolean;
   documentation: string;
+}
+
+export type ListConfiguredGroupsRequest = Record<string, never>;
+
+export interface ListConfiguredGroupsResponse {
+  groupIds: string[];
 }
 
 export interface AdminAlterConfigsRequest {
@@ -1213,6 +1228,16 @@ export interface DescribeGroupLagResponse {
   samples: LagSample[];
   partitions: PartitionLag[];
   diagnosis?: LagDiagnosis;
+  unprocessed: UnprocessedRecords[];
+  usualWaitSeconds: number;
+}
+
+export interface UnprocessedRecords {
+  reason: string;
+  topic: string;
+  records: string;
+  explanation: string;
+  nextStep: string;
 }
 
 export type LagCause = "CAUSE_UNKNOWN" | "NO_MEMBER" | "STUCK_PARTITION" | "REBALANCES" | "OPEN_TRANSACTION" | "QUOTA" | "HOT_PARTITION" | "TOO_SLOW";
@@ -1225,6 +1250,8 @@ export interface LagDiagnosis {
   topic: string;
   partition: number;
   offset: string;
+  suggestsSkip: boolean;
+  status: string;
 }
 
 export type ListGroupLagRequest = Record<string, never>;
@@ -1242,6 +1269,7 @@ export interface GroupLagSummary {
   seconds: number;
   trend: LagTrend;
   diagnosis?: LagDiagnosis;
+  unprocessed: UnprocessedRecords[];
 }
 
 export interface LagSample {
@@ -1257,6 +1285,9 @@ export interface PartitionLag {
   records: string;
   seconds: number;
   unmovedSeconds: number;
+  expired: string;
+  givenUp: string;
+  leftOver: boolean;
 }
 
 export interface AdminDeleteGroupsRequest {
@@ -1269,6 +1300,15 @@ export interface AdminDeleteGroupsResponse {
 
 export interface AdminGroupResult {
   groupId: string;
+  error?: KafkaError;
+}
+
+export interface DeleteGroupOffsetsRequest {
+  groupId: string;
+  topic: string;
+}
+
+export interface DeleteGroupOffsetsResponse {
   error?: KafkaError;
 }
 
@@ -1328,6 +1368,7 @@ export interface OffsetQuery {
   earliest?: EarliestOffset;
   latest?: LatestOffset;
   timestampMs?: string;
+  deliverableEnd?: LatestOffset;
   readCommitted: boolean;
   firstRecordFrom?: string;
 }
@@ -1867,6 +1908,7 @@ export interface RecordsMethods {
   Search: { request: SearchRequest; response: SearchResponse; kind: "stream" };
   Resend: { request: ResendRequest; response: ResendResponse; kind: "single" };
   Redrive: { request: RedriveRequest; response: RedriveResponse; kind: "single" };
+  RedriveWithOptions: { request: RedriveWithOptionsRequest; response: RedriveResponse; kind: "single" };
   Commit: { request: CommitRequest; response: CommitResponse; kind: "single" };
   Committed: { request: CommittedRequest; response: CommittedResponse; kind: "single" };
 }
@@ -1957,6 +1999,7 @@ export interface FetchResponse {
   nextOffset: string;
   leaderEpoch: number;
   highWatermark: string;
+  filterHints: string[];
 }
 
 export interface FetchedRecord {
@@ -1970,7 +2013,18 @@ export interface FetchedRecord {
   headersLeftOut: number;
   decodedKey?: DecodedPayload;
   decodedValue?: DecodedPayload;
+  display?: RecordDisplay;
 }
+
+export interface RecordDisplay {
+  key: DisplayFormat;
+  value: DisplayFormat;
+  headers: DisplayFormat[];
+  keyTimes: Record<string, string>;
+  valueTimes: Record<string, string>;
+}
+
+export type DisplayFormat = "DISPLAY_FORMAT_BYTES" | "DISPLAY_FORMAT_TEXT" | "DISPLAY_FORMAT_JSON" | "DISPLAY_FORMAT_INTEGER";
 
 export interface DecodedPayload {
   schemaId: number;
@@ -1981,6 +2035,7 @@ export interface DecodedPayload {
   jsonBytes?: number;
   error: string;
   messageName: string;
+  unframed?: boolean;
 }
 
 export interface SearchRequest {
@@ -2007,6 +2062,7 @@ export interface SearchRange {
 export interface SearchResponse {
   records: FoundRecord[];
   progress?: SearchProgress;
+  filterHints: string[];
 }
 
 export interface FoundRecord {
@@ -2048,11 +2104,19 @@ export interface RedriveRequest {
   again: boolean;
 }
 
+export interface RedriveWithOptionsRequest {
+  redrive?: RedriveRequest;
+  filter: string;
+  toTopic: string;
+}
+
 export interface RedriveResponse {
   records: RedrivenRecord[];
   remaining: SearchRange[];
   handledBefore: string;
   error: string;
+  unmatched: string;
+  filteredWithoutContent: string;
 }
 
 export interface RedrivenRecord {

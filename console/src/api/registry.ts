@@ -70,9 +70,10 @@ export async function encodeWith(
   subject: string,
   version: number | "latest",
   json: string,
-  message?: string,
+  message: string | undefined,
+  unframed: boolean,
 ): Promise<string> {
-  const body = { json, message: message?.trim() || null };
+  const body = { json, message: message?.trim() || null, ...(unframed && { unframed }) };
   return (await registry<{ payload: string }>("POST", `${subjectPath(subject)}/versions/${version}/encode`, { body }))
     .payload;
 }

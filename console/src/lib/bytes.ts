@@ -42,3 +42,26 @@ export function fromUtf8(bytes: Uint8Array, isCut = false): string | null {
     return null;
   }
 }
+
+/** Converts a whole number to big-endian bytes, as Kafka's serializers do. Returns null if it does not fit. */
+export function fromInteger(text: string, bits: 32 | 64): Uint8Array | null {
+  if (!/^\s*-?\d+\s*$/.test(text) || BigInt.asIntN(bits, BigInt(text)) !== BigInt(text)) return null;
+  return fromHex(
+    BigInt.asUintN(bits, BigInt(text))
+      .toString(16)
+      .padStart(bits / 4, "0"),
+  );
+}
+
+/** The lines below a hex dump: what these bytes would be to other deserializers. */
+export function conversions(bytes: Uint8Array): string[] {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  const id = bytes.length > 5 && bytes[0] === 0 ? view.getInt32(1) : 0;
+  return [
+    bytes.length === 1 && `int8: ${view.getInt8(0)}`,
+    bytes.length === 2 && `int16: ${view.getInt16(0)}`,
+    bytes.length === 4 && `float: ${view.getFloat32(0)}, little-endian: ${view.getInt32(0, true)}`,
+    bytes.length === 8 && `double: ${view.getFloat64(0)}, little-endian: ${view.getBigInt64(0, true)}`,
+    id > 0 && id < 10_000_000 && `a Schema Registry header: schema id ${id}`,
+  ].flatMap((line) => (line ? `\nAs ${line}` : []));
+}

@@ -1,6 +1,7 @@
-// Detects the format of a record's key or value.
+// Writes keys, values and headers in the format that the broker has detected, which is also what its filters match.
+import type { DisplayFormat } from "../api/proto.ts";
 import { fromUtf8, toHex } from "./bytes.ts";
-import { isJson } from "./json.ts";
+import { time } from "./format.ts";
 
 export type Reading = "null" | "empty" | "json" | "text" | "integer" | "bytes";
 
@@ -9,60 +10,26 @@ export interface Decoded {
   text: string;
 }
 
-export interface NumericReadings {
-  name: string;
-  value: string;
-}
+/** The dates and times in JSON text, by their index among its numbers. */
+export type Times = Record<string, string>;
 
-// biome-ignore lint/suspicious/noControlCharactersInRegex: they are what is counted
-const CONTROLS = /[\u0000-\u0008\u000e-\u001f\u007f]/g;
-
-/** Whether the text looks readable, as opposed to a binary number that happens to be valid UTF-8. */
-function isWritten(text: string): boolean {
-  const controls = text.match(CONTROLS)?.length ?? 0;
-  return controls === 0 || (!text.includes("\0") && controls * 4 <= text.length);
-}
-
-/** Returns the most likely format. `isCut` means that the bytes are truncated. */
-export function decode(bytes: Uint8Array | null, isCut = false): Decoded {
+/** `isCut` means that the bytes are truncated. A broker of an earlier release sends no format. */
+export function decode(bytes: Uint8Array | null, format: DisplayFormat | undefined, isCut = false): Decoded {
   if (bytes === null) return { reading: "null", text: "null" };
   if (bytes.length === 0) return { reading: "empty", text: "" };
-  const text = fromUtf8(bytes, isCut);
-  if (text !== null && isWritten(text)) return { reading: !isCut && isJson(text) ? "json" : "text", text };
-  if (!isCut && (bytes.length === 4 || bytes.length === 8)) {
-    return { reading: "integer", text: numbers(bytes)[0]?.value ?? "" };
+  if (format === "DISPLAY_FORMAT_INTEGER" && !isCut) {
+    const unsigned = BigInt(`0x${toHex(bytes).replaceAll(" ", "")}`);
+    return { reading: "integer", text: String(BigInt.asIntN(bytes.length * 8, unsigned)) };
   }
-  return { reading: "bytes", text: toHex(bytes) };
+  const text = format === "DISPLAY_FORMAT_BYTES" ? null : fromUtf8(bytes, isCut);
+  if (text === null) return { reading: "bytes", text: toHex(bytes) };
+  return { reading: format === "DISPLAY_FORMAT_JSON" ? "json" : "text", text };
 }
 
-/** Interprets 1, 2, 4 or 8 bytes as numbers, without rounding. */
-export function numbers(bytes: Uint8Array): NumericReadings[] {
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  switch (bytes.length) {
-    case 1:
-      return [{ name: "integer, 8 bits", value: String(view.getInt8(0)) }];
-    case 2:
-      return [{ name: "integer, 16 bits", value: String(view.getInt16(0)) }];
-    case 4:
-      return [
-        { name: "integer, 32 bits", value: String(view.getInt32(0)) },
-        { name: "little-endian", value: String(view.getInt32(0, true)) },
-        { name: "float", value: String(view.getFloat32(0)) },
-      ];
-    case 8:
-      return [
-        { name: "integer, 64 bits", value: String(view.getBigInt64(0)) },
-        { name: "little-endian", value: String(view.getBigInt64(0, true)) },
-        { name: "double", value: String(view.getFloat64(0)) },
-      ];
-    default:
-      return [];
-  }
-}
-
-/** The schema id that Confluent's serializers put before a value. */
-export function schemaId(bytes: Uint8Array): number | null {
-  if (bytes.length < 6 || bytes[0] !== 0) return null;
-  const id = new DataView(bytes.buffer, bytes.byteOffset).getInt32(1);
-  return id > 0 && id < 10_000_000 ? id : null;
+/** Converts a time in UTC to the chosen zone, and keeps all of its digits. */
+export function inChosenZone(iso: string | undefined): string | undefined {
+  const [, millis, finer = ""] = /^(.{19}(?:\.\d{3})?)(\d*)Z$/.exec(iso ?? "") ?? [];
+  const ms = Date.parse(`${millis}Z`);
+  const shown = ms >= 0 ? time(ms) : "";
+  return shown.includes(" UTC") ? shown.replace(" UTC", `${finer} UTC`) : iso;
 }

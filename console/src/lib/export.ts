@@ -28,7 +28,8 @@ function members(name: string, base64: string | undefined, decoded?: DecodedPayl
   const json = wholeJson(decoded);
   if (decoded && json) {
     const message = decoded.messageName && `"${name}_message":${JSON.stringify(decoded.messageName)},`;
-    return `"${name}_schema_id":${decoded.schemaId},${message}"${name}":${json}`;
+    const unframed = decoded.unframed ? `"${name}_unframed":true,` : "";
+    return `"${name}_schema_id":${decoded.schemaId},${message}${unframed}"${name}":${json}`;
   }
   if (base64 === undefined) return `"${name}":null`;
   const text = textOf(base64);

@@ -1,8 +1,9 @@
 // The fields of records, named as in filters: `json.customer.city` and `header.trace-id`.
 import type { FetchedRecord } from "../api/proto.ts";
-import { decode } from "./decode.ts";
+import { decode, inChosenZone, type Times } from "./decode.ts";
 import { tokens } from "./json.ts";
 import { bytesOf, shownRecord } from "./record.ts";
+import { preferences } from "./settings.ts";
 
 export type Fields = Map<string, string>;
 
@@ -10,11 +11,12 @@ const MAX_FIELDS = 200;
 const SUGGESTED = 4;
 
 /** The scalar fields of a JSON object or array, with numbers as written. Text that is cut off gives its complete fields. */
-export function jsonFields(text: string): Fields {
+export function jsonFields(text: string, times: Times = {}): Fields {
   const fields: Fields = new Map();
   // An array's index, an object's key, or null before that key.
   const path: (number | string | null)[] = [];
   const all = /^\s*[[{]/.test(text) ? tokens(text) : [];
+  let numbers = 0;
   // The last token is a bracket, or may be a part of a number.
   for (const token of all.slice(0, -1)) {
     const last = path.at(-1);
@@ -22,7 +24,10 @@ export function jsonFields(text: string): Fields {
     else if (token === "}" || token === "]") path.pop();
     else if (token === ",") path.splice(-1, 1, typeof last === "number" ? last + 1 : null);
     else if (last === null) path.splice(-1, 1, unquoted(token));
-    else if (token !== ":") fields.set(`json.${path.join(".")}`, unquoted(token));
+    else if (token !== ":") {
+      const date = /^[-\d]/.test(token) ? inChosenZone(times[numbers++]) : undefined;
+      fields.set(`json.${path.join(".")}`, date ?? unquoted(token));
+    }
     if (path.length === 0 || fields.size === MAX_FIELDS) break;
   }
   return fields;
@@ -36,17 +41,17 @@ function unquoted(token: string): string {
   }
 }
 
-const known = new WeakMap<FetchedRecord, Fields>();
+const known = new WeakMap<FetchedRecord, { zone: string; fields: Fields }>();
 
 export function fieldsOf(topic: string, record: FetchedRecord): Fields {
-  let fields = known.get(record);
-  if (!fields) {
-    const { reading, text } = shownRecord(topic, record).value;
-    const isCutJson = record.valueBytes !== undefined && /^[\s[]*\{\s*"/.test(text);
-    fields = jsonFields(reading === "json" || isCutJson ? text : "");
-    for (const { key, value } of record.headers) fields.set(`header.${key}`, decode(bytesOf(value)).text);
-    known.set(record, fields);
+  const [cached, { zone }] = [known.get(record), preferences()];
+  if (cached?.zone === zone) return cached.fields;
+  const { reading, text } = shownRecord(topic, record).value;
+  const fields = jsonFields(reading === "json" ? text : "", record.display?.valueTimes);
+  for (const [at, { key, value }] of record.headers.entries()) {
+    fields.set(`header.${key}`, decode(bytesOf(value), record.display?.headers[at]).text);
   }
+  known.set(record, { zone, fields });
   return fields;
 }
 

@@ -31,8 +31,8 @@ export function shownRecord(topic: string, record: FetchedRecord): DecodedRecord
   if (known) return known;
   const [key, value] = [bytesOf(record.key), bytesOf(record.value)];
   const result: DecodedRecord = {
-    key: withSchema(record.decodedKey) ?? decode(key, record.keyBytes !== undefined),
-    value: withSchema(record.decodedValue) ?? decode(value, record.valueBytes !== undefined),
+    key: withSchema(record.decodedKey) ?? decode(key, record.display?.key, record.keyBytes !== undefined),
+    value: withSchema(record.decodedValue) ?? decode(value, record.display?.value, record.valueBytes !== undefined),
   };
   const words = topic.startsWith("__") ? coordinatorRecord(topic, key, value) : null;
   if (words) {

@@ -8,6 +8,8 @@ export interface SearchResults {
   rows: Row[];
   /** The total for the whole search, across resumptions. */
   progress?: SearchProgress;
+  /** Guesses that the filter has a mistake. */
+  hints?: string[];
   isRunning: boolean;
   error?: Failure;
 }
@@ -68,7 +70,7 @@ export function useSearch(key: string, request: ApiRequest<"Search"> | null): Se
       for await (const response of stream("Search", { ...request, ...(ranges && { ranges }) }, mine.signal)) {
         if (running.current !== mine) return;
         for (const { partition, record } of response.records) if (record) rows.push({ partition, record });
-        if (response.progress) keep(joined(before, response.progress, [...rows]));
+        if (response.progress) keep({ ...joined(before, response.progress, [...rows]), hints: response.filterHints });
       }
       if (running.current === mine) keep({ ...latest.current, isRunning: false });
     } catch (error) {

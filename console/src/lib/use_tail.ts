@@ -9,6 +9,8 @@ export interface Tail {
   /** The number of received records, and of those skipped because they arrived too fast. */
   seen: number;
   passed: bigint;
+  /** Guesses that the filter has a mistake. */
+  hints?: string[];
   error?: Failure;
 }
 
@@ -32,6 +34,7 @@ async function follow(request: ApiRequest<"Fetch">, signal: AbortSignal, tail: T
   while (!signal.aborted) {
     for await (const response of stream("Fetch", request, signal)) {
       tail.rows = withNewest(tail.rows, response);
+      tail.hints ??= response.filterHints;
       tail.seen += response.records.length;
       // With a filter, only a flood of matches is a reason to skip. A rare match must not be lost in a burst.
       const isFlood = !request.filter || response.records.length > FLOOD_MATCHES;
@@ -69,7 +72,9 @@ export function useTail(key: string | null, topic: string, partitions: number[],
     show({ ...tail });
     if (filter || !document.hidden) begin();
     const redraw = setInterval(() => {
-      show((before) => (before.rows === tail.rows && before.error === tail.error ? before : { ...tail }));
+      show((before) =>
+        before.rows === tail.rows && before.error === tail.error && before.hints === tail.hints ? before : { ...tail },
+      );
     }, REDRAWN_MS);
     document.addEventListener("visibilitychange", seen);
     return () => {

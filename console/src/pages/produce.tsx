@@ -3,14 +3,21 @@ import { useSession } from "../api/asked.ts";
 import { call, rejection } from "../api/client.ts";
 import type { ProducedRecord, TopicDescription } from "../api/proto.ts";
 import { encodeWith, type SchemaVersion, TYPE_NAMES, useLatestVersion } from "../api/registry.ts";
-import { fromHex, toBase64 } from "../lib/bytes.ts";
+import { fromHex, fromInteger, toBase64 } from "../lib/bytes.ts";
 import { isJson } from "../lib/json.ts";
 import { to } from "../lib/route.ts";
 import { Field, Form } from "../parts/dialog.tsx";
 
-type Kind = "schema" | "text" | "hex" | "null";
+type Kind = "schema" | "text" | "int32" | "int64" | "hex" | "null";
 
-const KIND_NAMES: Record<Kind, string> = { schema: "JSON with schema", text: "text", hex: "hexadecimal", null: "null" };
+const KIND_NAMES: Record<Kind, string> = {
+  schema: "JSON with schema",
+  text: "text",
+  int32: "int32",
+  int64: "int64",
+  hex: "hexadecimal",
+  null: "null",
+};
 
 /** A key or value as entered. No text means empty; null is a separate choice. */
 interface TypedValue {
@@ -27,6 +34,10 @@ interface Header extends TypedValue {
 /** Converts input for the API: absent for null and for JSON that the broker encodes, or an error message if it is invalid. */
 export function encoded({ kind, text }: TypedValue): { bytes?: string; fault?: string } {
   if (kind === "null" || kind === "schema") return {};
+  if (kind === "int32" || kind === "int64") {
+    const integer = fromInteger(text, kind === "int32" ? 32 : 64);
+    return integer ? { bytes: toBase64(integer) } : { fault: `Enter a whole number that fits ${kind}` };
+  }
   const bytes = kind === "text" ? new TextEncoder().encode(text) : fromHex(text);
   return bytes ? { bytes: toBase64(bytes) } : { fault: "Enter pairs of hexadecimal digits (0–9, a–f)" };
 }
@@ -51,9 +62,11 @@ interface InputProps {
   rows: number;
   ifNull: string;
   schema: SchemaVersion | undefined;
+  /** Whether the topic names the schema and its message. */
+  isNamed: boolean;
 }
 
-function BytesInput({ name, typed, change, rows, ifNull, schema }: InputProps) {
+function BytesInput({ name, typed, change, rows, ifNull, schema, isNamed }: InputProps) {
   const kinds = (Object.keys(KIND_NAMES) as Kind[]).filter((kind) => kind !== "schema" || schema);
   return (
     <fieldset class="bytes">
@@ -75,7 +88,7 @@ function BytesInput({ name, typed, change, rows, ifNull, schema }: InputProps) {
           onInput={(event) => change({ ...typed, text: event.currentTarget.value })}
         />
       )}
-      {typed.kind === "schema" && schema?.schemaType === "PROTOBUF" && (
+      {typed.kind === "schema" && schema?.schemaType === "PROTOBUF" && !isNamed && (
         <input
           type="text"
           aria-label={`Protobuf message of the ${name.toLowerCase()}`}
@@ -110,6 +123,8 @@ function Headers({ all, change }: { all: Header[]; change: (all: Header[]) => vo
             onChange={(event) => put(at, { kind: event.currentTarget.value as Kind })}
           >
             <option value="text">text</option>
+            <option value="int32">int32</option>
+            <option value="int64">int64</option>
             <option value="hex">hexadecimal</option>
             <option value="null">null</option>
           </select>
@@ -140,7 +155,9 @@ function Headers({ all, change }: { all: Header[]; change: (all: Header[]) => vo
 export function Produce({ topic }: { topic: TopicDescription }) {
   const isReadOnly = useSession().data?.access === "read";
   const [key, setKey] = useState<TypedValue>({ kind: "null", text: "" });
-  const schemas = { key: useLatestVersion(`${topic.name}-key`), value: useLatestVersion(`${topic.name}-value`) };
+  const named = { key: topic.keySchema, value: topic.valueSchema };
+  const subject = (name: "key" | "value"): string => named[name]?.subject ?? `${topic.name}-${name}`;
+  const schemas = { key: useLatestVersion(subject("key")), value: useLatestVersion(subject("value")) };
   // Until the user chooses a kind, it follows the schema, which may arrive after the first keystroke.
   const [entered, setEntered] = useState<Omit<TypedValue, "kind">>({ text: "" });
   const [chosenKind, chooseKind] = useState<Kind>();
@@ -162,7 +179,8 @@ export function Produce({ topic }: { topic: TopicDescription }) {
   const part = async (name: "key" | "value", typed: TypedValue): Promise<Record<string, string>> => {
     if (typed.kind !== "schema") return field(name, typed);
     const version = schemas[name].data?.version ?? "latest";
-    return { [name]: await encodeWith(`${topic.name}-${name}`, version, typed.text, typed.message) };
+    const message = named[name] ? named[name].messageName : typed.message;
+    return { [name]: await encodeWith(subject(name), version, typed.text, message, Boolean(named[name])) };
   };
   const run = async (): Promise<void> => {
     const record = {
@@ -185,6 +203,7 @@ export function Produce({ topic }: { topic: TopicDescription }) {
           change={setKey}
           rows={1}
           schema={schemas.key.data ?? undefined}
+          isNamed={Boolean(named.key)}
           ifNull="Records with a null key are distributed round-robin"
         />
         <BytesInput
@@ -193,6 +212,7 @@ export function Produce({ topic }: { topic: TopicDescription }) {
           change={setValue}
           rows={8}
           schema={schemas.value.data ?? undefined}
+          isNamed={Boolean(named.value)}
           ifNull="A null value is a tombstone: it deletes the key from a compacted topic"
         />
         {isSchemaUnknown && schemas.value.error && (

@@ -3,7 +3,7 @@ import { useSession, useTopics } from "../api/asked.ts";
 import { type ApiRequest, call, stream } from "../api/client.ts";
 import { useMay } from "../api/permissions.ts";
 import { usePoll } from "../api/poll.ts";
-import type { FetchedRecord, RecordHeader } from "../api/proto.ts";
+import type { FetchedRecord } from "../api/proto.ts";
 import { decode } from "../lib/decode.ts";
 import { time } from "../lib/format.ts";
 import { coordinatorRecord } from "../lib/internal_topics.ts";
@@ -14,7 +14,7 @@ import { copy, QueryResult } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { Text } from "../parts/text.tsx";
 import { Brief, Value } from "../parts/value.tsx";
-import { isDeadLetter, RedriveButton } from "./redrive.tsx";
+import { isDeadLetter, isFailureHeader, RedriveButton } from "./redrive.tsx";
 
 interface PartitionRef {
   topic: string;
@@ -144,6 +144,8 @@ function Opened({ place, record }: { place: PartitionRef; record: FetchedRecord 
         base64={record.key}
         whole={record.keyBytes}
         decoded={record.decodedKey}
+        format={record.display?.key}
+        times={record.display?.keyTimes}
         download={downloadOf(place, "key")}
         words={words?.key}
       />
@@ -152,16 +154,19 @@ function Opened({ place, record }: { place: PartitionRef; record: FetchedRecord 
         base64={record.value}
         whole={record.valueBytes}
         decoded={record.decodedValue}
+        format={record.display?.value}
+        times={record.display?.valueTimes}
         download={downloadOf(place, "value")}
         words={words?.value}
       />
-      <Headers of={record.headers} leftOut={record.headersLeftOut} />
+      <Headers record={record} />
       {isSending && <Resend place={place} record={record} close={() => send(false)} />}
     </>
   );
 }
 
-function Headers({ of, leftOut }: { of: RecordHeader[]; leftOut: number }) {
+function Headers({ record }: { record: FetchedRecord }) {
+  const { headers: of, headersLeftOut: leftOut } = record;
   if (of.length === 0 && !leftOut) return <p class="soft">No headers</p>;
   return (
     <section class="value">
@@ -174,7 +179,7 @@ function Headers({ of, leftOut }: { of: RecordHeader[]; leftOut: number }) {
                 <Text of={header.key} />
               </th>
               <td>
-                <Brief of={decode(bytesOf(header.value))} />
+                <Brief of={decode(bytesOf(header.value), record.display?.headers[at])} />
               </td>
             </tr>
           ))}
@@ -189,7 +194,7 @@ function Resend({ place, record, close }: { place: PartitionRef; record: Fetched
   const topics = useTopics().data?.topics ?? [];
   const [target, setTarget] = useState(isDeadLetter(record) ? "" : place.topic);
   const names = [...new Set(record.headers.map(({ key }) => key))];
-  const [without, leave] = useState(names.filter((name) => name.startsWith("__dlq.")));
+  const [without, leave] = useState(names.filter(isFailureHeader));
   const run = async (): Promise<void> => {
     const request = { ...place, toTopic: target, withoutHeaders: without };
     const written = await call("Resend", request, { timeoutMs: 35_000 });

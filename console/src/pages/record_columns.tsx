@@ -1,7 +1,6 @@
 // The columns of the record list, and the dialog that chooses them.
-import { useContext, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import type { FetchedRecord } from "../api/proto.ts";
-import { asTime, SchemaTimes } from "../lib/field_times.ts";
 import { type Fields, fieldNames, fieldsOf, fieldTitle, joinColumns, originalOf } from "../lib/fields.ts";
 import { bytes, time, zone } from "../lib/format.ts";
 import { type Row, shownRecord, sizeOf } from "../lib/record.ts";
@@ -13,11 +12,10 @@ import type { Column } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
 import { Brief } from "../parts/value.tsx";
 
-function FieldValue({ name, value }: { name: string; value: string }) {
-  const date = asTime(name.split(".").at(-1) ?? "", value, useContext(SchemaTimes));
+function FieldValue({ value }: { value: string }) {
   return (
     <span title={plain(value)}>
-      <Text class="code" of={date ?? oneLine(value.slice(0, 200))} />
+      <Text class="code" of={oneLine(value.slice(0, 200))} />
     </span>
   );
 }
@@ -56,7 +54,7 @@ function Rest({ topic, record, chosen }: { topic: string; record: FetchedRecord;
         <span key={name} class={chosen.includes(name) ? "pair chosen" : "pair"}>
           <Text class="soft" of={fieldTitle(name)} />
           {"\u00a0"}
-          <FieldValue name={name} value={fields.get(name) ?? ""} />{" "}
+          <FieldValue value={fields.get(name) ?? ""} />{" "}
         </span>
       ))}
     </>
@@ -101,7 +99,7 @@ export const recordColumns = (topic: string, query: Query, chosen: string[]): Co
       from: "small",
       cell: ({ record }) => {
         const value = fieldsOf(topic, record).get(name);
-        return value === undefined ? <Absent from={record} /> : <FieldValue name={name} value={value} />;
+        return value === undefined ? <Absent from={record} /> : <FieldValue value={value} />;
       },
     }),
   ),
@@ -148,7 +146,7 @@ export function ColumnChooser({ records, chosen, choose }: ChooserProps) {
                   <Text of={fieldTitle(name)} />
                 </label>
                 <span class="soft">
-                  <FieldValue name={name} value={records.find((fields) => fields.has(name))?.get(name) ?? ""} />
+                  <FieldValue value={records.find((fields) => fields.has(name))?.get(name) ?? ""} />
                 </span>
               </li>
             ))}

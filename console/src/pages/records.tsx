@@ -2,8 +2,6 @@ import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { useMirror } from "../api/asked.ts";
 import { useMay } from "../api/permissions.ts";
 import type { TopicDescription } from "../api/proto.ts";
-import { useLatestVersion } from "../api/registry.ts";
-import { avroTimeFields, SchemaTimes } from "../lib/field_times.ts";
 import { fieldsOf, joinColumns, splitColumns, suggestedFields } from "../lib/fields.ts";
 import { count, counted, duration } from "../lib/format.ts";
 import { anHourAgo } from "../lib/moment.ts";
@@ -17,6 +15,7 @@ import { type From, wanted } from "../lib/wanted.ts";
 import { Command, Empty, Trouble } from "../parts/notice.tsx";
 import { State } from "../parts/state.tsx";
 import { Table } from "../parts/table.tsx";
+import { Text } from "../parts/text.tsx";
 import { Export } from "./export.tsx";
 import { OneRecord } from "./record.tsx";
 import { ColumnChooser, recordColumns } from "./record_columns.tsx";
@@ -60,12 +59,10 @@ export function Records({ topic, path, query }: RecordsProps) {
     save({ cols });
     refine({ cols });
   };
-  const schema = useLatestVersion(`${topic.name}-value`).data?.schema ?? "";
-  const times = useMemo(() => avroTimeFields(schema), [schema]);
   const delay = topic.configs["ottla.delivery.delay.ms"];
   const mayWrite = useMay()("WRITE", "topic");
   return (
-    <SchemaTimes.Provider value={times}>
+    <>
       <Wish query={query} partitions={numbers.length} again={() => again(round + 1)} />
       <SavedFilters
         filters={saved.filters}
@@ -77,9 +74,14 @@ export function Records({ topic, path, query }: RecordsProps) {
           {Number(delay) > 0 && (
             <p class="soft">Records appear here after the delivery delay of {duration(Number(delay) / 1000)}.</p>
           )}
-          {/\btime(stamp)? *[<>=]/.test(query.q ?? "") && (
+          {/[<>=] *["']?\d{4}[-/]\d\d[-/]/.test(query.q ?? "") && (
             <p class="soft">In a filter, a time without a zone is UTC.</p>
           )}
+          {(isLive ? tail : search).hints?.map((hint) => (
+            <p key={hint} class="soft" role="note">
+              <State tone="warn">Hint:</State> <Text of={`${hint}.`} />
+            </p>
+          ))}
           {isFault && <p class="fault">{asked.fault}</p>}
           <div class="results">
             {isLive && <Live tail={tail} isFiltered={Boolean(query.q)} again={() => again(round + 1)} />}
@@ -111,7 +113,7 @@ export function Records({ topic, path, query }: RecordsProps) {
           />
         )}
       </div>
-    </SchemaTimes.Provider>
+    </>
   );
 }
 
@@ -209,6 +211,8 @@ const EXAMPLES: [string, string][] = [
   ["value : error   value ~ err.*r", "substring; regular expression"],
   ["header.trace-id = abc", "a header"],
   ["json.customer.id >= 17   json.items.0.name = tea", "a field of a JSON, Avro or Protobuf value"],
+  ["key.id = 17   json.items[*].name = tea", "a field of the key; any element of an array"],
+  ['time > 2h ago   json.due < 2026-12-24   json.paid > "7d ago"', "relative times, and fields that are times"],
   ["offset >= 1000   partition = 3   time < 2026-12-24T10:00:00Z", "offset, partition or timestamp"],
   ["a and (b or not c)   a && (b || !c)", "combined conditions"],
 ];

@@ -25,7 +25,7 @@ export function Summary({ topic }: { topic: TopicDescription }) {
   const settings = Object.fromEntries(described.data?.configs.map((each) => [each.name, each.value]) ?? []);
   const listed = useTopics().data?.topics.find((each) => each.name === name);
   const records = retainedOffsets(useOffsets(topic).data);
-  const schema = useLatestVersion(`${name}-value`).data;
+  const schema = useLatestVersion(topic.valueSchema?.subject ?? `${name}-value`).data;
   const groups = useActivity(name).data?.groups;
   const lag = groups?.reduce((sum, group) => sum + BigInt(group.lagRecords), 0n);
   const delay = settings["ottla.delivery.delay.ms"] ?? "0";

@@ -1,7 +1,7 @@
 // Formatted and highlighted JSON, whose objects and arrays can be collapsed.
 import type { ComponentChild } from "preact";
-import { useContext, useMemo, useState } from "preact/hooks";
-import { asTime, SchemaTimes } from "../lib/field_times.ts";
+import { useMemo, useState } from "preact/hooks";
+import { inChosenZone, type Times } from "../lib/decode.ts";
 import { layOut } from "../lib/json.ts";
 import { plain } from "../lib/text.ts";
 import { Text } from "./text.tsx";
@@ -10,16 +10,17 @@ import { Text } from "./text.tsx";
 const MAX_TOKENS = 20_000;
 const MAX_HIGHLIGHTED = 256 * 1024;
 
-export function Json({ text }: { text: string }) {
+export function Json({ text, times }: { text: string; times?: Times | undefined }) {
   const [collapsed, collapse] = useState<number[]>([]);
-  const times = useContext(SchemaTimes);
   const pieces = useMemo(() => (text.length > MAX_HIGHLIGHTED ? undefined : layOut(text)), [text]);
   if (!pieces) return <Text of={text} />;
   if (pieces.length > MAX_TOKENS) return <Text of={pieces.map((piece) => piece.text).join("")} />;
   // The nesting depth inside a collapsed object or array.
   let hidden = 0;
+  let numbers = 0;
   const shown = pieces.map(({ kind, text: piece }, at): ComponentChild => {
     const opens = piece === "{" || piece === "[";
+    const date = kind === "number" ? times?.[numbers++] : undefined;
     if (hidden > 0) {
       hidden += Number(opens) - Number(piece === "}" || piece === "]");
       return hidden === 0 && piece;
@@ -44,7 +45,7 @@ export function Json({ text }: { text: string }) {
     }
     if (kind === "mark") return piece;
     return (
-      <span key={at} class={`json-${kind}`} data-time={asTime(key, piece, times)}>
+      <span key={at} class={`json-${kind}`} data-time={inChosenZone(date)}>
         <Text of={piece} />
       </span>
     );

@@ -1,10 +1,10 @@
 // Renders keys and values: a preview in lists, and the full content in an open record.
 
 import { useState } from "preact/hooks";
-import type { DecodedPayload } from "../api/proto.ts";
+import type { DecodedPayload, DisplayFormat } from "../api/proto.ts";
 import { type SchemaType, TYPE_NAMES } from "../api/registry.ts";
-import { fromBase64, fromUtf8, hexDump } from "../lib/bytes.ts";
-import { type Decoded, decode, numbers, schemaId } from "../lib/decode.ts";
+import { conversions, fromBase64, fromUtf8, hexDump } from "../lib/bytes.ts";
+import { type Decoded, decode, type Reading, type Times } from "../lib/decode.ts";
 import { bytes as inBytes } from "../lib/format.ts";
 import { to } from "../lib/route.ts";
 import { Json } from "./json.tsx";
@@ -30,35 +30,37 @@ const NAMES: Record<View, string> = { json: "JSON", text: "Text", hex: "Bytes", 
 
 const MAX_DUMP_BYTES = 64 * 1024;
 
-function viewsOf(bytes: Uint8Array, reading: Decoded["reading"], text: string | null): View[] {
-  const views: View[] = [];
-  if (reading === "json") views.push("json");
-  if (text !== null) views.push("text");
-  if ((reading === "integer" || reading === "bytes") && numbers(bytes).length > 0) views.push("integer");
-  views.push("hex");
-  const likeliest: View = reading === "bytes" ? "hex" : reading === "integer" ? "integer" : (views[0] ?? "hex");
-  return [likeliest, ...views.filter((view) => view !== likeliest)];
-}
+/** The views of each format, with the default first. */
+const VIEWS: Partial<Record<Reading, View[]>> = {
+  json: ["json", "text", "hex"],
+  text: ["text", "hex"],
+  integer: ["integer", "hex"],
+  bytes: ["hex", "text"],
+};
 
-function In({ view, bytes, text }: { view: View; bytes: Uint8Array; text: string | null }) {
+function In({
+  view,
+  bytes,
+  text,
+  times,
+}: {
+  view: View;
+  bytes: Uint8Array;
+  text: string | null;
+  times: Times | undefined;
+}) {
   switch (view) {
     case "json":
-      return <Json text={text ?? ""} />;
+      return <Json text={text ?? ""} times={times} />;
     case "text":
-      return <Text of={text ?? ""} />;
     case "integer":
-      return (
-        <>
-          {numbers(bytes)
-            .map(({ name, value }) => `${value}  (${name})`)
-            .join("\n")}
-        </>
-      );
+      return <Text of={text ?? ""} />;
     case "hex":
       return (
         <>
           {hexDump(bytes.subarray(0, MAX_DUMP_BYTES))}
           {bytes.length > MAX_DUMP_BYTES && "\n…"}
+          {conversions(bytes)}
         </>
       );
   }
@@ -76,6 +78,8 @@ interface ValueProps {
   words?: string | null | undefined;
   /** The result of decoding it with the schema registry. */
   decoded: DecodedPayload | undefined;
+  format: DisplayFormat | undefined;
+  times: Times | undefined;
 }
 
 /** Names the schema of a key or value, and the reason if it could not be decoded. */
@@ -84,7 +88,7 @@ function SchemaNote({ of }: { of: DecodedPayload }) {
     <p class="words">
       {of.subject && (
         <>
-          {TYPE_NAMES[of.schemaType as SchemaType]}, schema id {of.schemaId}:{" "}
+          {TYPE_NAMES[of.schemaType as SchemaType]}, {of.unframed ? "named by the topic" : `schema id ${of.schemaId}`}:{" "}
           <a href={to(["schemas", of.subject], { version: String(of.version) })}>
             <Text of={`${of.subject} version ${of.version}`} />
           </a>
@@ -97,7 +101,7 @@ function SchemaNote({ of }: { of: DecodedPayload }) {
   );
 }
 
-export function Value({ name, base64, whole, download, words, decoded }: ValueProps) {
+export function Value({ name, base64, whole, download, words, decoded, format, times }: ValueProps) {
   const [chosen, choose] = useState<View>();
   if (base64 === undefined || (base64 === "" && !decoded?.json)) {
     const what = base64 === undefined ? "null" : "empty";
@@ -112,12 +116,13 @@ export function Value({ name, base64, whole, download, words, decoded }: ValuePr
   }
   const bytes = fromBase64(base64);
   const isCut = whole !== undefined;
-  const { reading } = decode(bytes, isCut);
-  const text = decoded?.json || fromUtf8(bytes, isCut);
+  const shown = decode(bytes, format, isCut);
+  const text = decoded?.json || (shown.reading === "integer" ? shown.text : fromUtf8(bytes, isCut));
   const isTextCut = decoded?.json ? decoded.jsonBytes !== undefined : isCut;
-  const views: View[] = decoded?.json ? [isTextCut ? "text" : "json", "hex"] : viewsOf(bytes, reading, text);
+  const views: View[] = decoded?.json
+    ? [isTextCut ? "text" : "json", "hex"]
+    : (VIEWS[shown.reading] ?? []).filter((each) => (each === "json" ? !isCut : each === "hex" || text !== null));
   const view = chosen ?? views[0] ?? "hex";
-  const schema = decoded ? null : schemaId(bytes);
   return (
     <section class="value">
       <h3>{name}</h3>
@@ -150,13 +155,10 @@ export function Value({ name, base64, whole, download, words, decoded }: ValuePr
       )}
       {isCut && <p class="words">The first {inBytes(bytes.length)} are shown. Download it to get all of the data.</p>}
       {decoded && <SchemaNote of={decoded} />}
-      {schema !== null && (
-        <p class="words">The first bytes look like a Schema Registry header with schema id {schema}.</p>
-      )}
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: what scrolls has to be reached by keys */}
       <section class="bytes-shown" aria-label={name} tabIndex={0}>
         <pre>
-          <In view={view} bytes={bytes} text={text} />
+          <In view={view} bytes={bytes} text={text} times={times} />
         </pre>
       </section>
     </section>
