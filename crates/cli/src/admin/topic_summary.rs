@@ -99,7 +99,7 @@ async fn details(channel: &AuthenticatedChannel, topic: &TopicDescription) -> To
         in_time(offsets(admin(), topic, At::Earliest(EarliestOffset {}))),
         in_time(offsets(admin(), topic, At::Latest(LatestOffset {}))),
         in_time(async { Ok(retention(&configs(admin(), &topic.name).await?)) }),
-        in_time(schemas_of(RegistryClient(channel.clone()), &topic.name)),
+        in_time(schemas_of(RegistryClient(channel.clone()), topic)),
         in_time(groups(admin(), &topic.name)),
         in_time(table(admin(), &topic.name)),
     );
@@ -171,10 +171,17 @@ pub(super) async fn configs(
 /// The latest schema of a topic's keys or values, if its subject exists.
 pub(crate) async fn latest_schema(
     registry: &RegistryClient,
-    topic: &str,
+    topic: &TopicDescription,
     part: RecordPart,
 ) -> anyhow::Result<Option<RegisteredSchema>> {
-    let path = format!("/subjects/{}/versions/latest", encoded(&part.subject(topic)));
+    let named = match part {
+        RecordPart::Key => &topic.key_schema,
+        RecordPart::Value => &topic.value_schema,
+    };
+    let subject = named
+        .as_ref()
+        .map_or_else(|| part.subject(&topic.name), |named| named.subject.clone());
+    let path = format!("/subjects/{}/versions/latest", encoded(&subject));
     let is_absent = |error: &RegistryError| error.is(RegistryErrorCode::SubjectNotFound);
     match registry.get(&path).await {
         Err(error) if error.downcast_ref().is_some_and(is_absent) => Ok(None),
@@ -182,7 +189,7 @@ pub(crate) async fn latest_schema(
     }
 }
 
-async fn schemas_of(registry: RegistryClient, topic: &str) -> anyhow::Result<String> {
+async fn schemas_of(registry: RegistryClient, topic: &TopicDescription) -> anyhow::Result<String> {
     let mut found = Vec::new();
     for part in [RecordPart::Key, RecordPart::Value] {
         found.extend(latest_schema(&registry, topic, part).await?);

@@ -49,13 +49,14 @@ pub(super) fn delivery_delay(target: &ConnectionArgs, topic: &str) {
 }
 
 pub(super) fn unused_schema(target: &ConnectionArgs, topic: &str) {
+    let Some(topic) = describe(target, topic) else {
+        return;
+    };
     let schema = look_up(async {
         let registry = RegistryClient::connect(target).await.ok()?;
-        latest_schema(&registry, topic, RecordPart::Value).await.ok()?
+        latest_schema(&registry, &topic, RecordPart::Value).await.ok()?
     });
-    let named = describe(target, topic).and_then(|topic| topic.value_schema);
-    let subject = named.map(|named| named.subject).or_else(|| Some(schema?.subject));
-    if let Some(subject) = subject {
+    if let Some(subject) = schema.map(|schema| schema.subject) {
         eprint_line!(
             "ottla: warning: the values are stored as plain JSON, which consumers that use the schema {subject} cannot read; \
              add --value-schema latest"

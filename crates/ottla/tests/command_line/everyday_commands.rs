@@ -377,6 +377,7 @@ fn protobuf_without_a_schema_id_is_written_filtered_and_copied() {
         "produce plain -K | --key-type int64 --value-schema latest",
         "1025|{\"sizes\":[3,4]}\n7|{}\n",
     );
+    assert!(ottla("topics describe plain", "").contains("shop version 1"));
     // The first has an unknown field, and the second is text that is also valid Protobuf.
     ottla("produce plain", "\x08\x05\x10\x01\nhi\n");
     let stored = |topic: &str| ottla(&format!("consume {topic} --until end -f %k|%s"), "");
