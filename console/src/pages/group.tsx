@@ -176,12 +176,15 @@ const COLUMNS: Column<Row>[] = [
   {
     name: "skip",
     title: <span class="hidden">Actions</span>,
-    cell: ({ groupId, topic, partition, lag, measured, offersDeletion }) => (
-      <>
-        {lag !== "0" && !measured?.leftOver && <SkipButton at={{ groupId, topic, partition }} />}{" "}
-        {offersDeletion && <DeleteOffsetsButton groupId={groupId} topic={topic} />}
-      </>
-    ),
+    cell: ({ groupId, topic, partition, lag, measured }) =>
+      lag !== "0" && !measured?.leftOver && <SkipButton at={{ groupId, topic, partition }} />,
+  },
+  {
+    name: "delete",
+    title: <span class="hidden">Delete offsets</span>,
+    from: "middle",
+    cell: ({ groupId, topic, offersDeletion }) =>
+      offersDeletion && <DeleteOffsetsButton groupId={groupId} topic={topic} />,
   },
 ];
 
