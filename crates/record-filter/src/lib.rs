@@ -21,7 +21,7 @@ mod term;
 
 pub use parse::{FilterError, MAX_CHARS, MAX_DEPTH, MAX_TERMS};
 pub use payload::{Payload, PayloadFormat};
-use term::FilterCondition;
+use term::{BytesField, FilterCondition};
 
 /// A parsed record filter.
 #[derive(Debug)]
@@ -67,6 +67,16 @@ impl RecordFilter {
         &self.hints
     }
 
+    /// Whether the filter tests a field of the key, and whether it tests one of the value.
+    pub fn tests_fields(&self) -> [bool; 2] {
+        [
+            self.expression
+                .has_term(|term| matches!(term, FilterCondition::Json(BytesField::Key, ..))),
+            self.expression
+                .has_term(|term| matches!(term, FilterCondition::Json(BytesField::Value, ..))),
+        ]
+    }
+
     /// Whether the record matches the filter.
     pub fn matches(&self, record: &FilterInput<'_>) -> bool {
         self.expression.matches(record)
@@ -74,6 +84,14 @@ impl RecordFilter {
 }
 
 impl FilterExpression {
+    fn has_term(&self, is_wanted: fn(&FilterCondition) -> bool) -> bool {
+        match self {
+            Self::All(parts) | Self::Any(parts) => parts.iter().any(|part| part.has_term(is_wanted)),
+            Self::Not(part) => part.has_term(is_wanted),
+            Self::Term(term) => is_wanted(term),
+        }
+    }
+
     fn matches(&self, record: &FilterInput<'_>) -> bool {
         match self {
             Self::All(parts) => parts.iter().all(|part| part.matches(record)),

@@ -35,6 +35,7 @@ pub(super) struct SelectedBatch<'a> {
 pub(super) struct RecordSelection {
     filter: RecordFilter,
     decoder: Option<RecordDecoder>,
+    includes_undecoded: bool,
 }
 
 /// A key or a value as filters and the display see it: decoded if possible, or else the raw bytes.
@@ -117,7 +118,47 @@ impl RecordSelection {
     pub(super) fn new(filter: &str, decoder: Option<RecordDecoder>) -> Result<Self, Status> {
         let filter = RecordFilter::parse(filter, wall_ms())
             .map_err(|error| status::refused(ErrorCode::InvalidRequest, error.to_string()))?;
-        Ok(Self { filter, decoder })
+        Ok(Self {
+            filter,
+            decoder,
+            includes_undecoded: false,
+        })
+    }
+
+    /// Also selects the records that have a [`Self::decoding_problem`].
+    pub(super) fn including_undecoded(self) -> Self {
+        Self {
+            includes_undecoded: true,
+            ..self
+        }
+    }
+
+    /// Why a key or a value whose fields the filter tests is still binary, if it is.
+    pub(super) fn decoding_problem<'a>(&self, record: &'a FetchedRecord) -> Option<&'a str> {
+        let display = record.display.as_ref()?;
+        let [tests_key, tests_value] = self.filter.tests_fields();
+        let parts = [
+            (
+                tests_key && record.key.is_some(),
+                display.key(),
+                &record.decoded_key,
+            ),
+            (
+                tests_value && record.value.is_some(),
+                display.value(),
+                &record.decoded_value,
+            ),
+        ];
+        let (.., decoded) = parts.into_iter().find(|(is_tested, format, _)| {
+            *is_tested && matches!(format, DisplayFormat::Bytes | DisplayFormat::Integer)
+        })?;
+        Some(
+            decoded
+                .as_ref()
+                .map_or("it is binary, and this cluster has no schema for it", |decoded| {
+                    decoded.error.as_str()
+                }),
+        )
     }
 
     /// Learns the schemas of the records that have been produced so far.
@@ -210,7 +251,7 @@ impl RecordSelection {
             headers: &headers,
         });
         let limit = cut_to.unwrap_or(usize::MAX);
-        if !is_match {
+        if !is_match && !self.includes_undecoded {
             return None;
         }
         let mut record = fetched(header, view, bytes, cut_to);
@@ -232,6 +273,6 @@ impl RecordSelection {
         }
         record.decoded_key = decoded_key.map(|decoded| truncated(decoded.payload, limit));
         record.decoded_value = decoded_value.map(|decoded| truncated(decoded.payload, limit));
-        Some(record)
+        (is_match || self.decoding_problem(&record).is_some()).then_some(record)
     }
 }

@@ -221,7 +221,7 @@ impl ConsumeArgs {
         if let StartPosition::Time(_) = start {
             assignment = offsets_at_times(&consumer, assignment)?;
         }
-        if self.exit || matches!(start, StartPosition::Time(_)) {
+        if self.exit || matches!(start, StartPosition::Time(_) | StartPosition::BeforeEnd(_)) {
             // If a partition has no leader, the consumer waits for one and looks up its own end.
             let _ = self.resolve_ends(&mut assignment);
         }

@@ -111,3 +111,42 @@ fn only_committed_letters_are_sent() {
     );
     assert_eq!(committed(&cluster, &format!("ottla-redrive-{TOPIC}")), Some(4));
 }
+
+#[test]
+fn a_delayed_letter_holds_back_only_its_own_partition() {
+    let node = DevNode::shared();
+    let run = |words: &str| succeed(command(&node, words), "");
+    run("topics create visits -p 1");
+    run("topics create visits-dlt -p 2");
+    succeed(command(&node, "produce visits-dlt --partition 0"), "a");
+    succeed(command(&node, "produce visits-dlt --partition 1"), "b");
+    run("configs alter --topic visits-dlt --set ottla.delivery.delay.ms=1h");
+    succeed(command(&node, "produce visits-dlt --partition 0"), "c");
+    let redrive = "groups redrive visits-dlt --all --to visits --execute";
+    let error = fail(command(&node, redrive), "");
+    assert!(error.contains("delivery delay"), "{error}");
+    run("configs alter --topic visits-dlt --set ottla.delivery.delay.ms=0");
+    run(redrive);
+    assert_eq!(run("consume visits --from-beginning --exit"), "a\nb\nc\n");
+}
+
+#[test]
+fn a_letter_whose_fields_cannot_be_decoded_is_named_and_remains() {
+    let node = DevNode::shared();
+    let run = |words: &str| succeed(command(&node, words), "");
+    run("topics create refunds -p 1");
+    run("topics create refunds-dlt -p 1");
+    let letters = [
+        json!({"key": "a", "value": "\0\0\x01\x01\x01\x04DE\0"}),
+        json!({"key": "b", "value": {"country": "FR"}}),
+    ];
+    produce(&node, "refunds-dlt", letters.into_iter());
+    let redrive = "groups redrive refunds-dlt --to refunds --execute --filter";
+    for filter in ["json.country=DE", "!(json.country=DE)"] {
+        let error = fail(command(&node, &format!("{redrive} {filter}")), "");
+        assert!(error.contains("cannot read its fields"), "{error}");
+    }
+    run(&format!("{redrive} key=a"));
+    let keys = run("consume refunds --from-beginning --exit --format %k");
+    assert_eq!(keys, "b\na\n");
+}

@@ -205,9 +205,15 @@ fn starts(
     use fetch_partition::Start as OfPartition;
     use fetch_request::Start as OfRequest;
 
+    // A stream from the end to the end is empty, and must not wait for a delivery delay.
+    let latest = FetchStartPosition::Find(if request.stop_at_end {
+        At::Latest(LatestOffset {})
+    } else {
+        At::DeliverableEnd(LatestOffset {})
+    });
     let otherwise = match request.start {
         Some(OfRequest::Earliest(_)) => FetchStartPosition::Find(At::Earliest(EarliestOffset {})),
-        Some(OfRequest::Latest(_)) | None => FetchStartPosition::Find(At::DeliverableEnd(LatestOffset {})),
+        Some(OfRequest::Latest(_)) | None => latest,
         Some(OfRequest::Offset(offset)) => at(offset)?,
         Some(OfRequest::TimestampMs(time)) => FetchStartPosition::Find(At::TimestampMs(time)),
     };
@@ -229,7 +235,7 @@ fn starts(
         let start = match wanted.start {
             None => otherwise,
             Some(OfPartition::Earliest(_)) => FetchStartPosition::Find(At::Earliest(EarliestOffset {})),
-            Some(OfPartition::Latest(_)) => FetchStartPosition::Find(At::DeliverableEnd(LatestOffset {})),
+            Some(OfPartition::Latest(_)) => latest,
             Some(OfPartition::Offset(offset)) => at(offset)?,
             Some(OfPartition::TimestampMs(time)) => FetchStartPosition::Find(At::TimestampMs(time)),
         };

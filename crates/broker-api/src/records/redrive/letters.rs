@@ -1,6 +1,6 @@
 //! Finds the dead letters in fetched batches, and applies a redrive's filter to them.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -13,9 +13,17 @@ use crate::records::fetch::{BatchDecodeError, open_walk};
 use crate::records::resend::{LogRecord, pick};
 use crate::records::selection::{RecordSelection, SelectedBatch};
 
+/// What the filter says about a letter.
+pub(super) enum FilterResult {
+    Matched,
+    Unmatched,
+    /// The fields that it tests cannot be decoded, for this reason.
+    Undecoded(String),
+}
+
 pub(super) struct Letter {
     pub(super) stored: LogRecord,
-    pub(super) is_match: bool,
+    pub(super) filter_result: FilterResult,
     /// Its offset, and the adjacent ones that hold no letter, such as transaction markers. They are handled together.
     pub(super) span: Range<i64>,
 }
@@ -29,33 +37,34 @@ pub(super) fn decode(
 ) -> Result<(Vec<Letter>, i64), BatchDecodeError> {
     let mut from = offsets.start;
     let (records, next) = pick(read.records.clone(), read.aborted, offsets)?;
-    let matches = match selection {
-        Some(selection) => Some(matching_offsets(read.records, partition, from..next, selection)?),
+    let mut selected = match selection {
+        Some(selection) => Some(select(read.records, partition, from..next, selection)?),
         None => None,
     };
     let (mut letters, mut records) = (Vec::new(), records.into_iter().peekable());
     while let Some(stored) = records.next() {
         let span = from..records.peek().map_or(next, |following| following.offset);
         from = stored.offset + 1;
-        let is_match = matches
-            .as_ref()
-            .is_none_or(|matches| matches.contains(&stored.offset));
+        let filter_result = selected.as_mut().map_or(FilterResult::Matched, |selected| {
+            selected.remove(&stored.offset).unwrap_or(FilterResult::Unmatched)
+        });
         letters.push(Letter {
             stored,
-            is_match,
+            filter_result,
             span,
         });
     }
     Ok((letters, next))
 }
 
-fn matching_offsets(
+/// The results by offset, without those of unmatched letters.
+fn select(
     batches: Bytes,
     partition: PartitionIndex,
     offsets: Range<i64>,
     selection: &RecordSelection,
-) -> Result<Vec<i64>, BatchDecodeError> {
-    let (mut found, mut matches) = (Vec::new(), VecDeque::new());
+) -> Result<HashMap<i64, FilterResult>, BatchDecodeError> {
+    let (mut found, mut matches) = (HashMap::new(), VecDeque::new());
     for batch in BatchIterator::new(batches) {
         let (header, batch) = batch?;
         let base = header.base_offset.get();
@@ -75,7 +84,13 @@ fn matching_offsets(
         let mut has_more = true;
         while has_more {
             has_more = selection.select_next(batch, &mut walk, is_wanted, &mut matches)?;
-            found.extend(matches.drain(..).map(|record| record.offset));
+            found.extend(matches.drain(..).map(|record| {
+                let problem = selection.decoding_problem(&record).map(str::to_owned);
+                (
+                    record.offset,
+                    problem.map_or(FilterResult::Matched, FilterResult::Undecoded),
+                )
+            }));
         }
     }
     Ok(found)

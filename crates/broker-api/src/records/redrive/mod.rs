@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use tonic::{Code, Request, Status};
 
 use self::dead_letter::{Content, Original};
-use self::letters::Letter;
+use self::letters::{FilterResult, Letter};
 use super::fetch::{confirmed_view, topic_to_read};
 use super::resend::{LogRecord, read_batches, read_record};
 use super::selection::RecordSelection;
@@ -105,7 +105,9 @@ impl Redrive {
             .offset(topic, partition, At::Earliest(EarliestOffset {}), false)
             .await?;
         let end = self.offset(topic, partition, LATEST, false).await?;
-        let stable = self.offset(topic, partition, LATEST, true).await?;
+        let readable_end = self
+            .offset(topic, partition, At::DeliverableEnd(LatestOffset {}), true)
+            .await?;
         let until = range.until_offset.unwrap_or(end).clamp(0, end);
         let from = range.from_offset.unwrap_or(0).max(start).min(until);
         let mut handled = self.load(partition).await?;
@@ -118,9 +120,9 @@ impl Redrive {
         response.handled_before = offsets.start.abs_diff(from);
         let next = if offsets.is_empty() {
             until
-        } else if offsets.start >= stable {
-            let problem =
-                "it and the later letters wait for an open transaction. The next redrive tries them again";
+        } else if offsets.start >= readable_end {
+            let problem = "it and the later letters wait for an open transaction or a delivery delay. \
+                           The next redrive tries them again";
             response
                 .records
                 .push(unsent(partition, offsets.start, problem.to_owned()));
@@ -128,7 +130,7 @@ impl Redrive {
         } else {
             self.handle(
                 partition,
-                offsets.start..until.min(stable),
+                offsets.start..until.min(readable_end),
                 selection,
                 handled,
                 &mut response,
@@ -189,7 +191,7 @@ impl Redrive {
         }
         let grant = topic_to_read(&self.service.view(), &self.request.topic)?.grant;
         let decoder = self.service.record_decoder(grant, &self.request.topic);
-        let selection = RecordSelection::new(&self.filter, Some(decoder))?;
+        let selection = RecordSelection::new(&self.filter, Some(decoder))?.including_undecoded();
         selection.refresh().await;
         Ok(Some(selection))
     }
@@ -224,7 +226,7 @@ impl Redrive {
         }
         for Letter {
             stored: letter,
-            is_match,
+            filter_result,
             span,
         } in letters
         {
@@ -237,9 +239,17 @@ impl Redrive {
             response.filtered_without_content += u64::from(
                 !self.filter.is_empty() && letter.record.key.is_none() && letter.record.value.is_none(),
             );
-            if !is_match {
-                response.unmatched += 1;
-                continue;
+            match filter_result {
+                FilterResult::Matched => {}
+                FilterResult::Unmatched => {
+                    response.unmatched += 1;
+                    continue;
+                }
+                FilterResult::Undecoded(why) => {
+                    let problem = format!("the filter cannot read its fields: {why}");
+                    response.records.push(unsent(partition, offset, problem));
+                    continue;
+                }
             }
             if !response.records.is_empty() && began.elapsed() > CALL_TIME {
                 next = offset;
