@@ -39,7 +39,7 @@ pub(super) enum JsonCondition {
         text_alone: bool,
         /// The literal as a time, if it is one.
         time: Option<TypedTime>,
-        /// Whether that time is one such as `2h ago`. Other times are compared with strings as text.
+        /// Whether that time is one such as `2h ago`.
         is_relative: bool,
     },
     Pattern(SearchPattern),
@@ -111,16 +111,21 @@ impl JsonCondition {
                 time,
                 is_relative,
             } => {
+                let is_ordered = *order != ComparisonOperator::Equal;
                 let by_time = time.and_then(|time| match &text {
                     // The filter expects a time, so the field's name does not matter.
                     None => payload.time_of(raw.as_bytes(), true)?.compare(time),
-                    Some(text) if *is_relative => TypedTime::parse(text)?.compare(time),
+                    Some(text) if *is_relative || (is_ordered && have_other_separators(text, than)) => {
+                        time_in_string(text)?.compare(time)
+                    }
                     Some(_) => None,
                 });
                 if let Some(found) = by_time {
                     return order.holds(found);
                 }
-                if *text_alone && text.is_none() {
+                // "never" is not later than `2h ago`. In quotes, "now" may also be an ordinary word.
+                let needs_time = *is_relative && is_ordered && !(*text_alone && than == "now");
+                if needs_time || (*text_alone && text.is_none()) {
                     return false;
                 }
                 let written = text.as_deref().unwrap_or(raw);
@@ -128,10 +133,23 @@ impl JsonCondition {
                     return found.compare(*number).is_some_and(|found| order.holds(found));
                 }
                 // Only numbers and strings are ordered.
-                (text.is_some() || *order == ComparisonOperator::Equal) && order.holds(written.cmp(than))
+                (text.is_some() || !is_ordered) && order.holds(written.cmp(than))
             }
         }
     }
+}
+
+/// Whether one time has a `T` after its date and the other a space, so that their order as text ignores the time of day.
+/// Other absolute times are compared with strings as text, as in released versions.
+fn have_other_separators(one: &str, other: &str) -> bool {
+    let separators = [one, other].map(|time| time.as_bytes().get("2026-12-24".len()));
+    matches!(separators, [Some(b'T'), Some(b' ')] | [Some(b' '), Some(b'T')])
+}
+
+/// Also reads milliseconds, and Java's `ZonedDateTime`, which ends in a name such as `[Europe/Paris]`.
+fn time_in_string(text: &str) -> Option<TypedTime> {
+    let millis = Payload::raw(text.as_bytes()).time_of(text.as_bytes(), true);
+    millis.or_else(|| TypedTime::parse(text.split('[').next()?))
 }
 
 impl JsonPath {

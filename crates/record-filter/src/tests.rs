@@ -413,6 +413,32 @@ fn paths_reach_keys_and_any_element() {
 }
 
 #[test]
+fn strings_are_not_ordered_as_text_against_another_form_of_time() {
+    for (field, time, expected) in [
+        ("never", "'2h ago'", ""),
+        ("never", "now", ""),
+        ("", "'2h ago'", ""),
+        ("1798106400000", "'2h ago'", ">"),
+        ("2026-12-24T11:00:00+01:00[Europe/Paris]", "'2h ago'", ">"),
+        ("2026-12-24T03:00:00Z", "'2026-12-24 10:00'", "<"),
+        ("2026-12-24 11:00:00", "2026-12-24T10:00", ">"),
+        // The same form keeps its released order.
+        ("2026-12-24T11:00:00+02:00", "2026-12-24T10:00", ">"),
+    ] {
+        let value = format!(r#"{{"at":"{field}"}}"#);
+        let record = record_of(Payload::raw(value.as_bytes()));
+        for operator in ["<", ">"] {
+            let filter = format!("json.at {operator} {time}");
+            assert_eq!(
+                matches(&filter, &record),
+                operator == expected,
+                "{field}: {filter}"
+            );
+        }
+    }
+}
+
+#[test]
 fn relative_times_count_back_from_now() {
     let record = record_of(Payload::raw(
         br#"{"n":1798106400000,"s":"2026-12-24T11:00:00+01:00","t":"1h ago"}"#,
@@ -423,7 +449,7 @@ fn relative_times_count_back_from_now() {
         "time < '59 minutes ago'",
         "json.n = '1h ago' json.s = '1h ago' json.t = '1h ago'",
         "not json.s < '2h ago'",
-        "json.t >= '1h ago'",
+        "json.t < 'now'",
     ] {
         assert!(matches(filter, &record), "{filter}");
     }
