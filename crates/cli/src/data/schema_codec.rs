@@ -276,29 +276,32 @@ impl SchemaCodec {
     }
 
     /// The schema that an option chooses. If the topic names a subject, `latest` means that one, and its versions
-    /// are written as the topic's consumers expect.
+    /// are written as the topic's consumers expect. An id is always written, because validation and tables need it.
     pub(super) fn choose(
         &mut self,
         name: &str,
         topic: &str,
         part: RecordPart,
     ) -> anyhow::Result<ChosenSchema> {
-        let (message, subject) = match (self.named_by_topic(topic, part)?, name) {
+        let of_topic = match (self.named_by_topic(topic, part)?, name) {
             (NamedSchema::Found(chosen), "latest") => return Ok(chosen.clone()),
             (NamedSchema::Unusable(reason) | NamedSchema::Unknown(reason), "latest") => bail!("{reason}"),
-            (NamedSchema::Found(chosen), _) => (chosen.message.clone(), Some(chosen.schema.subject.clone())),
-            _ => (None, None),
+            (NamedSchema::Found(chosen), _) => Some(chosen.clone()),
+            _ => None,
         };
         let schema = self.named(name, topic, part)?;
-        let unframed = subject.as_ref() == Some(&schema.subject);
+        let subject = of_topic.as_ref().map(|chosen| &chosen.schema.subject);
+        let has_subject = subject == Some(&schema.subject);
+        let unframed = has_subject && name.parse::<i32>().is_err();
         if let Some(subject) = subject.filter(|_| !unframed) {
             eprint_line!(
                 "ottla: warning: each {part} gets a schema id, although the topic names {subject} for records without one; for that, use --{part}-schema latest"
             );
         }
+        let same_schema = of_topic.filter(|chosen| has_subject || chosen.schema.id == schema.id);
         Ok(ChosenSchema {
             schema,
-            message: message.filter(|_| unframed),
+            message: same_schema.and_then(|chosen| chosen.message),
             unframed,
         })
     }
@@ -334,9 +337,9 @@ impl SchemaCodec {
                     Some(DecodedPart::new(schema.id, body, true))
                 }
                 NamedSchema::None => None,
-                // Nearly every Protobuf message has a tag or a length that is a control character.
+                // Nearly every Protobuf message has a tag or a length that is a control character. No tag is below 8.
                 NamedSchema::Unknown(_)
-                    if payload.starts_with(b"{") || !payload.iter().any(u8::is_ascii_control) =>
+                    if matches!(payload, [0..8 | b'{', ..]) || !payload.iter().any(u8::is_ascii_control) =>
                 {
                     None
                 }

@@ -398,6 +398,13 @@ fn protobuf_without_a_schema_id_is_written_filtered_and_copied() {
     );
     assert_eq!(stored("copy"), stored("plain"));
 
+    // Validation accepts only records with an id, so there must be a way to write one.
+    ottla("produce plain --value-schema 1", "{\"sizes\":[3]}\n");
+    assert_eq!(
+        ottla("consume plain -o 4 --exit", ""),
+        "\0\0\0\0\x01\x02\x02\n\x01\x03\n"
+    );
+
     let output = run(command(&node, "consume plain --until end --filter sizes=4"), "");
     assert!(
         output.status.success() && String::from_utf8_lossy(&output.stderr).contains("json.sizes"),
