@@ -15,7 +15,7 @@ use transport::TlsError;
 
 use super::Broker;
 use super::disks::{OpenedLogDirs, known_cluster, record_registration};
-use super::monitors::{sample_activity, sample_disks};
+use super::monitors::{measure_lag, sample_activity, sample_disks};
 use super::ports::BoundPorts;
 use super::readiness::{StartupReplicaCatchUpState, follow_initial_sync};
 use super::reconciler::ReplicaReconciler;
@@ -48,7 +48,7 @@ use broker::metric_names;
 use broker::mirroring::{MirrorDependencies, MirrorManager};
 use broker::monitoring::activity::ActivityHistory;
 use broker::monitoring::diagnosis::BrokerDiagnostics;
-use broker::monitoring::group_lag::{self, LagHistory};
+use broker::monitoring::group_lag::LagHistory;
 use broker::monitoring::kafka_partitions::KafkaPartitionSeries;
 use broker::monitoring::stats::BrokerStatsCache;
 use broker::monitoring::stray_logs;
@@ -424,7 +424,7 @@ impl CoreBrokerComponents {
         let (transactions, clock) = (context.transactions.clone(), context.clock.clone());
         tokio::spawn(measure_transactions(transactions, clock, stop()));
         tokio::spawn(hanging_monitor::watch(broker(), stop()));
-        tokio::spawn(group_lag::measure(
+        tokio::spawn(measure_lag(
             broker(),
             lags.clone(),
             metrics.budget(SeriesKind::Groups),

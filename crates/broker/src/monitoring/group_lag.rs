@@ -36,14 +36,18 @@ use coordinator::group::record_loss::LogStartOffsets;
 use coordinator::group::{AuthorizedTopicsFilter, GroupLag, GroupRequest, GroupShard, RequestingClientInfo};
 use kafka_protocol::protocol::StrBytes;
 use metadata::configs::delivery_delay;
+use protocol::grpc::v1::{ConnectedClient, OffsetAnswer, OffsetQuery};
 use server::http::{RemovableMetricSeries, SeriesBudget};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::context::BrokerContext;
-use crate::service::{ForwardingPolicy, LeaderOffsetLookup, throttled_consumers};
+use crate::config::BrokerConfig;
+use crate::control_plane::clock::ClusterClock;
+use crate::control_plane::session::MetadataImageStore;
+use crate::coordinators::GroupCoordinator;
 pub(crate) use cause::diagnose;
 use partitions::TopicMetadata;
+pub(crate) use partitions::lookups;
 pub use queries::LagHistory;
 pub(crate) use queries::PartialDiagnosis;
 
@@ -58,26 +62,48 @@ type CommittedPosition = (TopicNameAndPartition, Option<i64>);
 /// A moment on the monotonic clock, and in milliseconds since 1970.
 type MeasurementTime = (Instant, i64);
 
+/// The broker components that a lag measurement uses.
+#[expect(missing_debug_implementations, reason = "it holds a closure")]
+pub struct LagMeasurementDependencies<'a, F, T, D> {
+    pub config: &'a Arc<BrokerConfig>,
+    pub groups: &'a GroupCoordinator,
+    pub clock: &'a ClusterClock,
+    pub images: &'a MetadataImageStore,
+    pub history: &'a LagHistory,
+    /// Looks up offsets at the partitions' leaders, and returns one result per query.
+    pub find_offsets: F,
+    /// Lists the clients whose fetches any broker throttles.
+    pub throttled_consumers: T,
+    /// Counts the records of dead-letter topics that await a redrive.
+    pub count_dead_letters: D,
+}
+
 /// Periodically measures consumer lag until `stop` is cancelled, and publishes each result to the metric series
 /// `shown`. `with_kafka_names` adds kafka_exporter's series.
-pub async fn measure(
-    broker: Arc<BrokerContext>,
+pub async fn measure<F, R, T, C, D, W>(
+    sources: LagMeasurementDependencies<'_, F, T, D>,
     shown: RemovableMetricSeries,
     budget: SeriesBudget,
     with_kafka_names: bool,
     stop: CancellationToken,
-) {
-    let history = &broker.lag_history;
-    let find = |queries| LeaderOffsetLookup(&broker).find_offsets(queries, ForwardingPolicy::Cluster);
+) where
+    F: Fn(Vec<OffsetQuery>) -> R,
+    R: Future<Output = Vec<OffsetAnswer>>,
+    T: Fn() -> C,
+    C: Future<Output = Vec<ConnectedClient>>,
+    D: Fn(Vec<Arc<str>>) -> W,
+    W: Future<Output = Vec<(Arc<str>, u64)>>,
+{
+    let (history, find) = (sources.history, &sources.find_offsets);
     let mut interval = INTERVAL;
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
             () = history.schedule.due(interval) => {}
         }
-        let began = (Instant::now(), broker.clock.stamp_ms());
-        let shards = broker.groups.inspect_all(GroupShard::positions).await;
-        let image = broker.images.current();
+        let began = (Instant::now(), sources.clock.stamp_ms());
+        let shards = sources.groups.inspect_all(GroupShard::positions).await;
+        let image = sources.images.current();
         let topics = move |name: &str| {
             image.topic(name).map(|topic| TopicMetadata {
                 id: topic.id,
@@ -93,13 +119,13 @@ pub async fn measure(
             find(starts),
             find(ends),
             find(stable),
-            throttled_consumers(&broker)
+            (sources.throttled_consumers)()
         );
-        round.at = (Instant::now(), broker.clock.stamp_ms());
+        round.at = (Instant::now(), sources.clock.stamp_ms());
         let planned =
             history.run(move |monitor| (monitor.plan_searches(&mut round, [starts, ends, stable]), round));
         let (searches, round) = planned.await;
-        let (config, image) = (Arc::clone(&broker.config), broker.images.current());
+        let (config, image) = (Arc::clone(sources.config), sources.images.current());
         let prepared = history.run(move |monitor| {
             let topics = monitor.dead_letters.follow(&round.groups, &config, &image);
             (topics, monitor.partitions.log_starts(), round)
@@ -107,8 +133,8 @@ pub async fn measure(
         let (dead_letter_topics, log_starts, round) = prepared.await;
         let (found, dead_letters, ()) = tokio::join!(
             find(searches),
-            dead_letters::count(&broker, dead_letter_topics),
-            note_log_starts(&broker, log_starts)
+            (sources.count_dead_letters)(dead_letter_topics),
+            note_log_starts(sources.groups, log_starts)
         );
         let shown = shown.clone();
         let finished = history.run(move |monitor| {
@@ -123,15 +149,14 @@ pub async fn measure(
     }
 }
 
-async fn note_log_starts(broker: &BrokerContext, starts: LogStartOffsets) {
+async fn note_log_starts(groups: &GroupCoordinator, starts: LogStartOffsets) {
     let caller = RequestingClientInfo {
         client_id: StrBytes::default(),
         client_host: StrBytes::default(),
         api_version: 0,
         topics: AuthorizedTopicsFilter::All,
     };
-    broker
-        .groups
+    groups
         .call_all(&caller, &GroupRequest::NoteLogStarts(Arc::new(starts)))
         .await;
 }

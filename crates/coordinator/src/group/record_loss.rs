@@ -18,7 +18,16 @@ const KEPT_MS: i64 = 3 * 24 * 3_600_000;
 pub(super) const TAG: u32 = 10_002;
 
 /// The log start offsets above zero of the partitions that groups read.
-pub type LogStartOffsets = BTreeMap<TopicPartition, Offset>;
+pub type LogStartOffsets = BTreeMap<TopicPartition, LogStart>;
+
+/// What the lag monitor knows about the deleted part of a log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogStart {
+    /// The log start offset.
+    pub offset: Offset,
+    /// For a position that was followed by markers, aborted records or compacted offsets: the offset after those.
+    pub gaps: BTreeMap<i64, i64>,
+}
 
 /// The number of deleted records at and after a position. A single offset does not count, because a consumer that has read
 /// everything often stays before a transaction marker.
@@ -58,8 +67,14 @@ pub(super) fn count_in_commits(
             // A consumer that commits below the log start offset had fetched those records in time.
             let passed = starts
                 .get(&TopicPartition::new(topic, key.partition))
-                .filter(|&&start| start <= new.offset);
-            let expired = passed.map_or(0, |start| expired_from(old.offset.get(), start.get()));
+                .filter(|start| start.offset <= new.offset);
+            let expired = passed.map_or(0, |start| {
+                let position = old.offset.get();
+                expired_from(
+                    start.gaps.get(&position).copied().unwrap_or(position),
+                    start.offset.get(),
+                )
+            });
             new.loss = add(old.loss.as_deref().copied(), expired, 0, new.commit_timestamp_ms).map(Box::new);
         }
     }

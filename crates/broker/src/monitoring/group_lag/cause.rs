@@ -475,7 +475,8 @@ impl<'a> Rules<'a> {
         Some(diagnosis(LagCause::CauseUnknown, None, explanation, ""))
     }
 
-    /// A consumer that hangs on its first records looks the same as a cache, or one that has started at the end.
+    /// A consumer that hangs on its first records looks the same as a cache, or one that has started at the end. Its
+    /// fetches are no evidence, because librdkafka fetches in the background.
     fn no_commit(&self) -> Option<LagDiagnosis> {
         let has_records = self
             .evidence
@@ -485,7 +486,7 @@ impl<'a> Rules<'a> {
         (has_records && !self.evidence.has_commits()).then(|| status(
             "no commits",
             "The group has committed no offset, so its progress is unknown and all records count as lag.".to_owned(),
-            "That is normal for a consumer that never commits, or has started at the end. Otherwise read its log.",
+            "That is normal for a consumer that never commits, or has started at the end. Otherwise it may hang: read its log.",
         ))
     }
 }

@@ -390,7 +390,7 @@ impl GroupHistory {
         let Some((last, evidence)) = self.samples.back().zip(self.evidence(Arc::default())) else {
             return LagTrend::TrendUnknown;
         };
-        if !evidence.has_commits() && last.unread > 0 {
+        if !evidence.has_commits() && last.records > 0 {
             return LagTrend::TrendUnknown;
         }
         if evidence.is_stuck() {

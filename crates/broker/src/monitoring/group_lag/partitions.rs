@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::group::record_loss::{self, LogStartOffsets};
+use coordinator::group::record_loss::{self, LogStart, LogStartOffsets};
 use coordinator::group::{GroupLag, GroupPositions};
 use protocol::grpc::v1::offset_query::At;
 use protocol::grpc::v1::{EarliestOffset, LatestOffset, OffsetAnswer, OffsetQuery};
@@ -81,7 +81,7 @@ impl Search {
 }
 
 /// The queries for the partitions' log start offsets, end offsets and last stable offsets.
-pub(super) fn lookups(places: &[TopicNameAndPartition]) -> [Vec<OffsetQuery>; 3] {
+pub(crate) fn lookups(places: &[TopicNameAndPartition]) -> [Vec<OffsetQuery>; 3] {
     let (earliest, latest) = (At::Earliest(EarliestOffset {}), At::Latest(LatestOffset {}));
     [(earliest, false), (latest, false), (latest, true)].map(|(at, read_committed)| {
         places
@@ -272,6 +272,9 @@ impl KnownPartitions {
             }
             known.ends.take(now, end);
         }
+        if let Some(start) = start {
+            known.unread.confirm_gaps(start);
+        }
         known.responded_at = end.map(|_| now);
         (known.start, known.last_stable) = (start.or(known.start), last_stable);
     }
@@ -308,6 +311,9 @@ impl KnownPartitions {
                     known.retained(offset),
                     known.responded_at.and_then(|_| known.ends.latest()),
                 );
+                if offset < position {
+                    known.unread.keep(offset);
+                }
                 lagging += usize::from(Some(position) < end);
                 let ends = &known.ends;
                 let needs_timestamp = || {
@@ -368,7 +374,7 @@ impl KnownPartitions {
             if let Some((known, copied)) = topic.get(index.0).zip(copied.get_or_add(index.0)) {
                 *copied = KnownPartition {
                     ends: known.ends.clone(),
-                    unread: known.unread.only(known.retained(offset.0)),
+                    unread: known.unread.only([offset.0, known.retained(offset.0)]),
                     ..*known
                 };
             }
@@ -379,10 +385,14 @@ impl KnownPartitions {
     pub(super) fn log_starts(&self) -> LogStartOffsets {
         let starts = self.topics.values().flat_map(|topic| {
             (0..).zip(&topic.partitions).filter_map(|(index, known)| {
-                let start = known.as_ref()?.start.filter(|&start| start > 0)?;
+                let known = known.as_ref()?;
+                let start = known.start.filter(|&start| start > 0)?;
                 Some((
                     TopicPartition::new(topic.metadata.id, PartitionIndex(index)),
-                    Offset(start),
+                    LogStart {
+                        offset: Offset(start),
+                        gaps: known.unread.gaps_below(start),
+                    },
                 ))
             })
         });
@@ -434,12 +444,14 @@ impl KnownPartitions {
         places.extend(positions(group).enumerate().filter_map(|(index, position)| {
             let unread_from = self.assigned.unread_from(group, &position)?;
             let (place, committed) = position;
-            let mut lag = self.get(&place)?.lag(committed, unread_from, at)?;
+            let known = self.get(&place)?;
+            let mut lag = known.lag(committed, unread_from, at)?;
             let key = (Arc::clone(&place.0), PartitionIndex(place.1));
             let finished = group.finished.get(&key).copied().unwrap_or(0);
             lag.records = (lag.records - finished).max(0);
             let expired = committed.map_or(0, |offset| {
-                record_loss::expired_from(offset.saturating_add(finished), lag.start)
+                let first = offset.saturating_add(finished).max(known.unread.gap_end(offset));
+                record_loss::expired_from(first, lag.start)
             });
             if let Some(loss) = record_loss::add(group.losses.get(&key).copied(), expired, 0, at.1) {
                 (lag.expired, lag.given_up) = (loss.expired.unsigned_abs(), loss.given_up.unsigned_abs());

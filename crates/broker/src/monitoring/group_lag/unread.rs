@@ -28,6 +28,8 @@ pub(super) struct FirstUnreadRecords(BTreeMap<i64, FirstUnreadRecord>);
 struct FirstUnreadRecord {
     /// The offset at which the search continues. No consumable record lies between the position and it.
     next: i64,
+    /// The value of `next` when the log was last seen to retain the searched offsets. A search also passes deleted records.
+    gap_end: i64,
     /// The timestamp of the record at `next`, once known.
     timestamp_ms: Option<i64>,
     /// Set if the last search ended before the partition's end.
@@ -60,6 +62,41 @@ impl FirstUnreadRecords {
         let remaining = end? - known.next;
         (remaining > 0 && (!is_new || remaining <= MAX_LAG_TO_SEARCH || needs_timestamp()))
             .then_some((is_new, known.trusted_until))
+    }
+
+    /// Keeps what is known about a position below the log start offset, where no search is possible.
+    pub(super) fn keep(&mut self, position: i64) {
+        if let Some(known) = self.0.get_mut(&position) {
+            known.is_used = true;
+        }
+    }
+
+    /// Confirms the earlier searches that began at or above the current log start offset.
+    pub(super) fn confirm_gaps(&mut self, log_start: i64) {
+        let (first_retained, _) = self.get(log_start);
+        for (&position, known) in &mut self.0 {
+            if position >= log_start {
+                known.gap_end = known.next;
+            } else if known.gap_end >= log_start {
+                known.gap_end = known.gap_end.max(first_retained);
+            }
+        }
+    }
+
+    /// The first offset at or after `position` that may have held a consumable record.
+    pub(super) fn gap_end(&self, position: i64) -> i64 {
+        self.0
+            .get(&position)
+            .map_or(position, |known| known.gap_end.max(position))
+    }
+
+    /// The deleted positions that were followed by a gap, each with its [`Self::gap_end`].
+    pub(super) fn gaps_below(&self, log_start: i64) -> BTreeMap<i64, i64> {
+        let ends = self
+            .0
+            .range(..log_start)
+            .map(|(&position, known)| (position, known.gap_end));
+        ends.filter(|(position, end)| end > position).collect()
     }
 
     /// Forgets the positions that were not planned since the last call.
@@ -106,25 +143,31 @@ impl FirstUnreadRecords {
             .find_map(|(_, known)| known.timestamp_ms)
     }
 
-    /// A copy with only this position, which counts as unmoved.
-    pub(super) fn only(&self, position: i64) -> Self {
-        let known = self.0.get(&position).copied().unwrap_or_default();
-        Self(
-            [(
-                position,
-                FirstUnreadRecord {
-                    next: known.next.max(position),
-                    ..known
-                },
-            )]
-            .into(),
-        )
+    /// A copy with only these positions, which count as unmoved.
+    pub(super) fn only(&self, positions: [i64; 2]) -> Self {
+        let copies = positions.map(|position| {
+            let mut known = self.0.get(&position).copied().unwrap_or_default();
+            known.next = known.next.max(position);
+            (position, known)
+        });
+        Self(copies.into())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn records_that_were_deleted_before_a_search_are_no_gap() {
+        for (log_start, gap_end) in [(0, 50), (50, 5)] {
+            let (mut unread, now) = (FirstUnreadRecords::default(), Instant::now());
+            unread.plan(now, 5, Some(50), || false);
+            unread.record(now, 5, Some((50, None)), Some(50), 50);
+            unread.confirm_gaps(log_start);
+            assert_eq!(unread.gap_end(5), gap_end);
+        }
+    }
 
     #[test]
     fn a_search_is_repeated_only_when_its_result_may_have_changed() {

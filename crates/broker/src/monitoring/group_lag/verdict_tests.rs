@@ -211,6 +211,16 @@ fn no_healthy_group_is_flagged_after_two_of_its_cycles() {
             },
         ),
         (
+            "before deleted aborted transactions",
+            0,
+            Scenario {
+                start: |time| 10 + every(300, time - 100),
+                end: |time, _| 10 + every(300, time),
+                next_record: |offset| offset + 300,
+                ..commits(|_, _| Some(10))
+            },
+        ),
+        (
             "cache in a deployment",
             0,
             Scenario {
@@ -362,6 +372,18 @@ fn every_faulty_group_stays_flagged_and_only_a_failing_record_suggests_a_skip() 
                 "row {row} at {time} s: {found:?}"
             );
         }
+    }
+}
+
+#[test]
+fn a_group_without_commits_has_no_trend_and_may_hang() {
+    let scenario = Scenario {
+        end: |_, _| 1000,
+        ..commits(|_, _| None)
+    };
+    for (_, verdict) in scenario.verdicts(0, 0) {
+        assert_eq!(verdict.trend(), LagTrend::TrendUnknown);
+        assert!(verdict.diagnosis.unwrap().next_step.contains("may hang"));
     }
 }
 

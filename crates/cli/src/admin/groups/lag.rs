@@ -115,7 +115,7 @@ pub(super) async fn print(
     rows.hide_in_table(format, |heading, _| JSON_ONLY.contains(&heading));
     rows.print(format);
     for (group, lag) in groups.iter().zip(&measured) {
-        if is_table && !group.offsets.is_empty() {
+        if is_table && (!group.offsets.is_empty() || group.members.is_empty()) {
             let lines = [summary(group, lag), remarks(lag)].concat();
             let lines: Vec<_> = lines.iter().map(|line| printable(line)).collect();
             // A broken pipe, as with `| head`, is not a failure.
@@ -183,6 +183,12 @@ fn trend(trend: LagTrend) -> Option<&'static str> {
 
 fn summary(group: &DescribeGroupResponse, lag: &DescribeGroupLagResponse) -> Vec<String> {
     let id = &group.group_id;
+    if group.offsets.is_empty() {
+        return vec![
+            format!("{id}: no member and no visible offset, so the lag is unknown"),
+            "  If a consumer should be running, read its log. One that hangs leaves its group after max.poll.interval.ms.".to_owned(),
+        ];
+    }
     let lags = group.offsets.iter().map(|offset| offset.lag);
     let records = units::count(lags.clone().flatten().map(i64::unsigned_abs).sum());
     let mut facts = vec![match lags.sum::<Option<i64>>() {

@@ -4,7 +4,7 @@ use kafka_protocol::messages::OffsetCommitRequest;
 use protocol::{ErrorCode, Offset, PartitionIndex, TopicPartition};
 
 use super::bench::{Bench, SESSION_MS, commit, error_of, fetch, heartbeat, leave, text, topic_id};
-use crate::group::{GroupConfig, GroupReply, GroupRequest, records::GroupStateChange};
+use crate::group::{GroupConfig, GroupReply, GroupRequest, record_loss::LogStart, records::GroupStateChange};
 
 const HOUR: u64 = 3_600_000;
 
@@ -281,10 +281,14 @@ fn the_count_of_expired_records_outlasts_later_commits_and_a_failover() {
         let group = bench.shard.positions()[0].to_lag();
         group.losses.values().map(|loss| loss.expired).sum::<i64>()
     };
-    let starts = [(TopicPartition::new(topic_id("t"), PartitionIndex(0)), Offset(510))];
+    let start = LogStart {
+        offset: Offset(510),
+        gaps: [(4, 10)].into(),
+    };
+    let starts = [(TopicPartition::new(topic_id("t"), PartitionIndex(0)), start)];
     bench.ask(0, GroupRequest::NoteLogStarts(std::sync::Arc::new(starts.into())));
     assert_eq!(
-        [1, 10, 520, 530].map(|offset| expired_after(&mut bench, offset)),
+        [1, 4, 520, 530].map(|offset| expired_after(&mut bench, offset)),
         [0, 0, 500, 500]
     );
     bench.fail_over();
