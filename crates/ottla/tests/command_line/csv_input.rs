@@ -18,6 +18,8 @@ fn rows_are_encoded_with_the_schema_until_one_does_not_fit() {
         ),
         "",
     );
+    let without_keys = command(&node, "produce sheet --input csv --key-schema sheet-value");
+    assert!(fail(without_keys, "id\n1\n").contains("--key-column"));
     let produce = command(
         &node,
         "produce sheet --input csv --key-column id --value-schema latest",

@@ -120,6 +120,10 @@ impl<'a> CsvRecords<'a> {
                 field,
             });
         }
+        ensure!(
+            key_schema.is_none() || key.is_some(),
+            "--key-schema needs --key-column, or else the records have no keys"
+        );
         let key = match key {
             Some(index) => Some((index, key_format(key_schema, &names[index])?)),
             None => None,
