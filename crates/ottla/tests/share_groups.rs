@@ -252,21 +252,33 @@ fn a_skip_passes_markers_and_a_delay_applies_to_both_kinds_of_consumer() {
 }
 
 #[test]
-fn a_group_that_starts_at_latest_gets_the_waiting_records_and_no_earlier_ones() {
+fn the_latest_offset_is_the_first_waiting_record_and_a_removed_delay_is_remembered() {
     let cluster = start(&[1, 101]);
     let alter = |change: &str| cluster.run(&format!("configs alter --topic {TOPIC} {change}"));
-    (0..3).for_each(|_| produce_ten(&cluster));
+    // A search by time finds these records, but a producer's timestamp delays nothing.
+    let now_ms = protocol::wall_ms();
+    let header = protocol::batch::BatchBuilder {
+        base_timestamp: now_ms,
+        max_timestamp: now_ms,
+        ..Default::default()
+    };
+    for _ in 0..3 {
+        produce(&cluster, 0, &harness::batch_with(&header, &[&b"job"[..]; 10])).unwrap();
+    }
     alter("--set ottla.delivery.delay.ms=1h");
     assert_eq!(list_offset(&cluster, -1), 30);
     (0..2).for_each(|_| produce_ten(&cluster));
     assert_eq!(list_offset(&cluster, -1), 30);
+    assert_eq!(cluster.run(&format!("consume {TOPIC} --exit")), "");
+    let tail = cluster.run(&format!("consume {TOPIC} --offset -21 --count 1 --format %o"));
+    assert_eq!(tail.trim(), "29", "the command line counts from the true end");
     alter("--delete ottla.delivery.delay.ms");
     assert_eq!(list_offset(&cluster, -1), 50);
 
-    let describe = |options: &str| cluster.run(&format!("configs describe --topic {TOPIC} {options}"));
+    let describe = |options: &str| cluster.run(&format!("configs describe --topic {TOPIC}{options}"));
     let is_kept = |line: &str| line.contains("previous.delay.ms") && line.contains("3600000");
     assert!(describe("").lines().any(is_kept));
-    assert!(!describe("--changed").contains("previous"));
+    assert!(!describe(" --changed").contains("previous"));
     assert!(
         !cluster
             .run(&format!("topics describe {TOPIC}"))

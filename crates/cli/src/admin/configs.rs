@@ -122,11 +122,6 @@ impl ConfigsArgs {
                     !set.is_empty() || !delete.is_empty(),
                     "nothing to do: give --set or --delete"
                 );
-                let changes_delay = set
-                    .keys()
-                    .chain(&delete)
-                    .any(|key| key == delay_change::DELAY_KEY);
-                let delayed_topic = changes_delay.then(|| name.clone());
                 let request = AdminAlterConfigsRequest {
                     scope,
                     name,
@@ -134,6 +129,7 @@ impl ConfigsArgs {
                     delete,
                     validate_only: dry_run,
                 };
+                let delayed_topic = delay_change::topic_of(&request);
                 self.target.run(async |mut client| {
                     check(
                         response_of(client.admin_alter_configs(request).await)?

@@ -3,13 +3,21 @@
 use human_units::setting;
 use protocol::PreviousDelay;
 use protocol::features::{METADATA_VERSION, PREVIOUS_DELIVERY_DELAY};
-use protocol::grpc::v1::{ConfigDescription, DescribeFeaturesRequest, FeatureLevel};
+use protocol::grpc::v1::{
+    AdminAlterConfigsRequest, ConfigDescription, DescribeFeaturesRequest, FeatureLevel,
+};
 
 use super::{AuthenticatedAdminClient, topic_summary};
 use crate::printable::eprint_line;
 
-pub(super) const DELAY_KEY: &str = "ottla.delivery.delay.ms";
+const DELAY_KEY: &str = "ottla.delivery.delay.ms";
 const PREVIOUS_KEY: &str = "ottla.delivery.previous.delay.ms";
+
+/// The topic whose delay the request changes, if any.
+pub(super) fn topic_of(request: &AdminAlterConfigsRequest) -> Option<String> {
+    let mut keys = request.set.keys().chain(&request.delete);
+    keys.any(|key| key == DELAY_KEY).then(|| request.name.clone())
+}
 
 /// The longer, earlier delay with its unit, while retention still adds it.
 pub(super) fn previous_delay(configs: &[ConfigDescription]) -> Option<String> {

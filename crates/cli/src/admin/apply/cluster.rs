@@ -18,7 +18,8 @@ use super::desired::{DesiredState, QuotaOwner, bindings};
 use super::document::AclEntry;
 use super::plan::{Action, Change, CurrentState, CurrentTopic, KeyChanges, ResourceKind};
 use crate::admin::{
-    AuthenticatedAdminClient, acls::exact_filter, check, deleted_topics, response_of, users::scram_keys,
+    AuthenticatedAdminClient, acls::exact_filter, check, delay_change, deleted_topics, response_of,
+    users::scram_keys,
 };
 use crate::passwords;
 
@@ -284,11 +285,16 @@ async fn send(
                 delete,
                 validate_only,
             };
+            let delayed_topic = delay_change::topic_of(&request).filter(|_| !validate_only);
             check(
                 response_of(client.admin_alter_configs(request).await)?
                     .error
                     .as_ref(),
-            )
+            )?;
+            if let Some(topic) = delayed_topic {
+                delay_change::explain(client.clone(), &topic).await;
+            }
+            Ok(())
         }
         &Action::AddPartitions { to, .. } => {
             let request = AddPartitionsRequest {
