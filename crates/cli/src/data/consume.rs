@@ -1,7 +1,8 @@
 //! `ottla consume`: prints one line per record, from manually assigned partitions or as a group member.
 
+mod offset_lookup;
+
 use std::{
-    collections::BTreeMap,
     process::ExitCode,
     sync::{
         Arc,
@@ -22,6 +23,7 @@ use rdkafka::{
 use record_filter::RecordFilter;
 use tokio_util::sync::CancellationToken;
 
+use self::offset_lookup::offsets_at_times;
 use super::client_errors::ErrorRateLimiter;
 use super::decoding::{ConsumedRecordDecoder, DecodedRecord};
 use super::end_position::EndPosition;
@@ -411,63 +413,6 @@ impl ConsumeArgs {
         }
     }
 
-    /// A second client, whose end offsets include the records that wait for a delivery delay.
-    fn monitor(&self) -> anyhow::Result<BaseConsumer<PrintingConsumerContext>> {
-        let context = PrintingConsumerContext::new(self.record_format()?, OffsetCommitPolicy::None);
-        let monitor: BaseConsumer<_> = self
-            .config()?
-            .set("client.id", "ottla-monitor")
-            .remove("group.id")
-            .create_with_context(context)
-            .context("cannot create a client for the end offsets")?;
-        // The library asks for its first token by an event.
-        drop(monitor.poll(Duration::ZERO));
-        Ok(monitor)
-    }
-
-    /// Resolves the positions that count from the end. The consumer's own end would precede the records that wait for a delay.
-    fn resolve_ends(&self, assignment: &mut TopicPartitionList) -> anyhow::Result<()> {
-        let (starts, mut ends) = (assignment.to_topic_map(), TopicPartitionList::new());
-        for ((topic, partition), start) in &starts {
-            if matches!(start, Offset::End | Offset::OffsetTail(_)) {
-                ends.add_partition_offset(topic, *partition, Offset::End)?;
-            }
-        }
-        if ends.count() == 0 {
-            return Ok(());
-        }
-        for (place, end) in offsets_at_times(&self.monitor()?, ends)?.to_topic_map() {
-            let start = match (starts[&place], end) {
-                (Offset::OffsetTail(count), Offset::Offset(end)) => Offset::Offset((end - count).max(0)),
-                _ => end,
-            };
-            assignment.set_partition_offset(&place.0, place.1, start)?;
-        }
-        Ok(())
-    }
-
-    /// The end offset of each partition, or the offset of `--until` if that is lower.
-    fn end_offsets(
-        &self,
-        consumer: &BaseConsumer<PrintingConsumerContext>,
-    ) -> anyhow::Result<BTreeMap<i32, i64>> {
-        let (topic, mut ends) = (&self.topics[0], TopicPartitionList::new());
-        for partition in self.partitions(consumer, topic, "--bootstrap-server")? {
-            ends.add_partition_offset(topic, partition, Offset::End)?;
-        }
-        let limit = match self.until {
-            Some(EndPosition::Offset(offset)) => offset,
-            _ => i64::MAX,
-        };
-        let ends = offsets_at_times(&self.monitor()?, ends)?;
-        let ends = ends.elements();
-        let offsets = ends.iter().filter_map(|end| match end.offset() {
-            Offset::Offset(offset) => Some((end.partition(), offset.min(limit))),
-            _ => None,
-        });
-        Ok(offsets.collect())
-    }
-
     /// Stops reading the partition of a record that has reached `--until`.
     fn finish_partition(
         &self,
@@ -633,26 +578,6 @@ fn metadata(
     let metadata = consumer.fetch_metadata(Some(topic), LOOKUP_TIMEOUT);
     metadata
         .with_context(|| format!("the cluster's metadata could not be fetched; is it running at {servers}?"))
-}
-
-/// Replaces each partition's timestamp with the first offset at or after it, or with the end if there is none.
-fn offsets_at_times(
-    consumer: &BaseConsumer<PrintingConsumerContext>,
-    times: TopicPartitionList,
-) -> anyhow::Result<TopicPartitionList> {
-    let offsets = consumer.offsets_for_times(times, LOOKUP_TIMEOUT);
-    let offsets = offsets.context("cannot look up the offsets at that time")?;
-    for found in offsets.elements() {
-        // A failed partition still holds its timestamp, which must not be used as an offset.
-        found.error().with_context(|| {
-            format!(
-                "cannot look up the offset of {}-{} at that time",
-                found.topic(),
-                found.partition()
-            )
-        })?;
-    }
-    Ok(offsets)
 }
 
 /// Closes the consumer, which leaves its group. librdkafka's close has no timeout and can hang during a cooperative rebalance,
