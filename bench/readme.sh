@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Repeats the measurements behind the README's figures. It downloads and builds what they need.
+# Repeats the README's chart, as OUT_DIRECTORY/chart.svg, in about 40 minutes. It downloads and builds what it needs.
 #
 #   bench/readme.sh [OUT_DIRECTORY]
 #
@@ -12,12 +12,8 @@ if [ $# -gt 1 ] || [[ ${1:-} == -* ]]; then
   exit 2
 fi
 out=${1:-${CARGO_TARGET_DIR:-$bench/../target}/bench/readme-$(date +%Y%m%d-%H%M%S)}
-# Both runs obey BENCH_PREPARE_ONLY, so this script also works inside bench/cubic.sh.
+# The run obeys BENCH_PREPARE_ONLY, so this script also works inside bench/cubic.sh.
 wrapper=()
 [ "$(cat /proc/sys/net/ipv4/tcp_congestion_control)" = cubic ] || wrapper=("$bench/cubic.sh")
 
-exit_code=0
-measure() { "${wrapper[@]}" "$bench/$1" "${@:2}" || { exit_code=$?; [ $exit_code -eq 1 ] || exit $exit_code; }; }
-measure kafka-tools.sh kafka ottla sync-only --scale 0.3 --max-warm-up-seconds 180 --out "$out/kafka-tools"
-measure keyed.sh floor ottla --rows 5000x100 --out "$out/keyed"
-exit $exit_code
+exec "${wrapper[@]}" "$bench/capacity.sh" kafka ottla --rows chart --out "$out" --chart "$out/chart.svg"

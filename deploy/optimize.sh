@@ -42,7 +42,7 @@ stage_instrument() {
 stage_train() {
   [ -x "$instrumented" ] || fail "$instrumented is missing; run the stage 'instrument' first"
   [ -n "${LOAD_BIN:-}" ] || cargo build --quiet --release --locked --package load --manifest-path "$root/Cargo.toml" >&2
-  PYTHONPATH="$root/bench" PYTHONDONTWRITEBYTECODE=1 python3 -m compare.training --ottla "$instrumented" --out "$profile" \
+  PYTHONPATH="$root" PYTHONDONTWRITEBYTECODE=1 python3 -m bench.compare.training --ottla "$instrumented" --out "$profile" \
     --load "${LOAD_BIN:-$target/release/load}" --llvm-profdata "$(llvm_profdata)" \
     --seconds "${TRAINING_SECONDS:-3}" --base-port "${TRAINING_PORT:-15092}" >&2
   result=$profile

@@ -58,7 +58,7 @@ suite_format() { cargo fmt --all --check || ! enforces_rust_lints; }
 suite scripts default "shellcheck $python_tools" "shell and Python lints, and the benchmark's tables"
 suite_scripts() {
   scripts/lint.sh
-  python3 -B -m unittest --quiet bench.compare.kafka_tools.test_report bench.compare.keyed.test_report
+  python3 -B -m unittest --quiet bench.capacity.test_report bench.compare.kafka_tools.test_report bench.compare.keyed.test_report
 }
 
 suite console default node "the console's types, lints, unit tests and built files"
@@ -72,10 +72,13 @@ suite_console() {
 
 suite go default go "Go lints, and franz-go for the client tests"
 suite_go() {
-  gofmt -d bench/keyed-load | diff /dev/null -
-  again go -C bench/keyed-load mod download
-  # -trimpath shares the build cache with the client tests, which use the same franz-go.
-  go -C bench/keyed-load vet -trimpath .
+  local module
+  for module in bench/keyed-load bench/light-load; do
+    gofmt -d "$module" | diff /dev/null -
+    again go -C "$module" mod download
+    # -trimpath shares the build cache with the client tests, which use the same franz-go.
+    go -C "$module" vet -trimpath .
+  done
   again go -C tests/clients/go build -trimpath -o /dev/null .
 }
 

@@ -32,6 +32,8 @@ class Cluster:
         self.base_port = base_port
         self.properties = properties
         self.environment = {}
+        # By node name. They override all other properties.
+        self.node_properties = {}
         self.voters = max(1, controllers)
         self.brokers, self.controllers, self.keystore = brokers, controllers, keystore
         stride = max(10, self.brokers)
@@ -95,7 +97,7 @@ class Cluster:
         files = []
         for role, name, keys in nodes:
             path = self.folder / "config" / f"{name}.properties"
-            keys |= common | {"log.dirs": self.folder / "data" / name}
+            keys |= common | {"log.dirs": self.folder / "data" / name} | self.node_properties.get(name, {})
             path.write_text("".join(f"{key}={value}\n" for key, value in keys.items()))
             files.append((role, name, path))
         return files

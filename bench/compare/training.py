@@ -14,6 +14,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from ..capacity.client import LightClient
+from ..capacity.rows import ROWS
 from . import cleaner
 from .client import Client, Failed
 from .clusters import BROKERS, Cluster, Ottla, run
@@ -30,6 +32,7 @@ from .workloads import ONE_BY_ONE, WORKLOADS, WorkloadsTurn
 # Records per second, replicas, and the length as a multiple of --seconds.
 KEYED_LOADS = ((500, BROKERS, 7), (5000, BROKERS, 10), (5000, 1, 3))
 KEYED_PARTITIONS = 100
+SATURATING_ROWS = ("16k-batches", "256k-batches", "keyed", "many-producers")
 CODECS = ("gzip", "snappy", "lz4", "zstd")
 TIMEOUT_SECONDS = 180
 
@@ -49,10 +52,11 @@ class Training:
         self.turn = WorkloadsTurn(cluster, self.client, seconds, say, keep=None)
         self.turn.warm_up_seconds = 0.5
 
-    def run(self, keyed_load: Path, ca_certificate: Path) -> None:
+    def run(self, keyed_load: Path, light_load: Path, ca_certificate: Path) -> None:
         self.client.call("ready", "--bootstrap", self.cluster.bootstrap, "--brokers", BROKERS, "--since", 0, timeout=TIMEOUT_SECONDS)
         for rate, replicas, multiple in KEYED_LOADS:
             self.keyed(keyed_load, rate, replicas, multiple * self.seconds)
+        self.saturate(LightClient(light_load, self.cluster.base_port))
         self.records(ca_certificate)
         for name in ("100-partitions", "transactions", "offset-commits"):
             with self.topic(name, WORKLOADS[name].partitions):
@@ -86,6 +90,14 @@ class Training:
             load.close_window()
         finally:
             load.kill()
+
+    def saturate(self, client: LightClient) -> None:
+        for row in SATURATING_ROWS:
+            say(f"training: {row} at saturation")
+            with client.running(row, BROKERS, ROWS[row].load) as load:
+                time.sleep(self.seconds)
+                load.check()
+            client.delete(row)
 
     def records(self, ca_certificate: Path) -> None:
         with self.topic("single-records") as topic:
@@ -132,7 +144,7 @@ def stop_for_profiles(cluster: Cluster, folder: Path) -> list[Path]:
 
 
 def train(options: argparse.Namespace, work: Path) -> None:
-    keyed_load = programs.keyed_load()
+    keyed_load, light_load = programs.keyed_load(), programs.light_load()
     # Short commands inherit this too, and would otherwise write into the current directory.
     os.environ["LLVM_PROFILE_FILE"] = str(work / "%p.profraw")
     keystore, ca_certificate = issue_certificate(options.ottla, work)
@@ -141,7 +153,7 @@ def train(options: argparse.Namespace, work: Path) -> None:
     try:
         try:
             start(cluster)
-            Training(cluster, options.load, options.seconds).run(keyed_load, ca_certificate)
+            Training(cluster, options.load, options.seconds).run(keyed_load, light_load, ca_certificate)
         finally:
             cluster.check()
         say("training: stopping the cluster")

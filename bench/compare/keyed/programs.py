@@ -28,9 +28,17 @@ def compile_c(name: str, sources: list[Path], *flags: str) -> Path:
     return output
 
 
+def compile_go(name: str) -> Path:
+    shell('require go; go -C "bench/$1" build -trimpath -buildvcs=false -o "$2" .', name, BUILT / name)
+    return BUILT / name
+
+
 def keyed_load() -> Path:
-    shell('require go; go -C bench/keyed-load build -trimpath -buildvcs=false -o "$1" .', BUILT / "keyed-load")
-    return BUILT / "keyed-load"
+    return compile_go("keyed-load")
+
+
+def light_load() -> Path:
+    return compile_go("light-load")
 
 
 def floor() -> Path:
