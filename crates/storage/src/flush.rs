@@ -6,8 +6,10 @@
 //! running and one queued, regardless of the number of requests. The same threads write full buffers to their
 //! segments, so that those writes do not delay the next group commit.
 
+mod direct_syncs;
 mod group_commit;
 mod pacing;
+mod sync_budget;
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -170,6 +172,13 @@ impl Flusher {
     /// Sets the function inside which all listeners of one group commit are notified. It must call its argument once.
     pub fn set_group_scope(&self, scope: fn(&mut dyn FnMut())) {
         *self.shared.group_scope.lock() = scope;
+    }
+
+    #[cfg(test)]
+    pub(crate) fn set_direct_sync_budget(&self, syncs_per_mib: u64) {
+        for group in &self.shared.groups {
+            group.set_budget(syncs_per_mib);
+        }
     }
 
     /// Completes the pending requests and stops the threads. Later requests fail with [`FlushFailed::ShutDown`].

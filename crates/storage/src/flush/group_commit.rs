@@ -1,10 +1,13 @@
 //! The queue of flush requests that wait for one directory's journal.
 
-use std::{sync::Arc, time::Instant};
+use std::sync::{Arc, atomic::Ordering};
+use std::time::Instant;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
+use super::direct_syncs::DirectSyncs;
 use super::pacing::{CommittedGroup, GroupCommitPacer, SingleActiveLogDetector, SustainedLoadDetector};
+use super::sync_budget::DirectSyncBudget;
 use super::{FLUSH_REQUESTS, FlushRequest, FlusherInner, NoopFlushListener};
 use crate::journal::{CommitOutcome, Journal, PerLog};
 use crate::segment::FileWrite;
@@ -26,6 +29,9 @@ struct QueueState {
     /// The number of calls that added to `requests`.
     submissions: usize,
     pacer: GroupCommitPacer,
+    budget: DirectSyncBudget,
+    /// No more direct syncs start until these have ended.
+    direct_syncs: Option<DirectSyncs>,
     lone: SingleActiveLogDetector,
     sustained: SustainedLoadDetector,
     /// Whether the queue's thread waits without a timeout.
@@ -101,10 +107,16 @@ impl GroupCommitQueue {
         let submissions = std::mem::take(&mut state.submissions);
         let began = Instant::now();
         let is_sustained = state.sustained.on_event(began) >= DEFER_AFTER_GROUPS;
-        MutexGuard::unlocked(state, move || {
+        state.direct_syncs.take_if(|syncs| syncs.have_ended());
+        let budget = state.budget.syncs_per_mib();
+        self.journal.has_direct_syncs.store(budget > 0, Ordering::Relaxed);
+        let budget = if state.direct_syncs.is_some() { 0 } else { budget };
+        let direct_syncs = MutexGuard::unlocked(state, move || {
             let submitted = requests.len();
             requests.sort_unstable_by_key(|request| request.log.serial);
             requests.dedup_by_key(|request| (request.log.serial, Arc::as_ptr(&request.listener).addr()));
+            let merged = submitted - requests.len();
+            let direct_syncs = DirectSyncs::start(&mut requests, budget, flusher);
             let logs: PerLog<_> = requests.iter().map(|request| &request.log).collect();
             let write = if is_sustained && logs.iter().all(|log| log.may_defer_writes()) {
                 FileWrite::Deferred
@@ -121,11 +133,12 @@ impl GroupCommitQueue {
                 duration: began..Instant::now(),
             };
             drop(logs);
-            {
-                // This precedes the acknowledgements, so that no client's next request counts as well as its last.
+            let in_flight = {
+                // This precedes the journal's acknowledgements, so that a client's next request does not count as well as its last.
                 let state = &mut *self.state.lock();
                 state.pacer.on_group(&group, state.submissions);
-            }
+                submissions + state.submissions
+            };
             let (mut durable, mut direct) = (PerLog::with_capacity(requests.len()), PerLog::new());
             for (request, outcome) in requests.into_iter().zip(outcomes) {
                 match outcome {
@@ -133,7 +146,7 @@ impl GroupCommitQueue {
                     CommitOutcome::NeedsFlush => direct.push(request),
                 }
             }
-            FLUSH_REQUESTS.increment((submitted - direct.len()) as u64);
+            FLUSH_REQUESTS.increment((merged + durable.len()) as u64);
             let large = durable.iter().filter(|request| request.log.claim_write_behind());
             direct.extend(large.map(|request| FlushRequest {
                 log: Arc::clone(&request.log),
@@ -149,7 +162,23 @@ impl GroupCommitQueue {
             let logs = durable.into_iter().map(|request| request.log);
             logs.filter(|log| log.unwritten_bytes() > threshold)
                 .for_each(|log| flusher.enqueue_write(log));
+            direct_syncs
+                .inspect(DirectSyncs::wait)
+                .map(|syncs| (syncs, in_flight))
         });
+        let duration = began..Instant::now();
+        if let Some((syncs, in_flight)) = direct_syncs {
+            state.direct_syncs = Some(syncs);
+            state.pacer.on_direct_syncs(duration.clone(), in_flight);
+        }
+        state
+            .budget
+            .on_group(duration, self.journal.flushed_bytes.load(Ordering::Relaxed));
+    }
+
+    #[cfg(test)]
+    pub(super) fn set_budget(&self, syncs_per_mib: u64) {
+        self.state.lock().budget = DirectSyncBudget::starting_at(syncs_per_mib);
     }
 
     /// Rejects further requests, and lets the thread end when the queued ones are done.

@@ -12,6 +12,8 @@ const FULL_BATCH_INTERVAL: Duration = Duration::from_millis(1);
 const FULL_BATCH_BYTES: u64 = 8 << 10;
 /// The longest wait for a producer's next requests. Independent producers may never send the expected number, and then pay it.
 const REFILL_TIMEOUT: Duration = Duration::from_millis(1);
+/// The same after a group with direct syncs.
+const DIRECT_REFILL_TIMEOUT: Duration = Duration::from_millis(10);
 /// The number of merged submissions that shows that waiting pays off.
 const BUSY_SUBMISSIONS: usize = 3;
 /// The load score after a busy group.
@@ -73,6 +75,14 @@ impl GroupCommitPacer {
     /// Whether no more submissions are expected before these are acknowledged.
     pub(super) fn is_complete(&self, submissions: usize) -> bool {
         self.expected.is_some_and(|expected| submissions >= expected)
+    }
+
+    /// Records that the direct syncs of the last group have ended too. The next group waits a little for the `in_flight`
+    /// submissions to come back, so that each of its direct syncs covers more bytes.
+    pub(super) fn on_direct_syncs(&mut self, Range { start, end }: Range<Instant>, in_flight: usize) {
+        self.expected = Some(in_flight);
+        self.not_before =
+            (in_flight >= BUSY_SUBMISSIONS).then(|| end + DIRECT_REFILL_TIMEOUT.min((end - start) / 2));
     }
 
     /// Records a group, and the number of submissions that were `queued` while it ran.

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Journal, file::JournalFile};
+use super::Journal;
 use crate::error::StorageError;
 use crate::fs::disk;
 use crate::log::Log;
@@ -53,7 +53,7 @@ impl Journal {
 
     pub(crate) fn checkpoint_with(
         &self,
-        spread: Duration,
+        mut spread: Duration,
         syncfs_from_logs: usize,
     ) -> Result<(), StorageError> {
         let plan = {
@@ -64,6 +64,10 @@ impl Journal {
         let began = Instant::now();
         let mut seen = HashSet::new();
         plan.logs.retain(|log| seen.insert(log.as_ptr()));
+        if self.has_direct_syncs.load(Ordering::Relaxed) {
+            spread /= 2;
+            self.wait_for_direct_syncs(&mut plan.logs, began + spread);
+        }
         let is_synced = plan.logs.len() >= syncfs_from_logs && self.sync_together(&plan.logs);
         if !is_synced && !self.sync_each(&plan.logs, spread)? {
             return Ok(());
@@ -72,12 +76,23 @@ impl Journal {
             return Ok(());
         }
         for &id in &plan.files {
-            JournalFile::open(&self.dir, id)?.write_marker(plan.replay_from)?;
+            self.write_checkpoint_marker(id, plan.replay_from)?;
         }
         self.space.lock().on_checkpointed(&plan);
         self.space_changed.notify_all();
         metrics::histogram!(metric_names::JOURNAL_CHECKPOINT_SECONDS).record(began.elapsed());
         Ok(())
+    }
+
+    /// Pauses, and then removes the logs that direct flushes have synced meanwhile.
+    fn wait_for_direct_syncs(&self, logs: &mut Vec<Weak<Log>>, until: Instant) {
+        let entries: Vec<_> = logs.iter().map(|log| log.upgrade()?.last_entry()).collect();
+        self.pause_until(until);
+        let mut entries = entries.into_iter();
+        logs.retain(|log| {
+            let found = log.upgrade().zip(entries.next().flatten());
+            !found.is_some_and(|(log, entry)| log.has_synced(entry))
+        });
     }
 
     /// Syncs the logs one by one, as long as that is fast enough. Returns `false` if a shutdown interrupted it.

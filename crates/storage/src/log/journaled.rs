@@ -131,6 +131,13 @@ impl Log {
         self.journal.unflushed_bytes.load(Ordering::Relaxed)
     }
 
+    fn reset_unflushed_bytes(&self) {
+        let bytes = self.journal.unflushed_bytes.swap(0, Ordering::Relaxed);
+        if let Some(journal) = self.journal.journal.get() {
+            journal.flushed_bytes.fetch_add(bytes, Ordering::Relaxed);
+        }
+    }
+
     /// Whether the log has too many unflushed bytes for the journal. Not blocking.
     pub(crate) fn bypasses_journal(&self) -> bool {
         self.unflushed_bytes() > MAX_ENTRY_BYTES as u64
@@ -228,7 +235,7 @@ impl Log {
             return AddToGroupCommitResult::NeedsFlush;
         };
         member.journaled = member.appended;
-        self.journal.unflushed_bytes.store(0, Ordering::Relaxed);
+        self.reset_unflushed_bytes();
         self.journal
             .journaled_bytes
             .fetch_add(len as u64, Ordering::Relaxed);
@@ -261,7 +268,7 @@ impl Log {
 
     /// Prepares a direct flush, and creates a token if a group commit asked for one. The caller holds the flush lock.
     pub(super) fn before_direct_flush(&self, writer: &mut LogWriterState) {
-        self.journal.unflushed_bytes.store(0, Ordering::Relaxed);
+        self.reset_unflushed_bytes();
         if !self.journal.wants_to_join.swap(false, Ordering::Relaxed) || self.token().is_some() {
             return;
         }
@@ -325,6 +332,17 @@ impl Log {
             position: self.active().sync_point(),
             journaled_bytes: self.journaled_bytes(),
         })
+    }
+
+    /// The token and the end offset of the log's last entry. Not blocking.
+    pub(crate) fn last_entry(&self) -> Option<(JournalToken, Offset)> {
+        let membership = self.journal.membership.lock();
+        membership.as_ref().map(|member| (member.token, member.journaled))
+    }
+
+    /// Whether the segments are synced up to an earlier result of [`Log::last_entry`]. Not blocking.
+    pub(crate) fn has_synced(&self, (token, end): (JournalToken, Offset)) -> bool {
+        self.recovery_point() >= end && self.token() == Some(token)
     }
 
     /// Advances the recovery point after the segments were synced up to `target`. Not blocking.

@@ -26,6 +26,16 @@ impl Log {
                 .is_ok()
     }
 
+    /// Starts to write the active segment to the disk. If several logs do that before any of them is flushed, their syncs
+    /// share one commit of the file system's journal. The flush reports any error.
+    pub(crate) fn start_writeback(&self) {
+        if self.write_buffered()
+            && let Ok(file) = self.active().file()
+        {
+            crate::fs::writeback::start(&file);
+        }
+    }
+
     /// The number of appended bytes that are not in the segment's file yet. Not blocking.
     pub(crate) fn unwritten_bytes(&self) -> usize {
         self.segments

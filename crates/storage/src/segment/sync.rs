@@ -83,7 +83,8 @@ impl Segment {
         };
         self.write_buffered()?;
         let path = self.path(FileKind::Log);
-        crate::fs::sync_times::measure(&path, || disk::sync_data(&file, &path))?;
+        let bytes = size.saturating_sub(before.synced);
+        crate::fs::sync_times::measure(&path, bytes, || disk::sync_data(&file, &path))?;
         let checked = if closes == before.closes {
             Ok(())
         } else {

@@ -49,7 +49,7 @@ impl WriteBufferBudget {
     /// budget, so that the rest remains for the appends that wait for a group commit.
     pub(crate) fn write_threshold(&self) -> usize {
         let budget = Share::WriteBuffers.bytes();
-        if self.used_bytes() < budget / 8 {
+        if self.used_bytes() < budget / 4 {
             return LARGE_WRITE_BYTES;
         }
         let left = (budget / 4 * 3).saturating_sub(self.used_bytes());
