@@ -568,6 +568,9 @@ export interface DiskDiagnosis {
   growthBytesPerSecond?: number;
   largestTopic?: string;
   slowSyncMs?: string;
+  longSyncShare?: number;
+  journalLongSyncShare?: number;
+  journalVolumeUnused: boolean;
 }
 
 export interface PeerDiagnosis {

@@ -34,6 +34,7 @@ impl OpenedLogDirs {
     ) -> Result<Self, StartError> {
         let manager = LogManagerConfig {
             cluster_id,
+            journal_dir: config.journal_dir.clone(),
             recovery_threads_per_dir: config.recovery_threads_per_dir,
             flush_threads: config.flush_threads,
             retention_interval: config.retention_check,

@@ -22,7 +22,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("Control access", "users tokens acls quotas certificates"),
     (
         "Copy and restore data",
-        "mirror tier import export replay-journal",
+        "mirror tier import export replay-journal give-up-journal",
     ),
     ("Set up this tool", "profiles completions man-pages"),
 ];

@@ -23,6 +23,7 @@ use crate::grpc::v1::SupportedFeature;
 /// | 11 | topics' delivery delays, and share groups' retry backoff |
 /// | 12 | Iceberg tables |
 /// | 13 | the retention of a shortened delivery delay; the packed progress of redrives; topics' Protobuf schemas |
+/// | 14 | journals on a separate volume; journal groups of up to 2 MiB |
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The level of `metadata.version` from which the active controller's log entries have sequence numbers, and the
@@ -93,8 +94,12 @@ pub const PACKED_REDRIVE_PROGRESS: i16 = 13;
 /// broker's searches would miss those records.
 pub const TOPIC_SCHEMAS: i16 = 13;
 
+/// The level of `metadata.version` from which a broker's journals may be outside its log directories, and may have groups
+/// of up to 2 MiB. After a crash, an older broker would replay neither, and would lose acknowledged records.
+pub const JOURNAL_VOLUME: i16 = 14;
+
 /// The level of `metadata.version` that new clusters start with.
-pub const NEWEST_METADATA_VERSION: i16 = PREVIOUS_DELIVERY_DELAY;
+pub const NEWEST_METADATA_VERSION: i16 = JOURNAL_VOLUME;
 
 /// The level of `metadata.version` from which an ACL's host may be a name. An older node cannot apply such a record.
 pub const ACL_HOST_NAMES: i16 = 10;

@@ -15,6 +15,7 @@ mod checkpoint;
 pub(crate) mod file;
 pub(crate) mod format;
 pub(crate) mod kept;
+pub(crate) mod location;
 mod maintenance;
 pub(crate) mod owner;
 pub(crate) mod replay;
@@ -22,14 +23,15 @@ mod segment_replay;
 mod sequence;
 mod space;
 mod unsynced_marker;
+pub(crate) mod volume;
 
 use std::{
     fs::File,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::{
-        Arc, LazyLock, Weak,
-        atomic::{AtomicBool, AtomicU32, Ordering},
+        Arc, LazyLock, OnceLock, Weak,
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
     time::Instant,
 };
@@ -40,11 +42,13 @@ use smallvec::SmallVec;
 use self::file::JournalFile;
 use self::format::{
     BLOCK, ENTRY_HEADER_LEN, GroupBuffer, GroupHeader, JournalId, JournalToken, MAX_GROUP_BYTES,
+    MAX_SMALL_GROUP_BYTES,
 };
 pub(crate) use self::maintenance::JournalThreads;
 use self::sequence::SequenceFile;
 use self::space::{JournalFileWithSize, JournalSpaceAllocator, NextGroupCommitPosition};
 use self::unsynced_marker::TokenState;
+use self::volume::JournalVolume;
 use crate::error::StorageError;
 use crate::flush::{FLUSH_SECONDS, FLUSHES};
 use crate::fs::{disk, syncfs};
@@ -79,7 +83,10 @@ pub(crate) enum CommitOutcome {
 /// The write-ahead journal of one log directory.
 #[derive(Debug)]
 pub(crate) struct Journal {
+    /// The log directory.
     dir: PathBuf,
+    /// Set if `ottla.journal.dir` is set and was usable at startup.
+    volume: OnceLock<JournalVolume>,
     id: JournalId,
     next_token: AtomicU32,
     /// A new file that could not be added to the list of files yet.
@@ -94,6 +101,12 @@ pub(crate) struct Journal {
     is_frozen: AtomicBool,
     /// Whether the maintenance threads must end.
     is_stopping: AtomicBool,
+    /// See [`Journal::allow_large_groups`].
+    has_large_groups: AtomicBool,
+    /// Whether group commits sync some logs directly, so that a checkpoint can leave most logs to them.
+    pub(crate) has_direct_syncs: AtomicBool,
+    /// The new bytes that have gone to a group commit or to a direct flush in this directory.
+    pub(crate) flushed_bytes: AtomicU64,
     write_buffers: Arc<WriteBufferBudget>,
     /// Held while a group is built and written, and taken before `space`.
     writer: Mutex<GroupWriter>,
@@ -118,6 +131,7 @@ impl Journal {
         let id = JournalId::random();
         Ok(Self {
             dir: dir.to_owned(),
+            volume: OnceLock::new(),
             id,
             next_token: AtomicU32::new(0),
             unlisted_file: Mutex::default(),
@@ -128,6 +142,9 @@ impl Journal {
             is_enabled: AtomicBool::new(false),
             is_frozen: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
+            has_large_groups: AtomicBool::new(false),
+            has_direct_syncs: AtomicBool::new(false),
+            flushed_bytes: AtomicU64::new(0),
             write_buffers: Arc::default(),
             writer: Mutex::new(GroupWriter {
                 group: GroupBuffer::new(MAX_GROUP_BYTES),
@@ -170,9 +187,16 @@ impl Journal {
         }
     }
 
+    /// Allows groups that versions before `metadata.version` 14 would take for damage. Not blocking.
+    pub(crate) fn allow_large_groups(&self) {
+        self.has_large_groups.store(true, Ordering::Relaxed);
+    }
+
     /// Whether the journal takes entries. Not blocking.
     pub(crate) fn is_enabled(&self) -> bool {
-        self.is_enabled.load(Ordering::Acquire) && !self.is_frozen.load(Ordering::Acquire)
+        self.is_enabled.load(Ordering::Acquire)
+            && !self.is_frozen.load(Ordering::Acquire)
+            && !self.has_failed_volume()
     }
 
     /// Keeps the files unchanged until the next startup replays them, because they may hold the only durable copy of
@@ -230,7 +254,7 @@ impl Journal {
         let slot = slot?;
         if writer.file.as_ref().is_none_or(|file| file.id() != slot.file) {
             writer.file = None;
-            match JournalFile::open(&self.dir, slot.file) {
+            match JournalFile::open(self.folder(), slot.file) {
                 Ok(file) => writer.file = Some(file),
                 Err(error) if error.is_exhaustion() => return None,
                 Err(error) => {
@@ -256,7 +280,12 @@ impl Journal {
         write: FileWrite,
         outcomes: &mut PerLog<CommitOutcome>,
     ) {
-        let room = slot.room.min(MAX_GROUP_BYTES as u64) as usize;
+        let limit = if self.has_large_groups.load(Ordering::Relaxed) {
+            MAX_GROUP_BYTES
+        } else {
+            MAX_SMALL_GROUP_BYTES
+        };
+        let room = slot.room.min(limit as u64) as usize;
         let first = outcomes.len();
         let mut taken = PerLog::with_capacity(logs.len());
         group.clear();
@@ -300,7 +329,10 @@ impl Journal {
         self.space
             .lock()
             .on_written(slot, bytes, new.map(|(log, _)| Arc::downgrade(log)));
-        let may_defer = write == FileWrite::Deferred && sequence.write(slot.sequence).is_ok();
+        let Ok(may_defer) = self.record_sequence(sequence, slot.sequence, write) else {
+            outcomes[first..].fill(CommitOutcome::NeedsFlush);
+            return;
+        };
         for (log, entry) in taken {
             if !may_defer {
                 log.write_buffered();
@@ -314,10 +346,12 @@ impl Journal {
         }
     }
 
-    /// Stops using the journal after an I/O error. If the error indicates a disk failure, the directory fails too.
+    /// Stops using the journal after an I/O error. If it indicates a failure of the logs' disk, the directory fails too.
     fn fail(&self, error: &StorageError) {
-        self.health.note(error);
-        self.freeze(error);
+        if !self.note_volume_error(error) {
+            self.health.note(error);
+            self.freeze(error);
+        }
     }
 
     /// Removes the files at shutdown, once all logs are closed and synced and the maintenance threads have ended.
@@ -326,7 +360,10 @@ impl Journal {
         self.set_capacity(0);
         let _writer = self.writer.lock();
         let mut space = self.space.lock();
-        if space.total_bytes() == 0 && self.unlisted_file.lock().is_none() {
+        if space.total_bytes() == 0
+            && self.unlisted_file.lock().is_none()
+            && !location::exists(&self.dir, self.id)
+        {
             return Ok(true);
         }
         if self.must_keep_files() {

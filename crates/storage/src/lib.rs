@@ -87,8 +87,9 @@ pub use fs::durable_file::{
 pub use fs::paced_file::IncrementallySyncedFile;
 pub use fs::pending_writes::longest_pending_write;
 pub use fs::read::{FileContents, read_verifiable};
-pub use fs::sync_times::SyncTotals;
+pub use fs::sync_times::{LongSyncShares, SyncTotals};
 pub use journal::kept::{KeptJournalReplay, replay_kept_journals};
+pub use journal::location::{give_up_journals, has_journal_files};
 pub use log::{
     AbortedTransaction, AppendError, AppendInfo, AppendMode, AppendOutcome, CompactError,
     CompactionRunOptions, CompactionStats, FileRange, LeaderAppend, Log, OpenOptions, PreparedLogRead,

@@ -79,6 +79,8 @@ const CLOSING_THREADS: usize = 16;
 pub struct LogManagerConfig {
     /// `log.dirs`.
     pub log_dirs: Vec<PathBuf>,
+    /// `ottla.journal.dir`. See [`LogManager::set_journal_level`].
+    pub journal_dir: Option<PathBuf>,
     /// The cluster id, if it is known before the quorum is contacted.
     pub cluster_id: Option<ClusterId>,
     /// `node.id`.
@@ -109,6 +111,7 @@ impl LogManagerConfig {
     pub fn new(log_dirs: Vec<PathBuf>, node_id: BrokerId) -> Self {
         Self {
             log_dirs,
+            journal_dir: None,
             cluster_id: None,
             node_id,
             recovery_threads_per_dir: 2,

@@ -20,6 +20,8 @@ pub const JOURNAL_CHECKPOINT_SECONDS: &str = "ottla_log_journal_checkpoint_secon
 pub const JOURNAL_SIZE_BYTES: &str = "ottla_log_journal_size_bytes";
 /// Gauge for each log directory of the journal bytes that a restart would replay.
 pub const JOURNAL_USED_BYTES: &str = "ottla_log_journal_used_bytes";
+/// Gauge for each log directory: 1 if `ottla.journal.dir` is set, but is not used until the broker restarts.
+pub const JOURNAL_VOLUME_UNUSED: &str = "ottla_log_journal_volume_unused";
 /// Gauge of the producers whose state this broker keeps. Each counts once for every replica that it has written to.
 pub const PRODUCERS: &str = "ottla_log_producers";
 /// Gauge of the segment files that are open.
@@ -78,6 +80,10 @@ pub(crate) fn describe() {
         "Time of a journal checkpoint, including its pauses"
     );
     metrics::describe_gauge!(JOURNAL_SIZE_BYTES, "Size of the log directory's journal files");
+    metrics::describe_gauge!(
+        JOURNAL_VOLUME_UNUSED,
+        "1 if the configured journal volume is not used"
+    );
     metrics::describe_gauge!(JOURNAL_USED_BYTES, "Journal bytes that a restart would replay");
     metrics::describe_gauge!(
         PRODUCERS,

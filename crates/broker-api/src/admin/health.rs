@@ -346,7 +346,9 @@ fn of_disk(id: BrokerId, directory: &BrokerLogDirectory) -> Option<HealthProblem
                 "Log directory {path} of broker {id} is offline: {}.",
                 directory.offline
             ),
-            if directory.offline.contains("Permission denied") {
+            if directory.offline.contains("give-up-journal") {
+                "Keep this disk, which is intact. Mount the journal's volume, then restart the broker."
+            } else if directory.offline.contains("Permission denied") {
                 "Make the broker's user the owner of the directory and its files, then restart the broker."
             } else {
                 "Repair or replace the disk, then restart the broker. Only replicas whose partitions have a leader on another \

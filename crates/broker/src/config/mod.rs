@@ -328,12 +328,12 @@ pub struct BrokerConfig {
     pub transactions: TransactionSettings,
     /// The number of threads that perform log reads and appends.
     pub disk_threads: usize,
-    /// `num.replica.fetchers`: the number of connections to each leader.
-    pub replica_fetchers: usize,
     /// The number of flush threads, which limits concurrent direct flushes and writes of full buffers.
     pub flush_threads: usize,
     /// `log.retention.check.interval.ms`.
     pub retention_check: Duration,
+    /// `ottla.journal.dir`.
+    pub journal_dir: Option<PathBuf>,
     /// `num.recovery.threads.per.data.dir`.
     pub recovery_threads_per_dir: usize,
     /// This node's statically configured defaults for topic settings. Topic overrides and dynamic cluster-wide settings

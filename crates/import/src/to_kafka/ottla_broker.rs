@@ -72,7 +72,11 @@ impl StoppedOttlaBroker {
                     .extension()
                     .is_some_and(|extension| extension == "journal")
             });
-            if has_journal || !names.iter().any(|name| name == CLEAN_SHUTDOWN_FILE) {
+            let has_journal_elsewhere = storage::has_journal_files(path).map_err(io::Error::other);
+            if has_journal
+                || has_journal_elsewhere.map_err(io_error("look for the journal of", path))?
+                || !names.iter().any(|name| name == CLEAN_SHUTDOWN_FILE)
+            {
                 reject!(
                     "the broker of {dir} did not stop cleanly, so acknowledged records may be only in its journal. Start it, \
                      wait until it is ready, and stop it with SIGTERM. If it logs that it keeps a journal, move those files away"

@@ -13,6 +13,7 @@ mod export_kafka;
 mod first_users;
 mod format;
 mod format_quorum;
+mod give_up_journal;
 mod healthcheck;
 #[cfg(test)]
 mod help_tests;
@@ -175,6 +176,9 @@ pub(crate) enum Command {
     /// Append the records of a kept journal to a stopped broker's partitions.
     #[command(after_help = "Example:\n  ottla replay-journal /var/lib/ottla/orders-0")]
     ReplayJournal(replay_journal::ReplayJournalArgs),
+    /// Let a log directory start without its lost journal volume.
+    #[command(after_help = "Example:\n  ottla give-up-journal /var/lib/ottla --yes")]
+    GiveUpJournal(give_up_journal::GiveUpJournalArgs),
     /// Check whether a node is ready.
     #[command(after_help = "Example:\n  ottla healthcheck --address localhost:9092 --wait 30000")]
     Healthcheck(healthcheck::HealthcheckArgs),
@@ -231,6 +235,7 @@ impl Command {
             Self::Profiles(command) => command.run(),
             Self::DumpLog(command) => command.run(),
             Self::ReplayJournal(command) => Ok(command.run()),
+            Self::GiveUpJournal(command) => Ok(command.run()),
             Self::Healthcheck(command) => command.run(),
             Self::Completions(command) => command.run(),
             Self::ManPages(command) => command.run(),

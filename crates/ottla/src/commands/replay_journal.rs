@@ -12,7 +12,7 @@ use storage::{KeptJournalReplay, replay_kept_journals};
 /// The exit code is 1 if a partition may still lack some of them.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ReplayJournalArgs {
-    /// The partitions' directories, next to the journal's files.
+    /// The partitions' directories, in their log directory.
     #[arg(required = true)]
     directories: Vec<PathBuf>,
 }

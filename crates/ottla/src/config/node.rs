@@ -253,6 +253,20 @@ fn log_dirs(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<PathBuf>> {
     Ok(dirs.into_iter().map(PathBuf::from).collect())
 }
 
+/// Inside a log directory, a journal's folder could be taken for a partition, and would keep a new directory from being formatted.
+fn journal_dir(reader: &ConfigReader<'_>) -> anyhow::Result<Option<PathBuf>> {
+    let key = node_keys::OTTLA_JOURNAL_DIR.name;
+    let Some(dir) = reader.text(key).map(PathBuf::from) else {
+        return Ok(None);
+    };
+    ensure!(
+        !log_dirs(reader)?.iter().any(|log_dir| dir.starts_with(log_dir)),
+        "{key}: {} is in a log directory; name a directory on another volume, or remove the key",
+        dir.display()
+    );
+    Ok(Some(dir))
+}
+
 pub(super) fn controller_listener_names(reader: &ConfigReader<'_>) -> Vec<String> {
     let names = reader.list(node_keys::CONTROLLER_LISTENER_NAMES.name);
     let names = if names.is_empty() {
@@ -401,9 +415,9 @@ fn broker(
         groups: groups(reader)?,
         transactions: transactions(reader)?,
         disk_threads: reader.number(node_keys::NUM_IO_THREADS)?,
-        replica_fetchers: reader.number(node_keys::NUM_REPLICA_FETCHERS)?,
         flush_threads: reader.number(node_keys::OTTLA_FLUSH_THREADS)?,
         retention_check: reader.millis(node_keys::LOG_RETENTION_CHECK_INTERVAL_MS)?,
+        journal_dir: journal_dir(reader)?,
         recovery_threads_per_dir: reader.number(node_keys::NUM_RECOVERY_THREADS_PER_DATA_DIR)?,
         object_store,
         node_defaults,

@@ -96,8 +96,19 @@ impl ReplicaManager {
             .logs
             .set_disk_reserve(disk_reserve(&newer, &self.node_defaults));
         let journal = journal_bytes(&newer, &self.node_defaults);
+        if journal > 0 {
+            self.shared.logs.set_journal_level(newer.metadata_version());
+        }
         if let Err(error) = self.shared.logs.set_journal_bytes(journal) {
             tracing::error!(%error, "cannot start the journal's threads; each log is synced separately");
+        }
+        if let Some(fetchers) = self.shared.followers() {
+            let key = node_keys::NUM_REPLICA_FETCHERS;
+            fetchers.set_fetchers_per_leader(metadata::configs::node_setting(
+                &newer,
+                &self.node_defaults,
+                key,
+            ));
         }
         let cached = follower_cache_bytes(&newer, &self.node_defaults);
         self.shared.follower_cache_bytes.store(cached, Ordering::Relaxed);

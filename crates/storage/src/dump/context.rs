@@ -8,11 +8,7 @@ use super::DumpError;
 use crate::error::StorageError;
 use crate::format::checkpoint::{RECOVERY_POINTS, read_offsets};
 use crate::format::{FileKind, LOG_SUMMARY_FILE, OWN_CHECKPOINT_FILE, clean_shutdown};
-use crate::fs::disk;
-use crate::journal::{
-    format::{JournalFileId, JournalToken, groups},
-    kept,
-};
+use crate::journal::{format::groups, kept, location, replay};
 use crate::manager::is_in_use;
 use crate::verify::{UNBOUNDED, offline};
 
@@ -48,6 +44,17 @@ pub(super) fn check(path: &Path, base: Offset, out: &mut dyn Write) -> Result<u6
             "The last batch ends at offset {end}, but the next segment begins at {next}"
         ));
     }
+    if let Some(log_dir) = dir.parent()
+        && next.is_none()
+        && !replay::tokens_in(dir)?.is_empty()
+        && !is_in_use(log_dir)
+    {
+        let unavailable = location::unavailable(log_dir)?.into_iter();
+        problems.extend(
+            unavailable
+                .map(|journal| format!("Later records may be only in the journal, but {}", journal.reason)),
+        );
+    }
     if let Some(end) = journaled_end(dir, base)? {
         if dir.parent().is_some_and(is_in_use) {
             writeln!(
@@ -76,20 +83,14 @@ fn recovery_point(dir: &Path) -> Option<Offset> {
 
 /// The end offset of the journal's batches for this segment that the segment does not have.
 fn journaled_end(dir: &Path, base: Offset) -> Result<Option<Offset>, StorageError> {
-    let names = disk::list(dir)?.into_iter().map(|entry| entry.file_name());
-    let tokens: Vec<_> = names
-        .filter_map(|name| JournalToken::from_file_name(name.to_str()?))
-        .collect();
+    let tokens = replay::tokens_in(dir)?;
     let Some(log_dir) = dir.parent().filter(|_| !tokens.is_empty()) else {
         return Ok(None);
     };
     let mut end = None;
-    for file in disk::list(log_dir)? {
-        let Some(id) = file.file_name().to_str().and_then(JournalFileId::from_file_name) else {
-            continue;
-        };
-        let bytes = crate::journal::file::read(&file.path())?.bytes;
-        let entries = groups(id, &bytes).flat_map(|group| group.entries);
+    for file in location::list_files(log_dir)? {
+        let bytes = crate::journal::file::read(&file.path)?.bytes;
+        let entries = groups(file.id, &bytes).flat_map(|group| group.entries);
         for entry in
             entries.filter(|entry| entry.header.segment == base && tokens.contains(&entry.header.token))
         {

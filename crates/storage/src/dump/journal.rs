@@ -8,7 +8,7 @@ use super::batches::{print_header, print_records};
 use super::{DumpError, DumpOptions, DumpSummary};
 use crate::fs::disk;
 use crate::journal::format::{self, Entry, GroupHeader, JournalFileId, JournalToken};
-use crate::journal::{file, kept, replay};
+use crate::journal::{file, kept, replay, volume};
 
 /// Prints the groups that the file's own markers and groups do not show to be checkpointed. Other bytes are not reported,
 /// because a reused file is full of fragments. A gap between two sequence numbers counts as invalid.
@@ -26,7 +26,7 @@ pub(super) fn dump(
     let recorded = format::groups(id, &bytes).map(|group| group.header.replay_from);
     let replay_from = recorded.max().unwrap_or(1).max(1);
     writeln!(out, "Checkpointed below sequence: {replay_from}")?;
-    let logs = logs_beside(path, id);
+    let logs = logs_of(path, id);
     let (mut summary, mut previous) = (DumpSummary::default(), None);
     for group in format::groups(id, &bytes).filter(|group| group.header.sequence >= replay_from) {
         let (GroupHeader { sequence, .. }, position) = (group.header, group.position);
@@ -99,10 +99,10 @@ fn print_batches(
     Ok(())
 }
 
-/// The names of the partition directories next to a journal file, by their tokens. Unreadable ones are left out.
-fn logs_beside(path: &Path, id: JournalFileId) -> HashMap<JournalToken, String> {
+/// The names of the partition directories of a journal file, by their tokens. Unreadable ones are left out.
+fn logs_of(path: &Path, id: JournalFileId) -> HashMap<JournalToken, String> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let dir = parent.unwrap_or_else(|| Path::new("."));
+    let dir = &volume::log_directory_of(parent.unwrap_or_else(|| Path::new(".")));
     let kept = kept::logs(dir, id.journal()).into_iter();
     let mut logs: HashMap<_, _> = kept
         .filter_map(|(token, log)| Some((token, log.split_once(' ')?.0.to_owned())))

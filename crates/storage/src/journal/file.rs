@@ -19,6 +19,15 @@ use crate::fs::{
 
 /// The size of the writes that fill a new file. A group commit may have to wait for one of them.
 const FILL_STEP: usize = 128 << 10;
+/// The same if groups will soon need the file. On a saturated disk, each write waits behind all others.
+const URGENT_FILL_STEP: usize = 1 << 20;
+
+/// A journal file that a listing has found.
+#[derive(Clone, Debug)]
+pub(crate) struct FoundFile {
+    pub(crate) id: JournalFileId,
+    pub(crate) path: PathBuf,
+}
 
 /// An open journal file.
 #[derive(Debug)]
@@ -31,24 +40,18 @@ pub(super) struct JournalFile {
 impl JournalFile {
     /// Durably creates a file of `size` zero bytes. Overwriting blocks that were written before changes no metadata, so
     /// a later fdatasync needs no commit of the file system's own journal, and no free space. `pause` is called before
-    /// each write, with the number of bytes that remain.
+    /// each write, with the number of bytes that remain, and returns whether there was time to pause.
     pub(super) fn allocate(
         dir: &Path,
         JournalFileWithSize { id, size }: JournalFileWithSize,
-        pause: impl Fn(u64),
+        pause: impl Fn(u64) -> bool,
     ) -> Result<(), StorageError> {
         let path = dir.join(id.file_name());
         let new = Self::with_direct_io(disk::create(&path)?, path, id);
         // This only reduces fragmentation. The writes report a full disk.
         let _ = crate::fs::pending_writes::track(|| fallocate(&new.file, FallocateFlags::empty(), 0, size));
-        let buffer = GroupBuffer::new(FILL_STEP);
-        let filled = (0..size)
-            .step_by(FILL_STEP)
-            .try_for_each(|at| {
-                pause(size - at);
-                let len = FILL_STEP.min((size - at) as usize);
-                new.write(IoSlice::new(&buffer.zeroes()[..len]), at)
-            })
+        let filled = new
+            .fill(size, pause)
             .and_then(|()| disk::sync_data(&new.file, &new.path))
             .and_then(|()| disk::sync_dir(dir));
         if filled.is_err() {
@@ -56,6 +59,21 @@ impl JournalFile {
             let _ = disk::remove(&new.path);
         }
         filled
+    }
+
+    fn fill(&self, size: u64, pause: impl Fn(u64) -> bool) -> Result<(), StorageError> {
+        let (buffer, mut at) = (GroupBuffer::new(URGENT_FILL_STEP), 0);
+        while at < size {
+            let step = if pause(size - at) {
+                FILL_STEP
+            } else {
+                URGENT_FILL_STEP
+            };
+            let len = step.min((size - at) as usize);
+            self.write(IoSlice::new(&buffer.zeroes()[..len]), at)?;
+            at += len as u64;
+        }
+        Ok(())
     }
 
     pub(super) fn open(dir: &Path, id: JournalFileId) -> Result<Self, StorageError> {
@@ -94,7 +112,7 @@ impl JournalFile {
     ) -> Result<u64, StorageError> {
         let blocks = group.finish(self.id, header);
         // A direct write waits for the device, so it is part of the sync's time.
-        crate::fs::sync_times::measure(&self.path, || {
+        crate::fs::sync_times::measure(&self.path, blocks.len() as u64, || {
             self.write(blocks, position)?;
             disk::sync_data(&self.file, &self.path)
         })?;
@@ -131,16 +149,18 @@ pub(super) fn write_list(
     disk::replace_durably(&dir.join(journal.list_file_name()), lines.concat().as_bytes())
 }
 
-/// Whether the journal's list names a file that is missing or has another size. Without a list, nothing is known.
-pub(super) fn lacks_listed_file(dir: &Path, journal: JournalId) -> Result<bool, StorageError> {
+/// Whether the journal's list names a file that is not in `files` or has another size. Without a list, nothing is known.
+pub(super) fn lacks_listed_file(
+    dir: &Path,
+    journal: JournalId,
+    files: &[FoundFile],
+) -> Result<bool, StorageError> {
     let path = dir.join(journal.list_file_name());
     let list = read_verifiable(&path).map_err(StorageError::io("read", &path))?;
     let exists = |line: &str| {
         let (name, size) = line.split_once(' ')?;
-        let found = dir
-            .join(JournalFileId::from_file_name(name)?.file_name())
-            .metadata()
-            .ok()?;
+        let id = JournalFileId::from_file_name(name)?;
+        let found = files.iter().find(|file| file.id == id)?.path.metadata().ok()?;
         (size.parse() == Ok(found.len())).then_some(())
     };
     let list = list.unwrap_or_default();
@@ -149,14 +169,15 @@ pub(super) fn lacks_listed_file(dir: &Path, journal: JournalId) -> Result<bool, 
         .any(|line| exists(line).is_none()))
 }
 
-/// Durably removes a journal's files from `dir`. No log may have one of its tokens any more, except deleted ones.
+/// Durably removes a journal of the log directory `dir`. No log may have one of its tokens any more, except deleted ones.
 pub(super) fn remove_all(dir: &Path, journal: JournalId) -> Result<(), StorageError> {
     super::unsynced_marker::remove(dir, journal)?;
     // Deleted logs were not synced, so their directories must not get their old names back.
     disk::sync_dir(dir)?;
-    for id in list(dir)?.into_iter().filter(|id| id.journal() == journal) {
-        disk::remove(&dir.join(id.file_name()))?;
+    for file in list_in(dir)?.iter().filter(|file| file.id.journal() == journal) {
+        disk::remove(&file.path)?;
     }
+    super::location::remove(dir, journal)?;
     // A startup keeps files that have no list.
     disk::sync_dir(dir)?;
     let list = journal.list_file_name();
@@ -165,6 +186,7 @@ pub(super) fn remove_all(dir: &Path, journal: JournalId) -> Result<(), StorageEr
         list,
         format!("{}{TEMP_SUFFIX}", journal.kept_file_name()),
         journal.kept_file_name(),
+        format!("{}{TEMP_SUFFIX}", journal.location_file_name()),
         journal.sequence_file_name(),
     ] {
         disk::remove(&dir.join(name))?;
@@ -180,10 +202,14 @@ pub(super) fn list_marked(dir: &Path, suffix: &str) -> Result<Vec<JournalId>, St
         .collect())
 }
 
-/// The files of all journals in `dir`.
-pub(super) fn list(dir: &Path) -> Result<Vec<JournalFileId>, StorageError> {
-    let names = disk::list(dir)?.into_iter().map(|entry| entry.file_name());
-    Ok(names
-        .filter_map(|name| JournalFileId::from_file_name(name.to_str()?))
-        .collect())
+/// The files of all journals in `folder`.
+pub(super) fn list_in(folder: &Path) -> Result<Vec<FoundFile>, StorageError> {
+    let files = disk::list(folder)?.into_iter().filter_map(|entry| {
+        let id = JournalFileId::from_file_name(entry.file_name().to_str()?)?;
+        Some(FoundFile {
+            id,
+            path: entry.path(),
+        })
+    });
+    Ok(files.collect())
 }

@@ -22,7 +22,9 @@ use protocol::checksum::crc32c;
 /// The alignment of groups, which is the largest common sector size.
 pub(crate) const BLOCK: usize = 4096;
 /// The largest group, including its header and padding.
-pub(crate) const MAX_GROUP_BYTES: usize = 512 << 10;
+pub(crate) const MAX_GROUP_BYTES: usize = 2 << 20;
+/// The same before `metadata.version` 14. With a sync of 5 ms, it limits a journal to 105 MB/s.
+pub(crate) const MAX_SMALL_GROUP_BYTES: usize = 512 << 10;
 pub(crate) const ENTRY_HEADER_LEN: usize = 32;
 
 const MAGIC: [u8; 4] = *b"OJ01";
@@ -32,6 +34,7 @@ const CHECKED_FROM: usize = 8;
 const FILE_SUFFIX: &str = ".journal";
 pub(super) const KEPT_SUFFIX: &str = ".journal-kept";
 pub(super) const UNSYNCED_SUFFIX: &str = ".unsynced-writes";
+pub(super) const LOCATION_SUFFIX: &str = ".journal-location";
 const LIST_SUFFIX: &str = ".journal-files";
 const TOKEN_SUFFIX: &str = ".journal-token";
 
@@ -63,6 +66,11 @@ impl JournalId {
     /// The name of the file which records that a startup could not replay the whole journal.
     pub(crate) fn kept_file_name(self) -> String {
         format!("{:08x}{KEPT_SUFFIX}", self.0)
+    }
+
+    /// The name of the file which records that the journal's files are outside the log directory.
+    pub(super) fn location_file_name(self) -> String {
+        format!("{:08x}{LOCATION_SUFFIX}", self.0)
     }
 
     /// The name of the file with the sequence of the last synced group.

@@ -10,6 +10,7 @@ use protocol::{Offset, batch::BatchIterator};
 use super::{
     file,
     format::{self, Entry, JournalId, JournalToken, KEPT_SUFFIX},
+    location,
     replay::{current_tokens, lacks_groups},
 };
 use crate::{
@@ -106,11 +107,11 @@ impl Findings {
         logs: &BTreeMap<JournalToken, String>,
         (dir, log): (&Path, &str),
     ) -> Result<(), StorageError> {
-        let (mut files, mut has_unknown_token) = (file::list(log_dir)?, false);
-        files.retain(|id| id.journal() == journal);
-        for &id in &files {
-            let bytes = file::read(&log_dir.join(id.file_name()))?.bytes;
-            for entry in format::groups(id, &bytes).flat_map(|group| group.entries) {
+        let (mut files, mut has_unknown_token) = (location::list_files(log_dir)?, false);
+        files.retain(|file| file.id.journal() == journal);
+        for found in &files {
+            let bytes = file::read(&found.path)?.bytes;
+            for entry in format::groups(found.id, &bytes).flat_map(|group| group.entries) {
                 let (end, token) = (entry.header.end, entry.header.token);
                 has_unknown_token |= !logs.contains_key(&token);
                 if logs.get(&token).is_some_and(|known| known == log) && !is_stored(dir, &entry) {
@@ -118,7 +119,7 @@ impl Findings {
                 }
             }
         }
-        let problem = if files.is_empty() || file::lacks_listed_file(log_dir, journal)? {
+        let problem = if files.is_empty() || file::lacks_listed_file(log_dir, journal, &files)? {
             "lacks files. Put them back and repeat the command, or remove this marker if you have removed them on purpose"
         } else if lacks_groups(log_dir, journal, &files)? {
             "is damaged, so it may have lost records of this partition. Compare the partition with your producers' records"
@@ -134,7 +135,7 @@ impl Findings {
 }
 
 /// Appends the batches that continue the log in the partition directory `dir`, from the journals that a startup has kept
-/// beside it. It changes no existing byte, so it can be repeated. The next startup verifies and indexes the batches. Fails if a
+/// for it. It changes no existing byte, so it can be repeated. The next startup verifies and indexes the batches. Fails if a
 /// broker uses the directory.
 pub fn replay_kept_journals(dir: &Path) -> Result<KeptJournalReplay, StorageError> {
     let dir = &dir.canonicalize().map_err(StorageError::io("find", dir))?;

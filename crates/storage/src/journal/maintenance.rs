@@ -1,5 +1,5 @@
-//! The two background threads of a journal. One runs checkpoints. The other allocates and removes files, which must not
-//! wait for a checkpoint.
+//! The background threads of a journal. One runs checkpoints. Another allocates and removes files, which must not wait for
+//! a checkpoint. On a separate volume, a third writes only to the log directory, so that it never waits for that volume.
 
 use std::{
     io,
@@ -51,8 +51,14 @@ impl JournalThreads {
             ),
             ("ottla-journal-files", Journal::run_resizes),
         ];
+        let on_volume = self.journal.used_volume().map(|_| {
+            (
+                "ottla-journal-sequence",
+                Journal::run_sequence_syncs as fn(&Journal),
+            )
+        });
         let mut threads = self.threads.lock();
-        for (name, task) in tasks.into_iter().skip(threads.len()) {
+        for (name, task) in tasks.into_iter().chain(on_volume).skip(threads.len()) {
             let journal = Arc::clone(&self.journal);
             threads.push(
                 thread::Builder::new()
@@ -70,6 +76,9 @@ impl JournalThreads {
             self.journal.is_stopping.store(true, Ordering::Release);
             self.journal.space_changed.notify_all();
         }
+        if let Some(volume) = self.journal.used_volume() {
+            volume.request_sequence_sync();
+        }
         join_all(self.threads.lock().drain(..));
     }
 }
@@ -81,14 +90,14 @@ impl Drop for JournalThreads {
 }
 
 impl Journal {
-    fn is_maintained(&self) -> bool {
+    pub(super) fn is_maintained(&self) -> bool {
         !self.is_stopping.load(Ordering::Acquire) && !self.must_keep_files()
     }
 
     fn run_checkpoints(&self) {
         let mut not_before = Instant::now();
         let mut space = self.space.lock();
-        while self.is_maintained() {
+        while self.is_maintained() && !self.has_failed_volume() {
             match space.checkpoint_due().map(|due| due.max(not_before)) {
                 None => self.space_changed.wait(&mut space),
                 Some(due) if due > Instant::now() => _ = self.space_changed.wait_until(&mut space, due),
@@ -108,7 +117,7 @@ impl Journal {
     fn run_resizes(&self) {
         let mut not_before = Instant::now();
         let mut space = self.space.lock();
-        while self.is_maintained() {
+        while self.is_maintained() && !self.has_failed_volume() {
             let now = Instant::now();
             if now < not_before {
                 self.space_changed.wait_until(&mut space, not_before);
@@ -130,7 +139,10 @@ impl Journal {
     #[cfg(test)]
     pub(crate) fn resize_now(&self) {
         let next = || self.space.lock().resize(Instant::now());
-        while self.is_maintained() && next().is_some_and(|change| self.apply(change, Duration::ZERO)) {}
+        while self.is_maintained()
+            && !self.has_failed_volume()
+            && next().is_some_and(|change| self.apply(change, Duration::ZERO))
+        {}
     }
 
     /// Allocates or removes a file, and returns whether that succeeded.
@@ -155,12 +167,12 @@ impl Journal {
             // The file may have the only marker of the last checkpoint, without which its groups would count as lost.
             let spare = self.space.lock().spare_for_marker();
             if let Some((spare, replay_from)) = spare {
-                JournalFile::open(&self.dir, spare)?.write_marker(replay_from)?;
+                JournalFile::open(self.folder(), spare)?.write_marker(replay_from)?;
             }
         }
         let files = self.space.lock().files();
         file::write_list(&self.dir, self.id, &files)?;
-        disk::remove(&self.dir.join(id.file_name()))
+        disk::remove(&self.folder().join(id.file_name()))
     }
 
     fn add_file(&self, size: u64, pause: Duration) -> Result<(), StorageError> {
@@ -170,11 +182,14 @@ impl Journal {
             size,
         });
         if unlisted.is_none() {
-            JournalFile::allocate(&self.dir, new, |unfilled| {
+            self.require_volume()?;
+            JournalFile::allocate(self.folder(), new, |unfilled| {
                 let mut space = self.space.lock();
-                if space.may_pause_filling(size, unfilled) && self.is_maintained() {
+                let may_pause = space.may_pause_filling(size, unfilled) && self.is_maintained();
+                if may_pause {
                     self.space_changed.wait_for(&mut space, pause);
                 }
+                may_pause
             })?;
         }
         let mut files = self.space.lock().files();
@@ -196,7 +211,7 @@ impl Journal {
         unsynced_marker::create(&self.dir, self.id)
     }
 
-    fn note_maintenance_error(&self, error: &StorageError, action: &str) {
+    pub(super) fn note_maintenance_error(&self, error: &StorageError, action: &str) {
         if error.is_exhaustion() {
             tracing::debug!(dir = %self.dir.display(), %error, "cannot {action}; will retry");
         } else {

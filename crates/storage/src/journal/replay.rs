@@ -22,7 +22,9 @@ use std::{
 
 use protocol::Offset;
 
-use super::format::{self, EntryHeader, JournalFileId, JournalId, JournalToken};
+use super::file::FoundFile;
+use super::format::{self, EntryHeader, JournalId, JournalToken};
+use super::location::{self, JournalLocation, JournalState};
 use super::segment_replay::replay_segment;
 use super::sequence::SequenceFile;
 use super::unsynced_marker::{self, TokenStates};
@@ -68,6 +70,8 @@ struct JournalContents {
     missing_groups: u64,
     /// Whether a block is unreadable. It may hide the last groups, which would then pass for torn or unwritten.
     has_unreadable: bool,
+    /// The last group that a checkpoint covers.
+    checkpointed: u64,
 }
 
 /// A log with a token.
@@ -131,13 +135,13 @@ struct ReplayPlan<'a> {
 
 /// Replays the journals in the log directory `dir`, and removes those that are no longer needed.
 pub(crate) fn replay(dir: &Path, inputs: ReplayInputs<'_>) -> Result<ReplayReport, StorageError> {
-    let files = file::list(dir)?;
+    let files = location::list_files(dir)?;
     let mut report = ReplayReport::default();
     if files.is_empty() && inputs.is_clean {
         return Ok(report);
     }
-    let marked = file::list_marked(dir, format::UNSYNCED_SUFFIX)?;
-    let ids = files.iter().map(|file| file.journal()).chain(marked);
+    let marked = location::marked_journals(dir)?;
+    let ids = files.iter().map(|file| file.id.journal()).chain(marked);
     let mut journals: BTreeMap<JournalId, Vec<Member>> = ids.map(|id| (id, Vec::new())).collect();
     for log in inputs.logs {
         let members = match memberships(log) {
@@ -164,15 +168,20 @@ impl JournalSurvey {
     fn read(
         dir: &Path,
         id: JournalId,
-        all_files: &[JournalFileId],
+        all_files: &[FoundFile],
         mut members: Vec<Member>,
         inputs: ReplayInputs<'_>,
     ) -> Result<Self, StorageError> {
+        if JournalLocation::load(dir, id)?.is_some_and(|location| location.state == JournalState::Obsolete) {
+            return Ok(Self::obsolete(id, members));
+        }
         // Segments may lack such a journal's records, and no startup has checked that yet.
         let is_unsynced = |id| !inputs.is_clean && !is_kept(dir, id) && unsynced_marker::exists(dir, id);
-        let (files, others): (Vec<JournalFileId>, _) =
-            all_files.iter().partition(|file| file.journal() == id);
-        let paths: Vec<_> = files.iter().map(|file| dir.join(file.file_name())).collect();
+        let (files, others): (Vec<FoundFile>, _) = all_files
+            .iter()
+            .cloned()
+            .partition(|file| file.id.journal() == id);
+        let paths: Vec<_> = files.iter().map(|file| file.path.clone()).collect();
         let was_kept = is_kept(dir, id);
         // The startup that kept the journal has reported its losses, and removes the marker after the tokens.
         let was_interrupted = was_kept && unsynced_marker::exists(dir, id);
@@ -184,8 +193,12 @@ impl JournalSurvey {
             };
         }
         let last_synced = SequenceFile::new(dir, id).read();
-        let mut contents = scan(&files, &paths, last_synced)?;
-        let lacks_files = files.is_empty() || file::lacks_listed_file(dir, id)?;
+        let mut contents = scan(&files, last_synced)?;
+        if location::exists(dir, id) && last_synced.is_some_and(|last| last < contents.checkpointed) {
+            // The log directory is an older copy, whose segments lack groups that the journal has discarded.
+            contents.missing_groups = contents.missing_groups.max(1);
+        }
+        let lacks_files = files.is_empty() || file::lacks_listed_file(dir, id, &files)?;
         // Whatever removed a file of the journal may have removed tokens too.
         let mut lacks_tokens = is_unsynced(id) && lacks_files;
         if is_unsynced(id) && inputs.has_page_cache {
@@ -212,8 +225,23 @@ impl JournalSurvey {
             // If copies have brought several journals together, it is unknown which is the newest.
             is_last_run: !inputs.is_clean
                 && !was_kept
-                && !others.iter().any(|file| is_unsynced(file.journal())),
+                && !others.iter().any(|file| is_unsynced(file.id.journal())),
         })
+    }
+
+    /// A journal that counts as complete and empty, so that only its tokens and files are removed.
+    fn obsolete(id: JournalId, members: Vec<Member>) -> Self {
+        Self {
+            id,
+            paths: Vec::new(),
+            members,
+            contents: JournalContents::default(),
+            lacks_files: false,
+            has_list: true,
+            lacks_tokens: false,
+            was_kept: false,
+            is_last_run: false,
+        }
     }
 
     fn is_damaged(&self) -> bool {
@@ -346,15 +374,18 @@ fn has_lost_token(
 }
 
 /// Whether an earlier startup could not replay the journal completely.
-fn is_kept(dir: &Path, journal: JournalId) -> bool {
+pub(super) fn is_kept(dir: &Path, journal: JournalId) -> bool {
     dir.join(journal.kept_file_name()).exists()
 }
 
 /// Removes the `journal-owner` files and markers that outlived their tokens and their journal, so that no later startup
 /// reports them as a loss. Call it only after a clean shutdown, or after a run of a version that replays without removing them.
 pub(crate) fn remove_leftovers(dir: &Path, logs: impl Iterator<Item = PathBuf>) -> Result<(), StorageError> {
-    let journals: BTreeSet<_> = file::list(dir)?.iter().map(|file| file.journal()).collect();
-    for journal in file::list_marked(dir, format::UNSYNCED_SUFFIX)? {
+    let journals: BTreeSet<_> = location::list_files(dir)?
+        .iter()
+        .map(|file| file.id.journal())
+        .collect();
+    for journal in location::marked_journals(dir)? {
         if !journals.contains(&journal) && !is_kept(dir, journal) {
             file::remove_all(dir, journal)?;
         }
@@ -384,10 +415,9 @@ pub(super) fn current_tokens(log: &Path) -> Result<Vec<JournalToken>, StorageErr
 pub(super) fn lacks_groups(
     dir: &Path,
     journal: JournalId,
-    files: &[JournalFileId],
+    files: &[FoundFile],
 ) -> Result<bool, StorageError> {
-    let paths: Vec<_> = files.iter().map(|file| dir.join(file.file_name())).collect();
-    let contents = scan(files, &paths, SequenceFile::new(dir, journal).read())?;
+    let contents = scan(files, SequenceFile::new(dir, journal).read())?;
     Ok(contents.missing_groups > 0 || contents.has_unreadable)
 }
 
@@ -442,15 +472,11 @@ pub(crate) fn tokens_in(log: &Path) -> Result<Vec<JournalToken>, StorageError> {
         .collect())
 }
 
-fn scan(
-    ids: &[JournalFileId],
-    paths: &[PathBuf],
-    last_synced: Option<u64>,
-) -> Result<JournalContents, StorageError> {
+fn scan(files: &[FoundFile], last_synced: Option<u64>) -> Result<JournalContents, StorageError> {
     let mut contents = JournalContents::default();
     let (mut sequences, mut replay_from) = (Vec::new(), 1);
     let mut last_begun = last_synced.map_or(0, |synced| synced.saturating_add(1));
-    for (index, (&id, path)) in ids.iter().zip(paths).enumerate() {
+    for (index, &FoundFile { id, ref path }) in files.iter().enumerate() {
         let FileContents { bytes, is_complete } = file::read(path)?;
         contents.has_unreadable |= !is_complete;
         last_begun = format::last_begun(id, &bytes).unwrap_or(0).max(last_begun);
@@ -475,6 +501,7 @@ fn scan(
         !entries.is_empty()
     });
     sequences.retain(|&sequence| sequence >= replay_from);
+    contents.checkpointed = replay_from - 1;
     sequences.sort_unstable();
     sequences.dedup();
     let span = sequences

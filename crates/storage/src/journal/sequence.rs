@@ -2,8 +2,8 @@
 //!
 //! Recovery takes an invalid last group for a torn write, and cannot see that a journal file is an older copy. Either
 //! would lose records unnoticed if the process was killed before it had written them to their segments. This file is
-//! written after each group's sync, and is never synced itself. So it is exact after a crash of the process, and is a
-//! lower bound after a power loss. It holds the sequence as a big-endian `u64`, followed by its complement.
+//! written after each group's sync, and no group waits for a sync of it. So it is exact after a crash of the process,
+//! and is a lower bound after a power loss. It holds the sequence as a big-endian `u64`, followed by its complement.
 
 use std::fs::File;
 use std::io::{IoSlice, Read};

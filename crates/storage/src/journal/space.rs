@@ -138,6 +138,14 @@ impl<L: Clone> JournalSpaceAllocator<L> {
         live.chain(self.spare.iter().copied()).collect()
     }
 
+    /// The logs with entries that recovery would replay, once for each file.
+    pub(super) fn logs(&self) -> Vec<L> {
+        self.live
+            .iter()
+            .flat_map(|live| live.logs.iter().cloned())
+            .collect()
+    }
+
     /// Finds room for a group of at least `least` bytes, in a new active file if necessary. Returns `None` if the
     /// journal is full or has no file yet.
     pub(super) fn slot(&mut self, least: u64, now: Instant) -> Option<NextGroupCommitPosition> {

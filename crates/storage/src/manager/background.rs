@@ -268,6 +268,7 @@ impl MaintenanceTask {
     fn tick(&mut self, manager: &LogManager, now: Instant) -> Instant {
         if self.schedule.probe <= now {
             manager.directories.iter().for_each(DataDirectory::probe);
+            manager.check_journal_volume();
             manager.look_for_room();
             if !manager.full_directories().is_empty() {
                 manager.expedite_removals(now);

@@ -18,6 +18,8 @@ pub struct LogDirectory {
     pub space: Result<DirectorySpace, String>,
     /// The disk's free and reserved space, if it is too full to accept produce requests.
     pub full: Option<FullDisk>,
+    /// Whether `ottla.journal.dir` is set, but is not used until the broker restarts.
+    pub is_journal_volume_unused: bool,
     /// The logs in the directory. Empty if it is offline.
     pub logs: Vec<ReplicaLogDescription>,
 }
@@ -70,6 +72,8 @@ impl LogManager {
                 path: absolute(path),
                 space,
                 full: opened.and_then(|directory| self.directories[directory].health().full()),
+                is_journal_volume_unused: opened
+                    .is_some_and(|directory| self.is_journal_volume_unused(&self.directories[directory])),
                 logs,
             }
         });
@@ -82,6 +86,10 @@ impl LogManager {
         let logs = replicas.open_logs();
         logs.map(|(partition, hosted)| (partition, hosted.log.size_bytes()))
             .collect()
+    }
+
+    fn is_journal_volume_unused(&self, home: &DataDirectory) -> bool {
+        self.config.journal_dir.is_some() && home.journal().cannot_use_volume()
     }
 
     fn why_unusable(&self, path: &Path) -> String {
@@ -124,6 +132,9 @@ impl LogManager {
             let (size, used) = home.journal().size_and_used_bytes();
             metrics::gauge!(metric_names::JOURNAL_SIZE_BYTES, "directory" => label.clone()).set(size as f64);
             metrics::gauge!(metric_names::JOURNAL_USED_BYTES, "directory" => label.clone()).set(used as f64);
+            let is_unused = self.is_journal_volume_unused(home);
+            metrics::gauge!(metric_names::JOURNAL_VOLUME_UNUSED, "directory" => label.clone())
+                .set(f64::from(u8::from(is_unused)));
             let Ok(space) = space_of(home) else {
                 continue;
             };

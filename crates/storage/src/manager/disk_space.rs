@@ -3,6 +3,7 @@
 use protocol::{DirectoryId, TopicPartition};
 
 use super::{DirectorySpace, LogManager, describe::space_of, directory::DataDirectory};
+use crate::fs::sync_times;
 
 impl LogManager {
     /// Sets the disk reserve of every log directory: the free bytes below which produce requests are rejected. `None`
@@ -47,12 +48,30 @@ impl LogManager {
         space.collect()
     }
 
-    /// The syncs of each online log directory. Not blocking.
+    /// The syncs of each online log directory, including those of its journal. Not blocking.
     pub fn sync_totals(&self) -> Vec<(DirectoryId, crate::SyncTotals)> {
         let online = self.directories.iter().filter(|home| !home.is_offline());
         online
-            .map(|home| (home.id(), crate::fs::sync_times::totals(home.path())))
+            .map(|home| {
+                let mut totals = sync_times::totals(home.path());
+                if let Some(volume) = home.journal().used_volume() {
+                    let of_journal = sync_times::totals(&volume.folder);
+                    totals.count += of_journal.count;
+                    totals.time += of_journal.time;
+                }
+                (home.id(), totals)
+            })
             .collect()
+    }
+
+    /// Shows whether the volumes of an online log directory are at their limits. Not blocking.
+    pub fn long_sync_shares(&self, directory: DirectoryId) -> Option<crate::LongSyncShares> {
+        let home = &self.directories[self.online(directory)?];
+        let volume = home.journal().used_volume();
+        Some(crate::LongSyncShares {
+            logs: sync_times::long_share(home.path()),
+            journal: volume.map(|volume| sync_times::long_share(&volume.folder)),
+        })
     }
 
     /// The online directory with the lowest id, and its path. Not blocking.

@@ -40,6 +40,18 @@ pub enum OpenError {
         /// The duplicated id.
         id: DirectoryId,
     },
+    /// After a crash, the directory's journal on another volume is missing, unreadable or an older copy.
+    #[error(
+        "log directory {name} was not closed cleanly, and acknowledged records may be only in its journal: {reason}. \
+         Mount the journal's volume, and restart the broker. If the broker had run without that mount, the files are \
+         beneath the mount point. If they are lost, run `ottla give-up-journal {name}`", name = dir.display()
+    )]
+    JournalUnavailable {
+        /// The log directory.
+        dir: PathBuf,
+        /// What was found in each place.
+        reason: String,
+    },
     /// Every directory failed while its logs were being opened.
     #[error("no log directory is usable; the first error: {0}")]
     AllOffline(String),
@@ -55,12 +67,14 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// Whether the error means that the directory cannot be read or written, as opposed to a configuration error such
+    /// Whether the error means that the directory or its journal is inaccessible, as opposed to a configuration error such
     /// as another node's directory.
     pub(super) fn is_failing_disk(&self) -> bool {
         matches!(
             self,
-            Self::Storage(StorageError::Io { .. }) | Self::Identity(MetaPropertiesError::Io { .. })
+            Self::Storage(StorageError::Io { .. })
+                | Self::JournalUnavailable { .. }
+                | Self::Identity(MetaPropertiesError::Io { .. })
         )
     }
 }

@@ -6,19 +6,24 @@ use std::{
     sync::Arc,
 };
 
-use protocol::TopicId;
+use protocol::{TopicId, features::JOURNAL_VOLUME};
 
 use super::directory::{CheckpointedOffsets, DataDirectory, DirectoryListing};
 use super::names::DirectorySuffix;
-use super::{LogManager, describe::space_of};
+use super::{
+    LogManager, OpenError,
+    describe::{absolute, space_of},
+};
 use crate::error::StorageError;
 use crate::format::DELETED_SUFFIX;
 use crate::fs::disk;
-use crate::journal::replay;
+use crate::journal::{location, replay};
 use crate::log::Log;
 
 /// The divisor of a disk's size that gives the most that a journal may take of it.
 const DISK_SHARE: u64 = 20;
+/// The same for all journals together on a volume without logs. The rest leaves room for journals that a startup has kept.
+const VOLUME_SHARE: u64 = 2;
 
 /// How the last process left a log directory.
 #[derive(Clone, Copy, Debug, Default)]
@@ -39,7 +44,50 @@ impl LogManager {
             .collect()
     }
 
-    /// Limits the size of each log directory's journal, which also never takes more than 5% of its disk. Journals are
+    /// Lets the journals use what the cluster's `metadata.version` allows. The first call must come before they are enabled,
+    /// and decides until the next startup whether they are in [`journal_dir`](super::LogManagerConfig::journal_dir). Not blocking.
+    pub fn set_journal_level(&self, metadata_version: i16) {
+        let is_allowed = metadata_version >= JOURNAL_VOLUME;
+        for home in &self.directories {
+            home.journal().place(is_allowed);
+            if is_allowed {
+                home.journal().allow_large_groups();
+            }
+        }
+    }
+
+    /// Stops all journals if their volume has failed or gone for one of them. An idle one would not notice, and would still
+    /// be needed after a crash.
+    pub(super) fn check_journal_volume(&self) {
+        let journals = || self.directories.iter().map(DataDirectory::journal);
+        let reason = if journals().any(|journal| journal.has_failed_volume()) {
+            "it has failed for another log directory"
+        } else if journals()
+            .filter_map(|journal| journal.used_volume())
+            .any(|volume| !volume.is_in_place())
+        {
+            "a folder in ottla.journal.dir is inaccessible, was removed, or is hidden by another mount"
+        } else {
+            return;
+        };
+        journals().for_each(|journal| journal.stop_using_volume(&reason));
+    }
+
+    /// The most bytes that a directory's journal may take of its disk, if that disk's size is known.
+    fn journal_limit(&self, home: &DataDirectory) -> Option<u64> {
+        let Some(volume) = home.journal().used_volume() else {
+            let disk = home.health().total_bytes();
+            return Some(disk.or_else(|| Some(space_of(home).ok()?.total_bytes))? / DISK_SHARE);
+        };
+        let has_logs = self
+            .directories
+            .iter()
+            .any(|other| other.device == Some(volume.device));
+        let share = if has_logs { DISK_SHARE } else { VOLUME_SHARE };
+        Some(volume.total_bytes / share / self.directories.len() as u64)
+    }
+
+    /// Limits the size of each log directory's journal, which also never takes more than a share of its disk. Journals are
     /// disabled until this is called, and 0 disables them again. Older versions ignore journal files, so enable them only
     /// when a downgrade is no longer possible. Fails if a thread cannot be spawned.
     pub fn set_journal_bytes(&self, bytes: u64) -> io::Result<()> {
@@ -47,11 +95,10 @@ impl LogManager {
             if bytes > 0 {
                 home.journal_threads().start()?;
             }
-            let disk = home.health().total_bytes();
-            let disk = disk.or_else(|| Some(space_of(home).ok()?.total_bytes));
-            let limit = disk
-                .filter(|&disk| disk > 0)
-                .map_or(u64::MAX, |disk| disk / DISK_SHARE);
+            let limit = self
+                .journal_limit(home)
+                .filter(|&limit| limit > 0)
+                .unwrap_or(u64::MAX);
             home.journal().set_capacity(bytes.min(limit));
         }
         Ok(())
@@ -59,6 +106,17 @@ impl LogManager {
 }
 
 impl DataDirectory {
+    /// Finds the last run's journal, and opens this run's folder in `journal_dir`. If the logs need a journal that is
+    /// unavailable, this fails and changes nothing.
+    pub(super) fn locate_journal(&self, journal_dir: Option<&Path>) -> Result<(), OpenError> {
+        let folder = journal_dir.map(|root| absolute(root).join(self.id().to_string()));
+        location::locate(self.path(), folder.as_deref())?;
+        if let Some(folder) = folder {
+            self.journal().open_volume(&folder);
+        }
+        Ok(())
+    }
+
     /// Links a newly opened log to this directory's health and journal.
     pub(super) fn adopt(&self, log: &Log, topic_id: TopicId) {
         log.live_in(Arc::clone(self.health()), topic_id);
@@ -122,7 +180,15 @@ impl DataDirectory {
                 }
             }
         }
-        *self.kept_journal_files.lock() = report.kept;
+        let unknown = self.journal().unknown_files();
+        if !unknown.is_empty() {
+            tracing::warn!(
+                files = ?unknown,
+                "keeping journal files that the log directory does not know, because it or the journal's volume is an older \
+                 copy; read them with `ottla dump-log`, and remove them if no records are missing"
+            );
+        }
+        *self.kept_journal_files.lock() = [report.kept, unknown].concat();
         Ok(report.bytes)
     }
 }

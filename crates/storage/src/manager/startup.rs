@@ -142,7 +142,8 @@ impl LogManager {
         let (opened, mut offline_directories) = open_directories(&config, &notifier)?;
         let (mut directories, mut found) = (Vec::new(), Vec::new());
         for directory in opened {
-            match directory.take_over(config.cluster_id.as_ref(), boot_id) {
+            let located = directory.locate_journal(config.journal_dir.as_deref());
+            match located.and_then(|()| directory.take_over(config.cluster_id.as_ref(), boot_id)) {
                 Ok(how) => {
                     found.push(how);
                     directories.push(directory);

@@ -92,8 +92,12 @@ impl BrokerDiagnostics {
             .max_by_key(|&(topic, bytes)| (is_user_topic(topic), bytes));
         let slow = self.replicas.slow_disks();
         let slow_sync = slow.directories.get(&(self.config.node_id, directory.id?));
+        let long_syncs = self.replicas.long_sync_shares(directory.id?);
         Some(DiskDiagnosis {
             slow_sync_ms: slow_sync.map(|time| time.as_millis() as u64),
+            long_sync_share: long_syncs.map(|shares| shares.logs),
+            journal_volume_unused: directory.is_journal_volume_unused,
+            journal_long_sync_share: long_syncs.and_then(|shares| shares.journal),
             path: directory.path.display().to_string(),
             usable_bytes: directory.space.as_ref().ok()?.usable_bytes,
             growth_bytes_per_second: self

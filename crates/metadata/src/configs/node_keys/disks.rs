@@ -44,15 +44,21 @@ config_keys! {
     /// remaining memory to leaders. Consumers that lag further read from disk when they fetch from a follower or after
     /// a failover. Compacted topics are not evicted. -1 leaves eviction to the kernel.
     OTTLA_FOLLOWER_PAGE_CACHE_BYTES: i64 = long("ottla.follower.page.cache.bytes")
-        .default("33554432")
+        .default("4194304")
         .valid(DefaultOr(0, i64::MAX))
         .update(PerBroker);
 
     /// The maximum size of each log directory's write-ahead journal, which makes small writes to many partitions
     /// durable with one fsync. The journal grows with the load, needs at least 2 MiB, and takes at most 5% of the disk.
-    /// 0 disables it. It is used from `metadata.version` 5 on.
+    /// On a volume without logs, the journals together take at most half. 0 disables it.
+    /// It is used from `metadata.version` 5 on.
     OTTLA_JOURNAL_BYTES: i64 =
         long("ottla.journal.bytes").default("268435456").valid(AtLeast(0)).update(PerBroker);
+
+    /// A directory on a separate, persistent volume for the write-ahead journals of all log directories. After a crash,
+    /// a log directory stays offline while its journal is missing. It is used by a broker that starts at
+    /// `metadata.version` 14 or later. By default, each journal is in its log directory.
+    OTTLA_JOURNAL_DIR: NoDefault = string("ottla.journal.dir").valid(NonEmpty);
 
     /// The rate at which a broker reads its replicas in the background to find damage. 0 disables the scrubber.
     OTTLA_SCRUB_BYTES_PER_SECOND: i64 =

@@ -2,6 +2,8 @@
 
 mod copies;
 mod power_loss;
+mod saturation;
+mod volume;
 mod write_buffer;
 
 use std::sync::{atomic::AtomicBool, mpsc};
@@ -58,6 +60,10 @@ impl Fixture {
     fn new(logs: i32) -> Self {
         let dir = tempfile::tempdir().expect("temp dir");
         let (manager, _) = open(dir.path());
+        Self::with_manager(dir, manager, logs)
+    }
+
+    fn with_manager(dir: tempfile::TempDir, manager: Arc<LogManager>, logs: i32) -> Self {
         enable_journals(&manager, 2 << 20);
         let ids: Vec<_> = (0..logs).map(partition).collect();
         let logs = ids.iter().map(|&id| create(&manager, id, "t")).collect();

@@ -1,4 +1,4 @@
-//! Checks disk space, slow and stalled disks, open files and certificate expiry.
+//! Checks disk space, slow, saturated and stalled disks, open files and certificate expiry.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +16,8 @@ const DAY_SECONDS: i64 = 24 * 3600;
 const FULL_WITHIN_SECONDS: f64 = DAY_SECONDS as f64;
 const EXPIRES_WITHIN_SECONDS: i64 = 14 * DAY_SECONDS;
 const OPEN_FILES_SHARE: f64 = 0.8;
+/// A volume that is saturated without a pause reaches this after about a minute.
+const LONG_SYNC_SHARE: f64 = 0.6;
 
 pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     disk_problems(cluster, report);
@@ -29,6 +31,10 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
                 .flat_map(|disk| [slow_disk_finding(node, disk), disk_filling_finding(node, disk)])
                 .flatten(),
         );
+        for disk in &diagnosis.disks {
+            report.notes.extend(unused_volume_note(node, disk));
+            report.notes.extend(volume_limit_note(node, disk));
+        }
         report
             .findings
             .extend(expiring(node, diagnosis.node_certificate_seconds_left));
@@ -123,6 +129,50 @@ fn slow_disk_finding(node: NodeRole, disk: &DiskDiagnosis) -> Option<Finding> {
         next_step: "Check the kernel log, the disk's load and the volume's limits. Replicas that have left the ISR for this \
                     reason rejoin when the disk is fast again."
             .to_owned(),
+    })
+}
+
+/// This is only a note, because a bulk load or a rebuild is meant to use all of a volume. A disk that is much slower than
+/// the others has its own warning.
+fn volume_limit_note(node: NodeRole, disk: &DiskDiagnosis) -> Option<Finding> {
+    let (path, of_logs) = (&disk.path, disk.long_sync_share?);
+    let (volume, share, alternative) = match disk.journal_long_sync_share {
+        Some(of_journal) if of_journal > of_logs => ("journal's volume for", of_journal, "add brokers"),
+        Some(_) => ("volume under", of_logs, "add disks or brokers"),
+        None => (
+            "volume under",
+            of_logs,
+            "give the journal its own volume with ottla.journal.dir",
+        ),
+    };
+    (share >= LONG_SYNC_SHARE && disk.slow_sync_ms.is_none()).then(|| Finding {
+        level: FindingSeverity::Note,
+        check: CheckKind::Disk,
+        subject: format!("the load on {path} of {node}"),
+        problem: format!(
+            "The {volume} {path} of {node} is at its limit: writes have recently queued for it {:.0} % of the time.",
+            share * 100.0
+        ),
+        next_step: format!(
+            "Raise its throughput or its requests per second (`iostat -x` shows both), or {alternative}. Producers need \
+             less of it with compression.type, and with a larger batch.size and linger.ms."
+        ),
+    })
+}
+
+/// This is only a note, because the records are as safe as before.
+fn unused_volume_note(node: NodeRole, disk: &DiskDiagnosis) -> Option<Finding> {
+    let path = &disk.path;
+    disk.journal_volume_unused.then(|| Finding {
+        level: FindingSeverity::Note,
+        check: CheckKind::Disk,
+        subject: format!("the journal of {path} of {node}"),
+        problem: format!(
+            "Log directory {path} of {node} does not use ottla.journal.dir, so it may write more slowly."
+        ),
+        next_step:
+            "The broker's log says why. Repair the volume or finalize the upgrade, then restart the broker."
+                .to_owned(),
     })
 }
 

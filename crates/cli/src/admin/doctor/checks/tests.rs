@@ -586,6 +586,9 @@ fn low_resources_are_reported_at_their_thresholds() {
         usable_bytes: hours * 3600,
         growth_bytes_per_second: Some(1.0),
         slow_sync_ms: None,
+        long_sync_share: None,
+        journal_long_sync_share: None,
+        journal_volume_unused: false,
         largest_topic: Some("logs".to_owned()),
     };
     let found = problems(|cluster| {
@@ -616,6 +619,9 @@ fn an_internal_topic_is_not_offered_for_shrinking() {
             usable_bytes: 5 * 3600,
             growth_bytes_per_second: Some(1.0),
             slow_sync_ms: None,
+            long_sync_share: None,
+            journal_long_sync_share: None,
+            journal_volume_unused: false,
             largest_topic: Some(protocol::CONSUMER_OFFSETS.to_owned()),
         }];
     });
@@ -635,6 +641,29 @@ fn a_slow_disk_is_named() {
         found,
         [
             "The disk under /data of broker 3 takes 2,000 ms for a sync, many times longer than the other brokers' disks."
+        ]
+    );
+}
+
+#[test]
+fn a_volume_at_its_limit_is_a_note() {
+    let report = report(|cluster| {
+        for (id, of_logs, of_journal) in [(1, 0.5, None), (2, 0.1, Some(0.7)), (3, 0.86, None)] {
+            diagnosis(cluster, id).disks = vec![DiskDiagnosis {
+                path: "/data".to_owned(),
+                long_sync_share: Some(of_logs),
+                journal_long_sync_share: of_journal,
+                ..DiskDiagnosis::default()
+            }];
+        }
+    });
+    assert_eq!(report.verdict(), HealthVerdict::Healthy);
+    let notes: Vec<_> = report.notes.iter().map(|note| &*note.problem).collect();
+    assert_eq!(
+        notes,
+        [
+            "The journal's volume for /data of broker 2 is at its limit: writes have recently queued for it 70 % of the time.",
+            "The volume under /data of broker 3 is at its limit: writes have recently queued for it 86 % of the time.",
         ]
     );
 }

@@ -30,6 +30,7 @@ type CrashImage = (tempfile::TempDir, String);
 fn two_directories(root: &Path) -> LogManagerConfig {
     LogManagerConfig {
         log_dirs: vec![root.join("a"), root.join("b")],
+        journal_dir: Some(root.join("journals")),
         recovery_threads_per_dir: 8,
         ..config(root)
     }
@@ -66,6 +67,10 @@ impl World {
         let dir = scratch();
         let root = dir.path().join("root");
         let (manager, _) = LogManager::open(two_directories(&root), BOOT).expect("new");
+        // The model orders no writes of different directories, so the journals' folder behaves as another volume.
+        if seed % 3 == 2 {
+            manager.set_journal_level(protocol::features::JOURNAL_VOLUME);
+        }
         enable_journals(&manager, 3 << 20);
         let homes = manager.directories();
         let mut world = Self {
@@ -289,6 +294,10 @@ impl World {
     fn checkpoint(&mut self, syncfs_from_logs: usize) {
         self.step(|world| {
             for home in &world.manager.directories {
+                // Every second checkpoint skips the logs that were flushed directly.
+                home.journal()
+                    .has_direct_syncs
+                    .fetch_not(std::sync::atomic::Ordering::Relaxed);
                 home.journal()
                     .checkpoint_with(Duration::ZERO, syncfs_from_logs)
                     .expect("checkpoints");
@@ -439,7 +448,7 @@ fn a_replay_repairs_a_failed_sync_and_may_itself_be_interrupted() {
                 ..replay::ReplayInputs::default()
             };
             assert!(replay::replay(&dir, inputs).expect("replays").bytes > 0);
-            assert_eq!(ending_with(&dir, JOURNAL), 0);
+            assert!(!crate::has_journal_files(&dir).expect("lists"));
         });
         world.lose_power("the replay");
         world.assert_no_violations(&format!("seed {seed}"));
