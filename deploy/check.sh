@@ -55,10 +55,12 @@ check_chart() {
   diff <(render "${own[@]}") <(render "${own[@]}") || fail "two renders with existing Secrets differ"
   # --reuse-values leaves out the defaults that the previous chart did not have.
   local missing=() key
-  for key in hasDefaults addressing minReadySeconds tls sasl provisioning securityContext brokers.affinity; do
+  for key in hasDefaults addressing minReadySeconds tls sasl provisioning securityContext brokers.affinity brokers.journal; do
     missing+=(--set "$key=null")
   done
   diff <(render) <(render "${missing[@]}") || fail "--reuse-values would render something else"
+  [ "$(render --set brokers.journal.size=4Gi | grep -c -e 'name: journal' -e '^ *ottla.journal.dir=')" = 4 ] ||
+    fail "brokers.journal does not add one key, one claim and two mounts"
   refused 'extraProtocols[0]' SSL extraProtocols
   refused internalTls.stage on
   refused sasl.adminUser 'a;User:b'

@@ -1,5 +1,8 @@
 """Installation, scaling, volumes, and the changes that the chart rejects."""
 
+import os
+import signal
+from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
@@ -11,6 +14,8 @@ from release import SINGLE, Release
 
 INSTALL, UNINSTALL = readme.script("Install"), readme.script("Uninstall")
 LARGER, GROW = readme.values("Grow the volumes"), readme.script("Grow the volumes", 1)
+JOURNAL = readme.values("A volume for the journal")
+ADD_JOURNAL, GIVE_UP_JOURNAL = (readme.script("A volume for the journal", index) for index in (1, 2))
 COMBINED = readme.values("Roles and racks")
 
 
@@ -127,3 +132,35 @@ def test_a_broker_that_is_decommissioned_through_itself_returns_drained(release:
     until("the broker is back", lambda: [row["fenced"] for row in release.rows("brokers list")] == [False, False])
     release.ottla("topics create after --partitions 4")
     until("the other broker has all replicas", lambda: release.replicas() == {1: 8, 2: 0})
+
+
+def volume_of(claim: str) -> Path:
+    return Path(get("pv", get("pvc", claim)["spec"]["volumeName"])["spec"]["local"]["path"])
+
+
+def test_a_journal_volume_is_added_lost_and_removed(release: Release) -> None:
+    release.install({"controllers": {"count": 1}})
+    release.set(JOURNAL)
+    with pytest.raises(CommandError, match="A volume for the journal"):
+        release.upgrade()
+    release.shell(ADD_JOURNAL)
+    release.ottla("topics create orders --partitions 12")
+    release.write("orders", 100)
+    data = volume_of("data-kafka-broker-1") / "data"
+    until("the journal has a file", lambda: any(data.glob("*.journal-files")))
+    assert any(volume_of("journal-kafka-broker-1").glob("*/*.journal"))
+
+    # A stopped process cannot shut down cleanly. It is found by its lock on the log directory.
+    file = (data / ".lock").stat()
+    lock = f" {os.major(file.st_dev):02x}:{os.minor(file.st_dev):02x}:{file.st_ino} "
+    [pid] = (int(line.split()[4]) for line in Path("/proc/locks").read_text().splitlines() if lock in line)
+    os.kill(pid, signal.SIGSTOP)
+    run("kubectl", "delete", "pvc", "--wait=false", "journal-kafka-broker-1")
+    run("kubectl", "delete", "pod", "--grace-period=1", "kafka-broker-1")
+    until("the broker waits for its journal", lambda: "give-up-journal" in run("kubectl", "logs", "kafka-broker-1"))
+    release.shell(GIVE_UP_JOURNAL)
+
+    run("kubectl", "delete", "statefulset", "kafka-broker", "--cascade=orphan")
+    release.upgrade({"brokers": {"journal": {"size": ""}}})
+    assert "ottla-journal" not in str(get("pod", "kafka-broker-1")["spec"])
+    assert release.read("orders") == list(range(100))

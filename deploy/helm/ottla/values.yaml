@@ -150,6 +150,10 @@ brokers:
   storage:
     size: 100Gi
     className: ""
+  # With a size, such as 4Gi, each broker gets a second volume for its journal. To change it later, see the README.
+  journal:
+    size: ""
+    className: ""
   resources:
     requests: {cpu: 500m, memory: 1Gi}
   # An existing service account and labels, for a workload identity that reaches the object store.

@@ -61,6 +61,9 @@
       {{- fail (printf "%ss.storage.size is %s in the StatefulSet, which cannot change: see \"Grow the volumes\" in the chart's README" $role $size) -}}
     {{- end -}}
   {{- end -}}
+  {{- if and (hasKey .running "brokerJournalSize") (ne (toString .running.brokerJournalSize) ((.Values.brokers.journal).size | default "")) -}}
+    {{- fail (printf "brokers.journal.size is %q in the StatefulSet, which cannot change: see \"A volume for the journal\" in the chart's README" .running.brokerJournalSize) -}}
+  {{- end -}}
   {{- $from := .running.internalTls | default "none" -}}
   {{- if and .Release.IsUpgrade .running.hasQuorum (has $from (list "dial" "require")) -}}
     {{- $secret := .running.authoritySecret -}}

@@ -143,6 +143,9 @@ topologySpreadConstraints:
 
 {{- define "ottla.nodeMounts" -}}
 - {name: data, mountPath: /var/lib/ottla}
+{{- if .journalSize }}
+- {name: journal, mountPath: /var/lib/ottla-journal}
+{{- end }}
 - {name: config, mountPath: /etc/ottla/config, readOnly: true}
 - {name: ottla-run, mountPath: /run/ottla, readOnly: true}
 {{- if .root.plan.hasAuthority }}

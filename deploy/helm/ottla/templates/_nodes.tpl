@@ -8,6 +8,7 @@ Takes a dict: root, role, values, firstId, graceSeconds, stopDelaySeconds, and r
 {{- $_ := set . "selector" (merge (include "ottla.selector" .root | fromYaml) $component) -}}
 {{- $_ := set . "listeners" (include "ottla.listeners" (prepend .roles .root) | fromYamlArray) -}}
 {{- $_ := set . "properties" (include "ottla.properties" (prepend .roles .root)) -}}
+{{- $_ := set . "journalSize" (.values.journal).size -}}
 {{- $metadata := include "ottla.metadata" (list .root .name $component) -}}
 apiVersion: v1
 kind: ConfigMap
@@ -51,7 +52,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- $metadata | nindent 2 }}
   {{- /* Kubernetes rewrites the claim's own size, for example 1024Gi as 1Ti. */}}
-  annotations: {ottla/storage-size: {{ quote .values.storage.size }}}
+  annotations: {ottla/storage-size: {{ quote .values.storage.size }}{{ with .journalSize }}, ottla/journal-size: {{ quote . }}{{ end }}}
 spec:
   replicas: {{ .values.count }}
   ordinals: {start: {{ .firstId }}}
@@ -66,14 +67,20 @@ spec:
     matchLabels: {{- toYaml .selector | nindent 6 }}
   template: {{- include "ottla.nodePod" . | nindent 4 }}
   volumeClaimTemplates:
-    - metadata: {name: data}
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- with .values.storage.className }}
-        storageClassName: {{ quote . }}
-        {{- end }}
-        resources:
-          requests: {storage: {{ quote .values.storage.size }}}
+    {{- include "ottla.claim" (list "data" .values.storage) | nindent 4 }}
+    {{- if .journalSize }}{{ include "ottla.claim" (list "journal" .values.journal) | nindent 4 }}{{ end }}
+{{- end }}
+
+{{/* Takes (list NAME STORAGE). */}}
+{{- define "ottla.claim" -}}
+- metadata: {name: {{ first . }}}
+  spec:
+    accessModes: [ReadWriteOnce]
+    {{- with (last .).className }}
+    storageClassName: {{ quote . }}
+    {{- end }}
+    resources:
+      requests: {storage: {{ quote (last .).size }}}
 {{- end }}
 
 {{/* Takes (list NODES SELECTOR). Nodes have to find each other to become ready. */}}

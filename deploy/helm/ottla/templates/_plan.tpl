@@ -49,6 +49,7 @@ Templates cannot read values.yaml, so defaults.yaml links to it.
     {{- $_ := set $running "name" $name -}}
     {{- $_ := set $running "clusterId" (toJson $set.spec.template.spec.initContainers | regexFind "--cluster-id=[^\"]+" | trimPrefix "--cluster-id=") -}}
     {{- $_ := set $running (printf "%sSize" $role) (dig "metadata" "annotations" "ottla/storage-size" "" $set) -}}
+    {{- $_ := set $running (printf "%sJournalSize" $role) (dig "metadata" "annotations" "ottla/journal-size" "" $set) -}}
     {{- if $set.status.readyReplicas }}{{ $_ := set $running "hasQuorum" true }}{{ $_ := set $running (printf "%sIsReady" $role) true }}{{ end -}}
     {{- if lt (int $set.status.updatedReplicas) (int $set.spec.replicas) }}{{ $_ := set $running "isRolling" true }}{{ end -}}
   {{- end -}}

@@ -54,6 +54,9 @@
 process.roles: {{ join "," .roles }}
 # Below the volume's root, which may have a lost+found.
 log.dirs: /var/lib/ottla/data
+{{- if and (has "broker" .roles) (.root.Values.brokers.journal).size }}
+ottla.journal.dir: /var/lib/ottla-journal
+{{- end }}
 controller.quorum.voters: {{ include "ottla.voters" .root }}
 listeners: {{ range $index, $_ := .listeners }}{{ if $index }},{{ end }}{{ .name }}://:{{ .port }}{{ end }}
 {{- if has "controller" .roles }}
