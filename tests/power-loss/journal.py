@@ -42,24 +42,29 @@ def wait_until(what, condition):
 
 
 class TwoDiskNodes(Nodes):
-    def __init__(self, data):
+    def __init__(self, data, journal_dir):
         super().__init__(data, debug=False)
         self._debug = ["--disks", "2"]
+        if journal_dir:
+            # All six journals must fit on it.
+            self._debug += ["--set", f"ottla.journal.dir={journal_dir}", "--set", f"ottla.journal.bytes={16 << 20}"]
 
 
 class Cluster:
     """Three controllers and three brokers. Each controller and each log directory has its own file system."""
 
-    def __init__(self, folder, file_system):
+    def __init__(self, folder, file_system, has_journal_volume):
         self.data = folder / "data"
         self.mounts = folder / "mounts"
-        self.nodes = TwoDiskNodes(self.data)
+        # The brokers share one further file system for their journals.
+        self.journal_dir = self.mounts / "journals" if has_journal_volume else None
+        self.nodes = TwoDiskNodes(self.data, self.journal_dir)
         links = {name: self.data / name for name in CONTROLLERS}
         links |= {f"{broker}-{disk}": self.data / broker / disk for broker, disk in LOG_DIRS}
         for name, link in links.items():
             link.parent.mkdir(parents=True, exist_ok=True)
             link.symlink_to(self.mounts / name)
-        self.disks = Disks(folder, self.mounts, list(links), file_system)
+        self.disks = Disks(folder, self.mounts, [*links, "journals"], file_system)
         self.admin = None
         # The acknowledged values of each topic, by partition and offset.
         self.expected = {}
@@ -135,7 +140,24 @@ class Cluster:
         self.disks.mount()
 
     def journals(self):
-        return sorted(self.mounts.glob("*/*.journal"))
+        return sorted((self.journal_dir or self.mounts).glob("*/*.journal"))
+
+    def give_up_journals(self):
+        """Checks that no broker starts or changes a file without its journals, and then gives them up."""
+        log_dirs = [self.data / broker / disk for broker, disk in LOG_DIRS]
+
+        def contents():
+            return {file: file.read_bytes() for log_dir in log_dirs for file in log_dir.rglob("*") if file.is_file()}
+
+        before = contents()
+        for broker in BROKERS:
+            command = [os.environ["OTTLA_BIN"], "server", "--config", self.data / f"config/{broker}.properties"]
+            done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+            if done.returncode == 0 or "give-up-journal" not in done.stderr:
+                raise RuntimeError(f"{broker} does not wait for its journals: {done.stderr}")
+        if contents() != before:
+            raise RuntimeError("a log directory was changed without its journal")
+        run(os.environ["OTTLA_BIN"], "give-up-journal", "--yes", *log_dirs)
 
     def dump_journals(self):
         command = [os.environ["OTTLA_BIN"], "dump-log", "--print-data-log", *self.journals()]
@@ -219,15 +241,27 @@ def move(cluster, stamp):
     return f"before the move {stamp}"
 
 
-def failed_sync(cluster, stamp):
-    """A disk fails every request from now on, while the page cache keeps accepting writes."""
-    cluster.write("failing", f"before the failure {stamp}")
-    log_dir = cluster.log_dir_of(3, "failing")
-    with open(run("findmnt", "--noheadings", "--output", "SOURCE", log_dir.resolve()), "rb") as device:
+def fail_disk(mount):
+    """The disk fails every request from now on, while the page cache keeps accepting writes."""
+    with open(run("findmnt", "--noheadings", "--output", "SOURCE", mount.resolve()), "rb") as device:
         status = bytearray(232)
         fcntl.ioctl(device, LOOP_GET_STATUS64, status)
         struct.pack_into("Q", status, LOOP_SIZE_LIMIT_AT, 4096)
         fcntl.ioctl(device, LOOP_SET_STATUS64, status)
+
+
+def failed_journal_volume(cluster, stamp):
+    """The brokers keep serving, and their next start replays nothing."""
+    fail_disk(cluster.journal_dir)
+    cluster.write("thousand", "after the failure", rounds=2)
+    locations = list(cluster.mounts.glob("*/*.journal-location"))
+    wait_until("no journal is needed", lambda: all("state=obsolete" in file.read_text() for file in locations))
+    return f"thousand {stamp}"
+
+
+def failed_sync(cluster, stamp):
+    cluster.write("failing", f"before the failure {stamp}")
+    fail_disk(cluster.log_dir_of(3, "failing"))
     # This record is too large for the journal, so its segment is synced.
     if cluster.produce("failing", "x" * 200_000, rounds=1, timeout=2):
         raise RuntimeError("a record was acknowledged on a disk that has failed")
@@ -251,6 +285,8 @@ def run_scenario(cluster, scenario, name, is_control=False):
         if is_control:
             for journal in cluster.journals():
                 journal.unlink()
+            if cluster.journal_dir:
+                cluster.give_up_journals()
         cluster.start()
         lost, resurrected = cluster.count_wrong_records()
         print(
@@ -263,19 +299,22 @@ def run_scenario(cluster, scenario, name, is_control=False):
     raise RuntimeError(f"{name}: the journals never had the scenario's entries at the power loss")
 
 
-def passes_on(file_system, folder):
-    cluster = Cluster(folder, file_system)
+def passes_on(file_system, volume, is_short, folder):
+    cluster = Cluster(folder, file_system, has_journal_volume=volume == "separate")
+    scenarios = [only_writes, segment_checkpoint, recreation, move, truncation, failed_sync]
+    if cluster.journal_dir:
+        scenarios.append(failed_journal_volume)
     try:
         cluster.disks.mount()
         cluster.start()
         for topic in ["thousand", "checkpointed", "recreated", *ASSIGNMENTS]:
             cluster.create(topic)
-        for scenario in [only_writes, segment_checkpoint, recreation, move, truncation, failed_sync]:
-            wrong = run_scenario(cluster, scenario, f"{file_system}-{scenario.__name__}")
+        for scenario in scenarios[:1] if is_short else scenarios:
+            wrong = run_scenario(cluster, scenario, f"{file_system}-{volume}-{scenario.__name__}")
             if any(wrong) or cluster.damage_reports():
                 print("\n".join(cluster.damage_reports() + cluster.nodes.warnings()), file=sys.stderr)
                 return False
-        lost, _ = run_scenario(cluster, only_writes, f"{file_system}-control", is_control=True)
+        lost, _ = run_scenario(cluster, only_writes, f"{file_system}-{volume}-control", is_control=True)
         if not lost:
             print(f"{file_system}: nothing was lost without the journals, so this run proves nothing about them")
         return lost > 0
@@ -290,12 +329,15 @@ def passes_on(file_system, folder):
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--fs", action="append", choices=["ext4", "xfs"])
+    parser.add_argument("--volume", action="append", choices=["same", "separate"])
+    parser.add_argument("--short", action="store_true")
     arguments = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
-    for file_system in arguments.fs or ["ext4", "xfs"]:
+    volumes = arguments.volume or ["same", "separate"]
+    for file_system, volume in itertools.product(arguments.fs or ["ext4", "xfs"], volumes):
         folder = Path(tempfile.mkdtemp(prefix="ottla-journal-"))
         try:
-            if not passes_on(file_system, folder):
+            if not passes_on(file_system, volume, arguments.short, folder):
                 sys.exit("journal: failed")
         finally:
             if str(folder) not in Path("/proc/self/mounts").read_text():

@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
 # Tests the write-ahead journal on real file systems.
 #
-#   tests/power-loss/journal.sh [--fs ext4|xfs]…
+#   tests/power-loss/journal.sh [--fs ext4|xfs]… [--volume same|separate]… [--short]
 #   tests/power-loss/journal.sh --restart-time [--partitions N] [--record-bytes N] [--journal-bytes N]
 #
 # The first form cuts the power under 1,000 partitions, as run.sh does: after plain writes, a checkpoint, a topic's
 # re-creation, a move between disks, a truncation and a failed sync. The control discards the journals, and must lose records. It needs root
 # and loop devices. The second form measures a broker's restart after kill -9, with an empty and with a full journal.
+# With a separate journal volume, that volume fails too, and the control must wait for `ottla give-up-journal`. By default,
+# all four combinations run. --short runs only the plain writes and the control.
 # OTTLA_BIN names the binary to test; without it, the release binary is built.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)

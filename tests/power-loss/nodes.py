@@ -53,7 +53,8 @@ class Nodes:
                 raise RuntimeError("the load does not make every broker defer its writes")
 
     def _journal_sequences(self):
-        """Each broker's sequence files, which change with every group commit whose writes are deferred."""
+        """Each broker's sequence files, which change with every group commit whose writes are deferred.
+        With a separate journal volume, they change with every group commit."""
         patterns = ["*.journal-sequence", "disk-*/*.journal-sequence"]
         return [
             {file: file.read_bytes() for pattern in patterns for file in (self._data / broker).glob(pattern)}

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     environment::scaled,
+    journal_volume::{self, JournalVolume},
     os::{self, DiskId, MachineId, ProcessId, kernel},
     report,
 };
@@ -48,6 +49,7 @@ pub(crate) struct Node {
     pub(crate) is_controller: bool,
     /// The disks of the log directories.
     pub(crate) disks: Vec<Cell<DiskId>>,
+    pub(crate) journal_volume: Option<JournalVolume>,
     /// The service manager starts only members. A broker may join late, and may be decommissioned.
     pub(crate) is_member: Cell<bool>,
     /// The node may stop with an error only while this is not zero.
@@ -141,6 +143,8 @@ impl Cluster {
             let disks = (0..if is_broker { rng.random_range(1..=2) } else { 1 })
                 .map(disk)
                 .collect();
+            let has_volume = is_broker && (id == journal_volume::BROKER || rng.random_bool(0.25));
+            let journal_volume = has_volume.then(|| JournalVolume::new(machine, &name));
             let address = kernel(|kernel| kernel.address(machine));
             Node {
                 id,
@@ -155,6 +159,7 @@ impl Cluster {
                 is_broker,
                 is_controller,
                 disks,
+                journal_volume,
                 is_member: Cell::new(true),
                 excuses: Cell::new(0),
                 holds: Cell::new(0),
@@ -172,7 +177,8 @@ impl Cluster {
             },
         };
         for node in &cluster.nodes {
-            let properties = cluster.properties(node) + settings;
+            let journal = node.journal_volume.as_ref().map(JournalVolume::setting);
+            let properties = cluster.properties(node) + &journal.unwrap_or_default() + settings;
             std::fs::write(node.config_path(), properties).expect("the root disk never fails");
             cluster.format_node(node, "").await;
         }
@@ -306,6 +312,19 @@ impl Node {
         (0..self.disks.len())
             .map(|index| format!("/{}/data", mount(&self.name, index)))
             .collect()
+    }
+
+    /// The disks of the log directories and of the journals.
+    pub(crate) fn all_disks(&self) -> impl Iterator<Item = DiskId> {
+        let journal = self.journal_volume.iter().map(|volume| &volume.disk);
+        self.disks.iter().chain(journal).map(Cell::get)
+    }
+
+    /// The directories on [`Self::all_disks`].
+    pub(crate) fn all_dirs(&self) -> impl Iterator<Item = String> {
+        self.log_dirs()
+            .into_iter()
+            .chain(self.journal_volume.iter().map(JournalVolume::dir))
     }
 
     /// Puts an empty disk in the place of another. The node must not be running.

@@ -36,7 +36,7 @@ pub(crate) enum Damage {
     OlderDisks,
 }
 
-type Files = BTreeMap<PathBuf, Vec<u8>>;
+pub(crate) type Files = BTreeMap<PathBuf, Vec<u8>>;
 
 /// How often the operator checks the replicas before replacing the broker's disks.
 const CHECKS: u32 = 6;
@@ -57,7 +57,7 @@ pub(crate) async fn inject(cluster: &Cluster, forced: Option<Damage>, rng: &mut 
         FlippedBit, FlippedBit, BadSector, BadSector, Cut, Removed, OlderFile, OlderDisks,
     ][rng.random_range(0..8)];
     let damage = forced.unwrap_or(damage);
-    let older = read_files(node);
+    let older = read_files(node.all_dirs());
     sleep(random_duration(rng)).await;
     durability::excuse(node.machine);
     let _excuse = node.excuse_failures();
@@ -106,16 +106,13 @@ fn apply(
     older: &Files,
     rng: &mut StdRng,
 ) -> io::Result<()> {
-    let current = read_files(node);
+    let current = read_files(node.all_dirs());
     if matches!(damage, Damage::OlderDisks) {
         tracing::warn!("{} is restored from an older copy", node.name);
-        node.log_dirs().iter().try_for_each(fs::remove_dir_all)?;
-        for (path, bytes) in older {
-            path.parent().map_or(Ok(()), fs::create_dir_all)?;
-            fs::write(path, bytes)?;
-        }
-        for disk in &node.disks {
-            kernel(|kernel| kernel.disk(disk.get()).sync_all());
+        node.all_dirs().try_for_each(fs::remove_dir_all)?;
+        write_files(older)?;
+        for disk in node.all_disks() {
+            kernel(|kernel| kernel.disk(disk).sync_all());
         }
         return Ok(());
     }
@@ -183,7 +180,7 @@ fn locate(path: &Path) -> io::Result<(DiskId, Inode)> {
 }
 
 /// The files in a node's log directories at one moment.
-fn read_files(node: &Node) -> Files {
+pub(crate) fn read_files(directories: impl IntoIterator<Item = String>) -> Files {
     fn add(path: &Path, files: &mut Files) {
         if let Ok(bytes) = fs::read(path) {
             files.insert(path.to_owned(), bytes);
@@ -193,8 +190,15 @@ fn read_files(node: &Node) -> Files {
         }
     }
     let mut files = Files::new();
-    for directory in node.log_dirs() {
+    for directory in directories {
         add(directory.as_ref(), &mut files);
     }
     files
+}
+
+pub(crate) fn write_files(files: &Files) -> io::Result<()> {
+    files.iter().try_for_each(|(path, bytes)| {
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        fs::write(path, bytes)
+    })
 }

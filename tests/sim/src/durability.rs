@@ -86,7 +86,7 @@ fn marks_in(bytes: &[u8]) -> impl Iterator<Item = (usize, u64)> {
 pub(crate) fn watch(cluster: &Cluster) {
     let disks = cluster
         .brokers()
-        .flat_map(|node| node.disks.iter().map(|disk| (node.machine, disk.get())));
+        .flat_map(|node| node.all_disks().map(|disk| (node.machine, disk)));
     let mut state = state();
     state.read_changes();
     state.disks = disks.collect();

@@ -12,7 +12,9 @@ use tokio::time::sleep;
 
 use crate::{
     cluster::{Blocked, CONTROLLER_PORT, Cluster, Counted, Node, REPLICATION_PORT},
+    damage::Files,
     environment::scaled,
+    journal_volume,
     os::{CrashTrap, DiskFaults, DiskOperation, Outage, kernel},
 };
 
@@ -45,11 +47,13 @@ pub(crate) enum Fault {
     FullDisk,
     /// One write or sync fails. The node is restarted afterwards, as its alert says.
     DiskError,
+    /// A broker crashes, and starts without its journal volume until the operator mounts it.
+    UnmountedJournal,
     WrongClock,
 }
 
 impl Fault {
-    pub(crate) const ALL: [Self; 20] = [
+    pub(crate) const ALL: [Self; 21] = [
         Self::Crash,
         Self::PowerLoss,
         Self::WidePowerLoss,
@@ -69,6 +73,7 @@ impl Fault {
         Self::StalledDiskOperation,
         Self::FullDisk,
         Self::DiskError,
+        Self::UnmountedJournal,
         Self::WrongClock,
     ];
 
@@ -76,13 +81,14 @@ impl Fault {
         let node = match self {
             // The cluster tolerates one wrong clock.
             Self::WrongClock => &cluster.nodes[0],
+            Self::UnmountedJournal => cluster.broker(journal_volume::BROKER),
             // Faults of one node often overlap.
             _ if rng.random_bool(0.25) => cluster.broker(2),
             Self::LongOutage | Self::Failover => cluster.brokers().choose(rng).expect("there are brokers"),
             _ if rng.random_bool(0.4) => cluster.brokers().choose(rng).expect("there are brokers"),
             _ => cluster.nodes.choose(rng).expect("there are nodes"),
         };
-        let disk = node.disks.choose(rng).expect("a node has a disk").get();
+        let disk = node.all_disks().choose(rng).expect("a node has a disk");
         let duration = random_duration(rng);
         tracing::warn!(?duration, "{self:?} on {}", node.name);
         match self {
@@ -208,6 +214,13 @@ impl Fault {
                 // The service manager may not have seen yet that the node has stopped by itself.
                 sleep(Duration::from_millis(200)).await;
             }
+            Self::UnmountedJournal => {
+                let _excuse = node.excuse_failures();
+                drop(node.kill(rng));
+                journal_volume::mount_other(node, &Files::new());
+                sleep(duration).await;
+                journal_volume::mount_again(node, rng).await;
+            }
             Self::WrongClock => {
                 let size = [2_000, 90_000, 30 * 86_400_000][rng.random_range(0..3)];
                 let error = if rng.random_bool(0.7) { size } else { -size };
@@ -233,7 +246,7 @@ async fn stop(nodes: &[&Node], outage: Outage, duration: Duration, rng: &mut Std
         let holds: Vec<_> = nodes.iter().map(|node| node.hold()).collect();
         if rng.random_bool(0.7) {
             use DiskOperation::{Create, Remove, Rename, Sync, Truncate};
-            let disk = target.disks.choose(rng).expect("a node has a disk").get();
+            let disk = target.all_disks().choose(rng).expect("a node has a disk");
             let trap = CrashTrap {
                 from: [Create, Remove, Rename, Sync, Truncate]
                     .get(rng.random_range(0..7))
@@ -365,10 +378,10 @@ impl Node {
 
     /// Changes the faults of all disks. `change` also gets the time.
     pub(crate) fn change_disks(&self, change: impl Fn(&mut DiskFaults, Duration)) {
-        for disk in &self.disks {
+        for disk in self.all_disks() {
             kernel(|kernel| {
                 let now = kernel.now();
-                change(&mut kernel.disk(disk.get()).faults, now);
+                change(&mut kernel.disk(disk).faults, now);
             });
         }
     }
@@ -385,9 +398,8 @@ impl Node {
 
     /// Whether no disk has reached the operation that is to stall.
     pub(crate) fn awaits_stall(&self) -> bool {
-        self.disks
-            .iter()
-            .all(|disk| kernel(|kernel| kernel.disk(disk.get()).faults.stalled.is_some()))
+        self.all_disks()
+            .all(|disk| kernel(|kernel| kernel.disk(disk).faults.stalled.is_some()))
     }
 
     /// How often the node has cut a segment.

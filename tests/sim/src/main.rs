@@ -12,6 +12,7 @@ mod durability;
 mod environment;
 mod episodes;
 mod faults;
+mod journal_volume;
 mod losses;
 mod mirroring;
 mod operator;

@@ -220,7 +220,7 @@ async fn exercise_for(
         .iter()
         .any(|kind| matches!(kind, Event::Operation(Operation::ReplaceBrokerDisks)))
     {
-        kinds.retain(|kind| !matches!(kind, Event::Fault(Fault::DiskError)));
+        kinds.retain(|kind| !matches!(kind, Event::Fault(Fault::DiskError | Fault::UnmountedJournal)));
     }
     kinds.push(Event::Fault(
         [

@@ -7,6 +7,7 @@ mod delays;
 mod disks;
 mod elections;
 mod isr;
+mod journals;
 mod quorum;
 mod topics;
 mod transactions;
@@ -82,6 +83,9 @@ pub(crate) const LASTING_FAULTS: &[(&str, Episode)] = &episodes![
     damage::damage_controller,
     damage::lose_sector,
     damage::send_damaged_snapshot,
+    journals::fail_journal_volume,
+    journals::give_up_journal,
+    journals::mount_wrong_journal,
     quorum::cut_off_coordinator,
     quorum::cut_off_small_isr,
     quorum::cut_off_whole_isr,

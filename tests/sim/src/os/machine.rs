@@ -77,8 +77,13 @@ impl Kernel {
         let id = self.disks.len();
         let disk = Disk::new(machine, self.wall_clock(machine), &mut self.rng);
         self.disks.push(disk);
-        self.mounts.insert(name.to_owned(), id);
+        self.mount(name, id);
         id
+    }
+
+    /// Puts a disk at `/NAME`, in the place of any other.
+    pub(crate) fn mount(&mut self, name: &str, disk: DiskId) {
+        self.mounts.insert(name.to_owned(), disk);
     }
 
     pub(super) fn add_process(&mut self, machine: MachineId, name: &str) -> ProcessId {
