@@ -7,8 +7,9 @@ use metadata::configs::TopicCompression;
 use protocol::batch;
 use protocol::batch::{BatchError, BatchHeader, Compression, TimestampType};
 use protocol::records::{
-    DecompressionLimits, MalformedRecordReason, RecompressError, RecordIterator, RecordIteratorError,
-    RequiredOffsetDeltaOrder, TargetCodecAndLevel, decompress_leniently, is_plain, open, recompress,
+    DecompressionLimits, MalformedRecordReason, ONE_SHOT_BYTES, OneShotError, RecompressError,
+    RecordIterator, RecordIteratorError, RequiredOffsetDeltaOrder, TargetCodecAndLevel, decompress_leniently,
+    is_plain, open, recompress, with_decompressed,
 };
 
 use super::{
@@ -18,7 +19,14 @@ use super::{
 
 /// The maximum decompressed size of a batch that is validated on the async task instead of a blocking thread, which
 /// takes well under a millisecond.
-const BRIEF: usize = 128 << 10;
+const BRIEF: usize = ONE_SHOT_BYTES;
+/// The limits of [`validate_briefly`] alone. They select one-shot decompression, which also reports corrupt data as
+/// [`RecordError::OpensTooLarge`], so that error must lead to a full validation.
+const BRIEF_BOUNDS: DecompressionLimits = DecompressionLimits {
+    floor: BRIEF as u64,
+    ratio: 0,
+    ceiling: BRIEF as u64,
+};
 /// The maximum size of an uncompressed batch that is validated on the async task instead of a blocking thread. It is
 /// higher than for compressed batches, because only the checksum reads the values.
 const BRIEF_UNCOMPRESSED: usize = 1 << 20;
@@ -46,7 +54,7 @@ pub fn validate(batches: Bytes, rules: &RecordValidationRules) -> Result<Validat
 }
 
 /// Runs [`validate`] if that is cheap. Returns `None` if the batch is large, decompresses to more than [`BRIEF`], or
-/// needs recompression.
+/// needs recompression. It may also return `None` if the compressed data is corrupt.
 pub(super) fn validate_briefly(
     batches: &Bytes,
     rules: &RecordValidationRules,
@@ -69,13 +77,7 @@ pub(super) fn validate_briefly(
     {
         return None;
     }
-    let most = BRIEF as u64;
-    let bounds = DecompressionLimits {
-        floor: most,
-        ratio: 0,
-        ceiling: most,
-    };
-    match validate_within(batches.clone(), rules, bounds) {
+    match validate_within(batches.clone(), rules, BRIEF_BOUNDS) {
         Err(RecordError::OpensTooLarge { .. }) => None,
         validated => Some(validated),
     }
@@ -156,6 +158,20 @@ fn look_inside(
     } else if source == Compression::None {
         walk(records, header, rules, u64::MAX)
     } else {
+        if bounds == BRIEF_BOUNDS {
+            match with_decompressed(source, records, |plain| {
+                walk(plain, header, rules, rules.max_decompressed_bytes)
+            }) {
+                Ok(seen) => return seen,
+                // The validation on a blocking thread finds out which.
+                Err(OneShotError::TooLargeOrCorrupt) => {
+                    return Err(RecordError::OpensTooLarge {
+                        limit: bounds.ceiling,
+                    });
+                }
+                Err(OneShotError::Unsupported) => {}
+            }
+        }
         let opened = open(source, records, bounds).map_err(|error| of_walk(error.into(), 0))?;
         let mut opened = CountingReader { opened, bytes: 0 };
         let seen = walk(&mut opened, header, rules, rules.max_decompressed_bytes)?;

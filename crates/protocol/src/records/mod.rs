@@ -8,6 +8,7 @@
 
 mod decompress;
 mod iterator;
+mod one_shot;
 mod plain;
 mod recompress;
 mod snappy;
@@ -18,6 +19,7 @@ pub use iterator::{
     MalformedRecordReason, RecordByteRange, RecordIterator, RecordIteratorError, RecordView,
     RequiredOffsetDeltaOrder, put_with_timestamp_delta,
 };
+pub use one_shot::{ONE_SHOT_BYTES, OneShotError, with_decompressed};
 pub use plain::{decompress_leniently, is_plain};
 pub use recompress::{RecompressError, TargetCodecAndLevel, recompress};
 pub use timestamp_search::{TimestampSearchError, first_at_or_after, largest_timestamp};

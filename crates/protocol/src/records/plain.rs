@@ -12,6 +12,18 @@ use crate::batch::Compression;
 use super::decompress::{CHUNK, DecompressionLimits, bound};
 use super::{decompress, snappy};
 
+/// Constants of the LZ4 frame format.
+pub(super) mod lz4_frame {
+    pub(crate) const MAGIC: [u8; 4] = 0x184D_2204_u32.to_le_bytes();
+    /// The expected LZ4 frame descriptor flags: version 1, independent blocks, no dictionary and no reserved bit.
+    pub(crate) const FLAGS: u8 = 0b0110_0000;
+    pub(crate) const FLAGS_MASK: u8 = 0b1110_0011;
+    pub(crate) const BLOCK_CHECKSUM: u8 = 0b0001_0000;
+    pub(crate) const CONTENT_SIZE: u8 = 0b0000_1000;
+    pub(crate) const CONTENT_CHECKSUM: u8 = 0b0000_0100;
+    pub(crate) const NOT_COMPRESSED: u32 = 1 << 31;
+}
+
 /// Whether every standard client can read the framing of `records`, as far as can be checked without decompressing. For
 /// gzip and Zstandard, only decompression finds such problems.
 pub fn is_plain(compression: Compression, records: &[u8]) -> bool {
@@ -25,14 +37,9 @@ pub fn is_plain(compression: Compression, records: &[u8]) -> bool {
 /// Whether `frame` is a single frame with independent blocks, an end mark and no trailing bytes. `None` if it is
 /// truncated.
 fn is_plain_lz4(frame: &[u8]) -> Option<bool> {
-    const MAGIC: [u8; 4] = 0x184D_2204_u32.to_le_bytes();
-    /// The expected LZ4 frame descriptor flags: version 1, independent blocks, no dictionary and no reserved bit.
-    const FLAGS: u8 = 0b0110_0000;
-    const FLAGS_MASK: u8 = 0b1110_0011;
-    const BLOCK_CHECKSUM: u8 = 0b0001_0000;
-    const CONTENT_SIZE: u8 = 0b0000_1000;
-    const CONTENT_CHECKSUM: u8 = 0b0000_0100;
-    const NOT_COMPRESSED: u32 = 1 << 31;
+    use lz4_frame::{
+        BLOCK_CHECKSUM, CONTENT_CHECKSUM, CONTENT_SIZE, FLAGS, FLAGS_MASK, MAGIC, NOT_COMPRESSED,
+    };
 
     let (magic, rest) = frame.split_first_chunk::<4>()?;
     let &[flags, _, ..] = rest else { return None };

@@ -27,6 +27,16 @@ const CODECS: [Compression; 5] = [
     Compression::Zstd,
 ];
 
+/// Validates a batch, and checks that the validation on the async task agrees if it has a result.
+fn validate(batch: Bytes, rules: &RecordValidationRules) -> Result<ValidatedRecords, RecordError> {
+    let brief = validate::validate_briefly(&batch, rules);
+    let full = validate::validate(batch, rules);
+    if let Some(brief) = brief {
+        assert_eq!(brief, full);
+    }
+    full
+}
+
 /// A record to encode into a test batch.
 #[derive(Clone, Debug)]
 struct Rec {
