@@ -17,6 +17,7 @@ use tokio_rustls::client::TlsStream;
 use crate::ServerTls;
 use crate::keys::KeyEntry;
 use crate::material::{TlsError, provider, versions};
+use crate::read_ahead::ReadAheadStream;
 use crate::renewable::{ReloadOutcome, Reloadable};
 use crate::source::{TlsFileContents, TlsMaterialSource};
 use crate::trust::{AcceptAnyServerVerifier, HostCheck, ServerVerifier, TrustAnchors};
@@ -65,9 +66,13 @@ impl ClientTls {
     }
 
     /// Performs the TLS handshake. The server's certificate must be valid for `host`.
-    pub async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+    pub async fn connect(
+        &self,
+        host: &str,
+        stream: TcpStream,
+    ) -> io::Result<TlsStream<ReadAheadStream<TcpStream>>> {
         TlsConnector::from(self.config())
-            .connect(server_name(host)?, stream)
+            .connect(server_name(host)?, ReadAheadStream::new(stream))
             .await
     }
 
@@ -76,11 +81,11 @@ impl ClientTls {
         &self,
         host: &str,
         stream: TcpStream,
-    ) -> io::Result<TlsStream<TcpStream>> {
+    ) -> io::Result<TlsStream<ReadAheadStream<TcpStream>>> {
         let mut config = ClientConfig::clone(&self.config());
         config.alpn_protocols.clear();
         TlsConnector::from(Arc::new(config))
-            .connect(server_name(host)?, stream)
+            .connect(server_name(host)?, ReadAheadStream::new(stream))
             .await
     }
 

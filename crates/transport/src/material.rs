@@ -103,6 +103,10 @@ pub enum TlsError {
 pub(crate) fn provider(suites: &[String]) -> Result<Arc<CryptoProvider>, TlsError> {
     let mut provider = ring::default_provider();
     if suites.is_empty() {
+        // AES-128 has 10 rounds instead of 14, and is as strong as the key exchange. A listener follows its client's order.
+        provider
+            .cipher_suites
+            .sort_by_key(|suite| suite.suite() != rustls::CipherSuite::TLS13_AES_128_GCM_SHA256);
         return Ok(Arc::new(provider));
     }
     let known = provider.cipher_suites.clone();

@@ -18,6 +18,7 @@ use crate::client;
 use crate::keys::KeyEntry;
 use crate::material::{TlsError, provider, versions};
 use crate::problem::CertificateProblem;
+use crate::read_ahead::ReadAheadStream;
 use crate::rejected_client::explained;
 use crate::renewable::{ReloadOutcome, Reloadable};
 use crate::source::{TlsFileContents, TlsMaterialSource};
@@ -111,9 +112,12 @@ impl ServerTls {
     }
 
     /// Performs a handshake. If the peer's certificate is rejected, the error names it and the remedy.
-    pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(&self, stream: S) -> io::Result<TlsStream<S>> {
+    pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: S,
+    ) -> io::Result<TlsStream<ReadAheadStream<S>>> {
         let acceptor = TlsAcceptor::from(Arc::clone(&self.material.current().config));
-        explained(acceptor.accept(stream)).await
+        explained(acceptor.accept(ReadAheadStream::new(stream))).await
     }
 
     /// The listener's own parsed certificate.

@@ -480,3 +480,31 @@ fn a_renewal_needs_the_certificate_whose_key_signed_it() {
         "its root is in the trust store"
     );
 }
+
+#[tokio::test]
+async fn nodes_use_aes_128_unless_the_listener_excludes_it() {
+    use rustls::CipherSuite::{TLS13_AES_128_GCM_SHA256, TLS13_AES_256_GCM_SHA384};
+
+    let files = Files::new();
+    let (keys, client) = (files.issue("server", "node 1", Some(1)), files.client(None));
+    let only_256 = vec!["TLS_AES_256_GCM_SHA384".to_owned()];
+    for (cipher_suites, expected) in [
+        (Vec::new(), TLS13_AES_128_GCM_SHA256),
+        (only_256, TLS13_AES_256_GCM_SHA384),
+    ] {
+        let settings = TlsSettings {
+            cipher_suites,
+            ..files.settings(&keys, ClientAuth::None)
+        };
+        let server = ServerTls::new(settings).expect("good files");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let near = TcpStream::connect(listener.local_addr().expect("bound"))
+            .await
+            .expect("listening");
+        let (far, _) = listener.accept().await.expect("a connection");
+        let (stream, _) =
+            tokio::try_join!(server.accept(far), client.connect("127.0.0.1", near)).expect("a handshake");
+        let suite = stream.get_ref().1.negotiated_cipher_suite().expect("a suite");
+        assert_eq!(suite.suite(), expected);
+    }
+}

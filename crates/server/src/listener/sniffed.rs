@@ -8,6 +8,7 @@ use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
+use transport::ReadAheadStream;
 
 /// A stream that replays the bytes that were read for protocol detection before it continues with the underlying
 /// stream.
@@ -27,7 +28,7 @@ pub enum MaybeTlsStream {
     /// A plaintext connection.
     Plain(TcpStream),
     /// A TLS connection.
-    Tls(Box<TlsStream<RewoundStream<TcpStream>>>),
+    Tls(Box<TlsStream<ReadAheadStream<RewoundStream<TcpStream>>>>),
 }
 
 impl<S> RewoundStream<S> {
