@@ -112,6 +112,13 @@ impl FrameDecoder {
     pub(crate) fn expect(&mut self, bounds: FrameSizeLimits) {
         self.bounds = bounds;
     }
+
+    /// The size of a buffer for up to three frames like the previous one. It ends early in the frame after them, because
+    /// that part is copied to the next buffer.
+    fn room_for_small_frames(&self) -> usize {
+        let frame = self.expected + 4;
+        frame * (READ_AHEAD / frame).clamp(1, 3) + frame / 8
+    }
 }
 
 impl Decoder for FrameDecoder {
@@ -122,7 +129,7 @@ impl Decoder for FrameDecoder {
         let Some(prefix) = buffer.first_chunk::<4>() else {
             // A frame that reached the buffer's end would need a second read, and a copy of its first part.
             if buffer.capacity() < self.expected + self.expected / 8 {
-                buffer.reserve(READ_AHEAD.min(3 * self.expected));
+                buffer.reserve(self.room_for_small_frames());
             }
             return Ok(None);
         };
@@ -137,8 +144,11 @@ impl Decoder for FrameDecoder {
         }
         let missing = (size + 4).saturating_sub(buffer.len());
         if missing > 0 {
-            // Doubling keeps the reallocation cost linear in the bytes actually received.
-            buffer.reserve(missing.min(buffer.len().max(self.read_ahead)));
+            if buffer.capacity() < size + 4 {
+                // Doubling keeps the reallocation cost linear in the bytes actually received.
+                let needed = missing.min(buffer.len().max(self.read_ahead));
+                buffer.reserve(needed.max(self.room_for_small_frames().saturating_sub(buffer.len())));
+            }
             return Ok(None);
         }
         self.is_announced = false;
@@ -239,6 +249,29 @@ mod tests {
             assert!(decoder.decode(&mut buffer).expect("empty").is_none());
             assert!((4 + SIZE..=2 * READ_AHEAD).contains(&buffer.capacity()));
         }
+    }
+
+    #[test]
+    fn pipelined_batches_share_reads_and_are_hardly_copied() {
+        const SIZE: usize = (16 << 10) + 100;
+        let sent = [&(SIZE as i32).to_be_bytes()[..], &vec![0; SIZE]]
+            .concat()
+            .repeat(90);
+        let (mut decoder, mut buffer) = (FrameDecoder::new(1 << 20), BytesMut::with_capacity(16 << 10));
+        let (mut rest, mut in_flight, mut reads, mut copied) = (&sent[..], Vec::new(), 0, 0);
+        while !rest.is_empty() {
+            let len = rest.len().min(buffer.capacity() - buffer.len());
+            buffer.extend_from_slice(&rest[..len]);
+            rest.advance(len);
+            in_flight.extend(std::iter::from_fn(|| decoder.decode(&mut buffer).expect("valid")));
+            reads += 1;
+            copied += buffer.len();
+        }
+        assert_eq!(in_flight.len(), 90);
+        assert!(
+            reads <= 32 && copied < sent.len() / 12,
+            "{reads} reads, {copied} bytes"
+        );
     }
 
     #[test]
