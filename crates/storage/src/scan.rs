@@ -6,7 +6,7 @@ use protocol::batch::{BatchError, BatchHeader, HEADER_LEN, verify_crc};
 use protocol::checksum::crc32c_append;
 
 use crate::error::CorruptionKind;
-use crate::fs::read;
+use crate::fs::{direct::BLOCK, read};
 
 /// The read size: large enough for efficient disk I/O, and small enough that recovering a thousand logs uses little
 /// memory.
@@ -42,6 +42,8 @@ pub(crate) struct BatchScanner<'a> {
     end: u64,
     chunk: u64,
     buffer: Vec<u8>,
+    /// The unused bytes at the buffer's start, which align the others. Indexes into the buffer do not count them.
+    padding: usize,
     buffer_at: u64,
     /// The number of valid bytes in the buffer. The buffer never shrinks, because growing it again would zero it.
     filled: usize,
@@ -60,6 +62,7 @@ impl<'a> BatchScanner<'a> {
             end,
             chunk: CHUNK,
             buffer: Vec::new(),
+            padding: 0,
             buffer_at: position,
             filled: 0,
             is_skipping: false,
@@ -137,7 +140,7 @@ impl<'a> BatchScanner<'a> {
 
     /// The bytes that [`Self::next_verified_unless`] has just read.
     pub(crate) fn last_batch(&self) -> &[u8] {
-        &self.buffer[self.last.clone()]
+        &self.buffer[self.padding..][self.last.clone()]
     }
 
     /// Continues at `position`.
@@ -153,9 +156,11 @@ impl<'a> BatchScanner<'a> {
         if position + HEADER_LEN as u64 > self.end {
             return Ok(None);
         }
-        let buffered = position
-            .checked_sub(self.buffer_at)
-            .and_then(|from| self.buffer[..self.filled].get(from as usize..)?.first_chunk());
+        let buffered = position.checked_sub(self.buffer_at).and_then(|from| {
+            self.buffer[self.padding..][..self.filled]
+                .get(from as usize..)?
+                .first_chunk()
+        });
         let mut header = buffered.copied().unwrap_or([0; HEADER_LEN]);
         if buffered.is_none() && read::prefix(self.file, &mut header, position)? < HEADER_LEN {
             return Ok(None);
@@ -185,16 +190,58 @@ impl<'a> BatchScanner<'a> {
         if skip + len as u64 > self.filled as u64 {
             let ahead = if self.is_skipping { 0 } else { self.chunk };
             // Include the next header, which gives the size of the next read.
-            let wanted = ahead.max((len + HEADER_LEN) as u64).min(self.end - self.position) as usize;
-            self.buffer.resize(wanted.max(self.buffer.len()), 0);
-            (self.buffer_at, self.filled) = (self.position, 0);
-            self.filled =
-                read::prefix(self.file, &mut self.buffer[..wanted], self.position).map_err(ScanError::Io)?;
-            if self.filled < len {
+            let wanted = ahead.max((len + HEADER_LEN) as u64).min(self.end - self.position);
+            // A direct read that is not aligned goes through a second buffer.
+            let alignment = if wanted < CHUNK { 1 } else { BLOCK };
+            let start = self.position - self.position % alignment as u64;
+            let end = (self.position + wanted)
+                .next_multiple_of(alignment as u64)
+                .min(self.end);
+            let size = (end - start) as usize;
+            if self.buffer.len() < size + alignment {
+                // The next read may span one more block.
+                self.buffer = vec![0; size + 2 * alignment];
+            }
+            self.padding = self.buffer.as_ptr().addr().wrapping_neg() % alignment;
+            (self.buffer_at, self.filled) = (start, 0);
+            self.filled = read::prefix(self.file, &mut self.buffer[self.padding..][..size], start)
+                .map_err(ScanError::Io)?;
+            if self.filled < (self.position - start) as usize + len {
                 return Err(ScanError::Damage(CorruptionKind::Unreadable));
             }
         }
         let from = (self.position - self.buffer_at) as usize;
-        Ok(&self.buffer[from..from + len])
+        Ok(&self.buffer[self.padding..][from..from + len])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::batch::BatchBuilder;
+
+    use super::*;
+    use crate::fs::direct;
+
+    #[test]
+    fn aligned_reads_return_the_batches_at_unaligned_positions() {
+        let batches = [5_001, 100_003, 200_001, 7, 300_005, 90_001]
+            .map(|len| BatchBuilder::default().build_records(&[(None, Some(&vec![len as u8; len][..]))]));
+        let start = |index: usize| {
+            batches[..index]
+                .iter()
+                .map(|batch| batch.len() as u64)
+                .sum::<u64>()
+        };
+        let stored = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(stored.path(), batches.concat()).unwrap();
+        let file = direct::open(stored.path()).unwrap();
+        let mut scanner = BatchScanner::new(&file, start(1), start(batches.len()));
+        for index in [1, 2, 3, 4, 5, 4, 3, 0, 5] {
+            scanner.seek(start(index));
+            let (header, position) = scanner.next_verified().unwrap().unwrap();
+            assert!(position == start(index) && scanner.last_batch() == batches[index]);
+            assert_eq!(scanner.header_at(position).unwrap().unwrap().crc, header.crc);
+        }
+        assert!(scanner.next_verified().unwrap().is_none());
     }
 }

@@ -13,7 +13,7 @@ use super::{pending_writes, read};
 use crate::error::StorageError;
 
 /// The alignment of a direct read's position, length and memory.
-pub(super) const BLOCK: usize = 4096;
+pub(crate) const BLOCK: usize = 4096;
 
 /// Opens a file for direct reads, or for ordinary ones if the file system does not support those.
 pub(crate) fn open(path: &Path) -> Result<File, StorageError> {

@@ -3,6 +3,7 @@
 //! These reads never wait for the disk or return an error. In any unusual case (a cache miss, a closed file,
 //! corruption, a file system without `RWF_NOWAIT`) they return `None`, and the caller falls back to [`Log::read`].
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs::File, ops::Range, sync::Arc, time::Instant};
 
 use bytes::{Buf, Bytes};
@@ -76,6 +77,8 @@ pub struct PreparedLogRead {
     bytes: Range<u64>,
     /// The offset after the batches that [`Self::records`] last returned, if none of them is transactional.
     no_transactions_until: Mutex<Option<Offset>>,
+    /// Whether a page was not cached. Another attempt would only copy the pages before it again.
+    has_missed: AtomicBool,
 }
 
 impl Log {
@@ -117,6 +120,7 @@ impl Log {
             segment,
             bytes,
             no_transactions_until: Mutex::default(),
+            has_missed: AtomicBool::new(false),
         })
     }
 }
@@ -282,7 +286,7 @@ impl PreparedLogRead {
             .segment
             .read_end(start, limit, self.bytes.end, self.request.upper)
             - start) as usize;
-        if len > COPY_BYTES_MAX {
+        if len > COPY_BYTES_MAX || self.has_missed.load(Ordering::Relaxed) {
             return None;
         }
         let mut buffer = vec![0; len];
@@ -325,6 +329,7 @@ impl PreparedLogRead {
         }
         let read = read_if_cached(file, position, &mut buffer[..from_file]);
         if read.is_none() {
+            self.has_missed.store(true, Ordering::Relaxed);
             // From here on, the kernel's read-ahead loads data from the disk.
             self.log.caches.lock().verified.forget(self.version());
         }

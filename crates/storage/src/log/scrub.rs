@@ -99,6 +99,9 @@ impl Log {
         let (began, mut is_surprising) = (scanner.position(), false);
         let stored = self.files.damage.unreadable();
         while scanner.next_offset() <= from || scanner.position() - began < max_bytes {
+            // The next step would read the bytes beyond this one's again.
+            let left = max_bytes.saturating_sub(scanner.position() - began);
+            scanner = scanner.reading(left.clamp(LOOKUP_BYTES, READ_BYTES));
             let previous = scanner.next_offset();
             match scanner.next_item().map_err(|error| segment.read_error(error))? {
                 Some(ScanItem::Batch(header, position)) => {
