@@ -1,5 +1,5 @@
 //! Starts elections when the [`ElectionTimeout`] expires. It replaces openraft's timer, which has a fixed length and
-//! also runs while a vote is being written.
+//! also runs while a vote is being written. A leader that is the only member runs neither this timer nor heartbeats.
 
 use std::time::Duration;
 
@@ -76,6 +76,19 @@ pub(super) async fn run(
             timeout.on_pre_vote(now);
             jitter = rand::random();
         }
+        // This comes from the watch that ends the wait below, so that a new member is never missed.
+        let leads_alone = {
+            let role = role_changes.borrow_watched();
+            role.state == ServerState::Leader
+                && role
+                    .membership_config
+                    .membership()
+                    .nodes()
+                    .all(|(id, _)| *id == role.id)
+        };
+        if raft.runtime_config().is_tick_enabled() == leads_alone {
+            raft.runtime_config().tick(!leads_alone);
+        }
         // Contact with a leader can shorten a grown timeout.
         let wake_at = timeout.deadline(jitter).min(now + settings.lease());
         tokio::select! {
@@ -83,7 +96,7 @@ pub(super) async fn run(
             changed = role_changes.changed() => if changed.is_err() { return },
             Ok(()) = writes.changed() => {}
             Ok(()) = may_campaign.changed() => {}
-            () = sleep_until(wake_at), if is_enabled => {}
+            () = sleep_until(wake_at), if is_enabled && !leads_alone => {}
         }
     }
 }

@@ -254,14 +254,13 @@ impl RaftNode {
                 last_reported = Some(members);
                 self.voter_discovery().notify_voters();
             }
-            let wait = if has_newcomers {
+            if has_newcomers {
                 self.promote_one().await;
-                RETRY_INTERVAL
-            } else {
-                Duration::ZERO
-            };
+            }
             let changed = async {
-                sleep(wait).await;
+                if has_newcomers {
+                    sleep(RETRY_INTERVAL).await;
+                }
                 metrics.changed().await
             };
             if !matches!(stop.run_until_cancelled(changed).await, Some(Ok(()))) {

@@ -2,8 +2,11 @@
 //! partitions.
 
 use std::collections::HashMap;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::task::Poll;
 use std::time::Duration;
 
 use metadata::ClusterImage;
@@ -20,8 +23,8 @@ use super::shard::{CoordinatorShard, ShardConfigPublisher};
 use super::shards::{ShardHandle, ShardRegistry};
 use super::task::{CommandExecutor, QUEUE, ShardJob, ShardTask};
 
-/// The interval between checks for shard tasks that have exited.
-const TASK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The delay before a shard task that has exited is replaced, so that one that always fails does not spin.
+const RESTART_DELAY: Duration = Duration::from_millis(125);
 /// The interval between checks for replicas that are leaders in the metadata but have not taken that role locally yet.
 /// Their groups or transactional ids have no coordinator during that short time.
 const NEW_LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -107,20 +110,31 @@ where
                 self.forget_topics(&seen, &image, &delta);
                 seen = Arc::clone(&image);
             }
-            let pause = if self.reconcile(&image) {
-                TASK_CHECK_INTERVAL
-            } else {
-                NEW_LEADER_CHECK_INTERVAL
-            };
+            let all_lead = self.reconcile(&image);
             self.followed.send_replace(image.offset);
             tokio::select! {
                 () = stop.cancelled() => break,
                 changed = images.changed() => if changed.is_err() { break },
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep(NEW_LEADER_CHECK_INTERVAL), if !all_lead => {}
+                () = self.restart_due() => {}
             }
         }
         self.shards.running.write().clear();
         self.running.clear();
+    }
+
+    /// Waits until a shard's task has exited and may be replaced. [`Self::reconcile`] must remove it before the next call.
+    async fn restart_due(&mut self) {
+        poll_fn(|cx| {
+            let mut tasks = self.running.values_mut().map(|shard| Pin::new(&mut shard.task));
+            if tasks.any(|task| task.poll(cx).is_ready()) {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        })
+        .await;
+        tokio::time::sleep(RESTART_DELAY).await;
     }
 
     /// Starts and stops shards to match the partition leadership. Returns false if a replica is the leader in the
