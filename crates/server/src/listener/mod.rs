@@ -8,6 +8,7 @@ mod admission;
 mod anonymous_nodes;
 mod bind;
 mod gate;
+mod gathered_body;
 mod node_calls;
 mod node_login;
 mod overflow;

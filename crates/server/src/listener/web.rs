@@ -6,13 +6,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
+use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
+use protocol::grpc::v1::replication_server;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
+use super::gathered_body::GatheredBody;
 use super::routing::ConnectionRouter;
 use super::stall::WriteTimeoutStream;
 use super::{ConnectionLimits, ListenerState};
@@ -83,10 +86,14 @@ where
     let requested = Arc::new(AtomicBool::new(false));
     let asks = Arc::clone(&requested);
     let handler = Arc::clone(&router);
-    let service = service_fn(move |request| {
+    let service = service_fn(move |request: http::Request<Incoming>| {
         asks.store(true, Ordering::Relaxed);
         let handler = Arc::clone(&handler);
-        async move { handler.handle(request).map(Ok::<_, Infallible>).await }
+        let is_replication = request.uri().path().split('/').nth(1) == Some(replication_server::SERVICE_NAME);
+        async move {
+            let response = handler.handle(request).await;
+            Ok::<_, Infallible>(response.map(|body| GatheredBody::new(body, is_replication)))
+        }
     });
     let admission = Arc::clone(&router.admission);
     let stall_limit = move || {
