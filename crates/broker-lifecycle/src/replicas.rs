@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use memory_budget::Share;
 use replication::streams::{FetcherManager, LeaderService, LocalBroker};
 use replication::{RepairService, ReplicaFetcher, ReplicaManager, ReplicaManagerConfig};
 use storage::LogManager;
@@ -49,7 +50,7 @@ impl ReplicationComponents {
         let fetchers = Arc::new(FetcherManager::new(
             Arc::clone(&local),
             manager.clone(),
-            base.config.replica_fetchers,
+            Share::ReplicaFetchers.bytes(),
         ));
         let followers: Arc<dyn ReplicaFetcher> = fetchers.clone();
         manager.set_fetcher(&followers);

@@ -47,8 +47,8 @@ pub enum Share {
     SchemaWorkers,
     /// The newest batches of all led partitions.
     ReplicationTails,
-    /// The batches that a follower has received over one connection and not appended yet. The table counts two.
-    ReplicationConnection,
+    /// The batches that a follower has received from all of its leaders and not appended yet.
+    ReplicaFetchers,
     /// The write buffers of one log directory.
     WriteBuffers,
     /// The bytes that all fetchers of one mirror link request together.
@@ -68,7 +68,7 @@ impl Share {
             Self::Tables => [60, 100, 200, 400],
             Self::SchemaWorkers => [164, 177, 216, 1456],
             Self::ReplicationTails => [4, 16, 32, 32],
-            Self::ReplicationConnection => [3, 12, 12, 12],
+            Self::ReplicaFetchers => [6, 24, 32, 192],
             Self::WriteBuffers => [8, 32, 32, 32],
             Self::MirrorLink => [4, 16, 32, 64],
         }
@@ -122,7 +122,7 @@ mod tests {
         (Share::Tables, 1),
         (Share::SchemaWorkers, 1),
         (Share::ReplicationTails, 1),
-        (Share::ReplicationConnection, 2),
+        (Share::ReplicaFetchers, 1),
         (Share::WriteBuffers, 1),
         (Share::MirrorLink, 1),
     ];

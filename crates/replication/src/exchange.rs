@@ -138,6 +138,9 @@ pub trait ReplicaFetcher: Send + Sync {
     /// This is called on a disk thread, in the order of the role changes, and must not block. The partition itself
     /// rejects data of an earlier epoch that arrives later.
     fn update(&self, partition: TopicPartition, following: Option<FollowerSnapshot>);
+
+    /// Applies `num.replica.fetchers`, and spreads the partitions again if it has changed. Not blocking.
+    fn set_fetchers_per_leader(&self, count: usize);
 }
 
 /// An ISR change that a leader proposes to the controller. It is a compare-and-set on the leader epoch and the

@@ -77,7 +77,7 @@ impl Node {
             .add_service(replication_server(service))
             .serve_with_incoming_shutdown(incoming.with_nodelay(Some(true)), port.clone().cancelled_owned());
         let follower_side = Arc::clone(&broker.manager);
-        let fetchers = Arc::new(FetcherManager::new(local, follower_side, 2));
+        let fetchers = Arc::new(FetcherManager::new(local, follower_side, 6 << 20));
         let followers: Arc<dyn ReplicaFetcher> = Arc::clone(&fetchers) as _;
         broker.manager.set_fetcher(&followers);
         Self {

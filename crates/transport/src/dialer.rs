@@ -145,6 +145,11 @@ impl Dialer {
         self.pool.channel(address, &self.route, traffic)
     }
 
+    /// Like [`Dialer::channel`], but with a connection of its own, which closes when the channel and its calls are gone.
+    pub fn separate_channel(&self, address: &str, traffic: Traffic) -> io::Result<PeerChannel> {
+        Ok(PeerChannel::new(self.destination(address)?, traffic))
+    }
+
     /// Resolves `address` (`host:port`), and remembers the result for later connections. Only the first lookup of a
     /// name takes as long as the name server does.
     pub async fn look_up(&self, address: &str) -> io::Result<Vec<SocketAddr>> {

@@ -204,6 +204,7 @@ impl<'a> Operator<'a> {
             (&topic, "preallocate", "true"),
             (&broker, "ottla.journal.bytes", "0"),
             (&broker, "ottla.journal.bytes", "4194304"),
+            ("--cluster", "num.replica.fetchers", "2"),
             ("--cluster", "follower.replication.throttled.rate", "20000"),
         ];
         let (resource, key, value) = changes[rng.random_range(0..changes.len())];

@@ -20,6 +20,8 @@ static REPLICATION_BYTES_IN: LazyLock<metrics::Counter> =
 /// The size below which the result of a follower's append may wait for its flush. The replication stream needs the
 /// results of larger appends at once, to return flow-control credit to the leader.
 const SMALL_APPEND_BYTES: usize = 64 << 10;
+/// The size below which an append that waits for a disk thread is copied out of its HTTP/2 frame.
+const COPIED_APPEND_BYTES: usize = 8 << 10;
 
 /// The result of a follower's append, and whether the replication stream must be woken for it.
 pub(crate) enum ReplicatedAppendOutcome {
@@ -115,8 +117,15 @@ impl Partition {
             }
         }
         let partition = self.this();
+        let is_small = batches.len() < SMALL_APPEND_BYTES;
+        // While it waits for the disk, a slice would keep the other partitions' batches of its frame in memory.
+        let batches = if batches.len() < COPIED_APPEND_BYTES {
+            Bytes::copy_from_slice(&batches)
+        } else {
+            batches
+        };
         let job = move || {
-            let (mut after, is_small) = (ActionsAfterUnlock::default(), batches.len() < SMALL_APPEND_BYTES);
+            let mut after = ActionsAfterUnlock::default();
             let mut appended = partition.append_sent(
                 AppendMode::Blocking,
                 leader_epoch,

@@ -1,6 +1,6 @@
 //! Manages this broker's replication streams to its leaders, and assigns each followed partition to one of them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -9,6 +9,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::IDLE_TIMEOUT;
 use super::follower_stream::{
     FollowerStreamCommand, FollowerStreamContext, FollowerStreamTask, MovePartitionToOtherStreamRequest,
     PartitionToStreamAssignmentId,
@@ -16,10 +17,11 @@ use super::follower_stream::{
 use super::link::LeaderConnector;
 use super::lost_leaders::DisconnectedLeaders;
 use super::ports::{FollowerPartitions, LocalBroker};
+use super::receive_window::ReceiveBudget;
 use super::stream_state::ReplicationStreamKind;
 use crate::exchange::{FollowerSnapshot, ReplicaFetcher};
 
-/// The most connections to one leader. Each may buffer the windows of two streams.
+/// The most connections to one leader.
 const FETCHERS_MAX: usize = 16;
 
 /// The follower side of replication. It has `num.replica.fetchers` fetchers for each leader. A fetcher is one connection,
@@ -38,7 +40,7 @@ impl std::fmt::Debug for FetcherManager {
 struct FetcherManagerInner {
     local: Arc<dyn LocalBroker>,
     partitions: Arc<dyn FollowerPartitions>,
-    fetchers_per_leader: usize,
+    budget: ReceiveBudget,
     runtime: Handle,
     stop: CancellationToken,
     places: Mutex<PartitionStreamAssignments>,
@@ -47,12 +49,20 @@ struct FetcherManagerInner {
 
 #[derive(Default)]
 struct PartitionStreamAssignments {
-    leaders: HashMap<BrokerId, LeaderFetchers>,
+    fetchers_per_leader: usize,
+    leaders: BTreeMap<BrokerId, LeaderFetchers>,
     partitions: HashMap<TopicPartition, PartitionStreamAssignment>,
     serial: u64,
 }
 
 impl PartitionStreamAssignments {
+    fn led_by(&self, leader: BrokerId) -> impl Iterator<Item = TopicPartition> {
+        self.partitions
+            .iter()
+            .filter(move |(_, place)| place.leader == leader)
+            .map(|(&partition, _)| partition)
+    }
+
     /// Sends a command to the stream that `place` names.
     fn send(&self, place: PartitionStreamAssignment, command: FollowerStreamCommand) {
         let fetcher = &self.leaders[&place.leader].fetchers[place.fetcher];
@@ -91,6 +101,7 @@ struct LeaderFetchers {
 /// The command queues of a fetcher's two replication streams. They are unbounded, because only role changes in the metadata
 /// fill them, and the tasks that drain them never wait for a disk.
 struct FetcherCommandQueues {
+    link: Arc<LeaderConnector>,
     in_sync: mpsc::UnboundedSender<FollowerStreamCommand>,
     catching_up: mpsc::UnboundedSender<FollowerStreamCommand>,
 }
@@ -101,7 +112,7 @@ struct PartitionStreamAssignment {
     leader_epoch: LeaderEpoch,
     /// Whether the metadata has the replica in the ISR.
     in_sync: bool,
-    /// The index of the leader's fetcher. It changes only with the leader.
+    /// The index of the leader's fetcher. It changes only with the leader or the number of fetchers.
     fetcher: usize,
     lane: ReplicationStreamKind,
     serial: PartitionToStreamAssignmentId,
@@ -138,23 +149,27 @@ impl PartitionStreamAssignment {
 }
 
 impl FetcherManager {
-    /// Creates a manager whose tasks run on the current runtime. It uses from 1 to 16 fetchers per leader.
+    /// Creates a manager whose tasks run on the current runtime. It starts with one fetcher per leader.
+    /// `buffer_bytes` limits the batches that all streams have received and not appended yet.
     ///
     /// # Panics
     /// Panics outside a tokio runtime.
     pub fn new(
         local: Arc<dyn LocalBroker>,
         partitions: Arc<dyn FollowerPartitions>,
-        fetchers_per_leader: usize,
+        buffer_bytes: usize,
     ) -> Self {
         let stop = CancellationToken::new();
         let shared = FetcherManagerInner {
             local,
             partitions,
-            fetchers_per_leader: fetchers_per_leader.clamp(1, FETCHERS_MAX),
+            budget: ReceiveBudget::new(buffer_bytes as u64),
             runtime: Handle::current(),
             stop: stop.clone(),
-            places: Mutex::default(),
+            places: Mutex::new(PartitionStreamAssignments {
+                fetchers_per_leader: 1,
+                ..Default::default()
+            }),
             lost: DisconnectedLeaders::default(),
         };
         Self {
@@ -166,6 +181,11 @@ impl FetcherManager {
     /// Returns a shared, continuously updated set of the leaders whose replication streams have just broken.
     pub fn lost_leaders(&self) -> DisconnectedLeaders {
         self.shared.lost.clone()
+    }
+
+    #[cfg(test)]
+    pub(super) fn free_buffer_bytes(&self) -> u64 {
+        self.shared.budget.free()
     }
 
     /// Ends every stream; later updates have no effect.
@@ -209,9 +229,85 @@ impl ReplicaFetcher for FetcherManager {
             places.assign(partition, place);
         }
     }
+
+    fn set_fetchers_per_leader(&self, count: usize) {
+        let count = count.clamp(1, FETCHERS_MAX);
+        let mut places = self.shared.places.lock();
+        if std::mem::replace(&mut places.fetchers_per_leader, count) == count {
+            return;
+        }
+        tracing::info!(count, "set the number of replica fetchers for each leader");
+        for (&leader, fetchers) in &mut places.leaders {
+            fetchers.next = 0;
+            let spreading = Arc::clone(&self.shared).connect_and_spread(leader, count);
+            self.shared
+                .runtime
+                .spawn(self.shared.stop.clone().run_until_cancelled_owned(spreading));
+        }
+    }
 }
 
 impl FetcherManagerInner {
+    /// Spreads a leader's partitions over `count` fetchers once those are connected, so that a slow or refused connection
+    /// does not interrupt replication. It gives up if the number changes again.
+    async fn connect_and_spread(self: Arc<Self>, leader: BrokerId, count: usize) {
+        while let Some(links) = self.links_to_use(leader, count) {
+            let image = self.partitions.image();
+            let connecting: Vec<_> = links.iter().map(|link| link.connect(&image)).collect();
+            match futures::future::try_join_all(connecting).await {
+                Ok(_) => return self.spread(leader, count),
+                Err(status) => {
+                    tracing::warn!(%leader, reason = status.message(), "cannot connect to the leader; its partitions stay on their current fetchers")
+                }
+            }
+            tokio::time::sleep(IDLE_TIMEOUT).await;
+        }
+    }
+
+    /// Starts the fetchers that would get a partition of `leader`. Returns `None` if `count` is outdated.
+    fn links_to_use(self: &Arc<Self>, leader: BrokerId, count: usize) -> Option<Vec<Arc<LeaderConnector>>> {
+        let mut places = self.places.lock();
+        if places.fetchers_per_leader != count {
+            return None;
+        }
+        let used = places.led_by(leader).take(count).count();
+        let fetchers = &mut places.leaders.get_mut(&leader)?.fetchers;
+        fetchers.resize_with(fetchers.len().max(used), || Self::open(self, leader));
+        Some(
+            fetchers[..used]
+                .iter()
+                .map(|fetcher| Arc::clone(&fetcher.link))
+                .collect(),
+        )
+    }
+
+    fn spread(self: &Arc<Self>, leader: BrokerId, count: usize) {
+        let mut places = self.places.lock();
+        if places.fetchers_per_leader != count {
+            return;
+        }
+        places.leaders.entry(leader).or_default().next = 0;
+        let mut followed: Vec<_> = places.led_by(leader).collect();
+        followed.sort_unstable();
+        for partition in followed {
+            let old = places.partitions[&partition];
+            let fetcher = Self::next_fetcher(self, &mut places, leader);
+            if fetcher == old.fetcher {
+                continue;
+            }
+            let lane = if old.in_sync {
+                ReplicationStreamKind::InSync
+            } else {
+                ReplicationStreamKind::CatchingUp
+            };
+            // The old stream may still be appending. The log then rejects the new stream's copy of those batches, and
+            // the new stream fetches again from the log's end.
+            places.send(old, FollowerStreamCommand::Unassign(partition));
+            places.assign(partition, PartitionStreamAssignment { fetcher, lane, ..old });
+        }
+        places.leaders.entry(leader).or_default().fetchers.truncate(count);
+    }
+
     /// Returns the index of the fetcher for a partition that is new for `leader`, and starts that fetcher if necessary.
     fn next_fetcher(shared: &Arc<Self>, places: &mut PartitionStreamAssignments, leader: BrokerId) -> usize {
         let LeaderFetchers { fetchers, next } = places.leaders.entry(leader).or_default();
@@ -219,7 +315,7 @@ impl FetcherManagerInner {
             fetchers.push(Self::open(shared, leader));
         }
         let chosen = *next;
-        *next = (chosen + 1) % shared.fetchers_per_leader;
+        *next = (chosen + 1) % places.fetchers_per_leader;
         chosen
     }
 
@@ -232,19 +328,23 @@ impl FetcherManagerInner {
         let lane = |lane: ReplicationStreamKind| {
             let (commands, queue) = mpsc::unbounded_channel();
             let weak = Arc::downgrade(shared);
-            let task = FollowerStreamTask::new(FollowerStreamContext {
-                lane,
-                link: Arc::clone(&link),
-                local: Arc::clone(&shared.local),
-                partitions: Arc::clone(&shared.partitions),
-                on_move: Box::new(move |moved| Self::on_move(&weak, moved, lane)),
-            });
+            let task = FollowerStreamTask::new(
+                FollowerStreamContext {
+                    lane,
+                    link: Arc::clone(&link),
+                    local: Arc::clone(&shared.local),
+                    partitions: Arc::clone(&shared.partitions),
+                    on_move: Box::new(move |moved| Self::on_move(&weak, moved, lane)),
+                },
+                shared.budget.clone(),
+            );
             shared.runtime.spawn(task.run(queue, shared.stop.clone()));
             commands
         };
         FetcherCommandQueues {
             in_sync: lane(ReplicationStreamKind::InSync),
             catching_up: lane(ReplicationStreamKind::CatchingUp),
+            link,
         }
     }
 

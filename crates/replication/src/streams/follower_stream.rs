@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use memory_budget::Share;
 use protocol::grpc::v1::{FollowerMessage, LeaderMessage, ReplicationHello};
 use protocol::{Backoff, BrokerEpoch, LeaderEpoch, TopicPartition};
 use tokio::sync::mpsc;
@@ -21,6 +20,7 @@ use super::grpc::{self, LeaderMessages};
 use super::in_flight::InFlightFutures;
 use super::link::LeaderConnector;
 use super::ports::{FollowerPartitions, LocalBroker, SubscriptionGuard};
+use super::receive_window::{ReceiveBudget, ReceiveWindow};
 use super::stream_state::{FollowerStream, LogOperation, ReplicationStreamKind, StreamMessage};
 use super::timer::DeadlineTimer;
 use super::wire::{PartitionUpdate, partition_to_wire};
@@ -114,6 +114,7 @@ enum FollowerStreamEvent {
 pub(super) struct FollowerStreamTask {
     context: FollowerStreamContext,
     state: FollowerStream,
+    window: ReceiveWindow,
     stream: StreamState,
     began: Instant,
     moved: Arc<ChangedPartitions>,
@@ -128,18 +129,12 @@ pub(super) struct FollowerStreamTask {
 }
 
 impl FollowerStreamTask {
-    pub(super) fn new(context: FollowerStreamContext) -> Self {
-        // The window limits the bytes that are received and not appended yet; one batch may exceed it. Each fits in a
-        // stream's HTTP/2 window, and both together fit in the connection's.
-        let third = Share::ReplicationConnection.bytes() as u64 / 3;
-        let window = match context.lane {
-            ReplicationStreamKind::InSync => 2 * third,
-            ReplicationStreamKind::CatchingUp => third,
-        };
+    pub(super) fn new(context: FollowerStreamContext, budget: ReceiveBudget) -> Self {
         let began = Instant::now();
         let moved = Arc::<ChangedPartitions>::default();
         Self {
-            state: FollowerStream::new(context.link.leader(), context.lane, window, MonotonicTime(0)),
+            state: FollowerStream::new(context.link.leader(), context.lane, 1, MonotonicTime(0)),
+            window: ReceiveWindow::new(budget, context.lane),
             context,
             stream: StreamState::Idle,
             began,
@@ -153,7 +148,7 @@ impl FollowerStreamTask {
         }
     }
 
-    /// Runs until the command channel is closed or `stop` is cancelled.
+    /// Runs until `stop` is cancelled, or until the command channel is closed and all partitions and appends are gone.
     pub(super) async fn run(
         mut self,
         mut commands: mpsc::UnboundedReceiver<FollowerStreamCommand>,
@@ -161,15 +156,31 @@ impl FollowerStreamTask {
     ) {
         let mut timer = DeadlineTimer::default();
         let mut stopped = std::pin::pin!(stop.cancelled());
+        let mut is_retired = false;
         loop {
             self.advance();
-            let can_send = matches!(self.stream, StreamState::Up(_)) && !self.full;
-            let deadline = self.state.next_deadline(can_send).map(|at| self.instant(at));
+            let is_up = matches!(self.stream, StreamState::Up(_));
+            if !is_up {
+                self.window.release(self.state.outstanding_bytes());
+            }
+            if is_retired && self.repairs.len() == 0 && self.window.is_released() {
+                return;
+            }
+            let deadline = self
+                .state
+                .next_deadline(is_up && !self.full)
+                .map(|at| self.instant(at));
+            // The last appends of a closed stream may finish without waking this task.
+            let deadline =
+                deadline.or_else(|| (!self.window.is_released()).then(|| Instant::now() + HEARTBEAT));
             let event = tokio::select! {
                 () = &mut stopped => return,
-                command = commands.recv() => match command {
+                command = commands.recv(), if !is_retired => match command {
                     Some(command) => FollowerStreamEvent::Command(command),
-                    None => return,
+                    None => {
+                        is_retired = true;
+                        continue;
+                    }
                 },
                 done = self.repairs.next(), if self.repairs.len() > 0 => FollowerStreamEvent::Repaired(done),
                 () = self.moved.wait() => FollowerStreamEvent::ChangedPartitions,
@@ -250,6 +261,8 @@ impl FollowerStreamTask {
         if message.heartbeat {
             self.state.on_leader_idle(now);
         }
+        let bytes = message.data.iter().map(|data| data.batches.len()).sum();
+        self.window.on_received(bytes);
         for data in message.data.drain(..) {
             match PartitionUpdate::from_wire(data) {
                 Ok(update) => self.state.on_update(update, now),
@@ -261,6 +274,12 @@ impl FollowerStreamTask {
         }
         if let StreamState::Up(connection) = &mut self.stream {
             connection.inbound.reuse(message.data);
+        }
+        // Only the end of a stream takes credit back. After a message without batches, it is least likely to delay one.
+        if bytes == 0 && self.window.is_excessive(self.state.unused_credit()) {
+            tracing::debug!(leader = %self.context.link.leader(), "reopening a replication stream to take back its unused credit");
+            self.stream = StreamState::Idle;
+            self.state.disconnected();
         }
     }
 
@@ -319,6 +338,8 @@ impl FollowerStreamTask {
                         "this broker has registered again with a new broker epoch",
                     ));
                 } else {
+                    let window = self.window.resize(self.state.outstanding_bytes(), now);
+                    self.state.set_window(window);
                     self.send_messages(now);
                 }
             }

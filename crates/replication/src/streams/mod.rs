@@ -20,6 +20,7 @@ mod lost_leaders;
 mod model;
 mod outbox;
 mod ports;
+mod receive_window;
 mod replicas;
 pub mod stream_state;
 #[cfg(test)]

@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Code, Status};
+use transport::Dialer;
 
 use super::model::PartitionModel;
 use super::stream_state::{
@@ -44,6 +45,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 struct Broker {
     id: BrokerId,
     epoch: watch::Sender<Option<BrokerEpoch>>,
+    dialer: Dialer,
 }
 
 impl LocalBroker for Broker {
@@ -66,6 +68,10 @@ impl LocalBroker for Broker {
     fn epoch(&self) -> Option<BrokerEpoch> {
         *self.epoch.borrow()
     }
+
+    fn dialer(&self) -> Dialer {
+        self.dialer.clone()
+    }
 }
 
 type Listeners = HashMap<TopicPartition, Vec<Arc<dyn ProgressListener>>>;
@@ -77,6 +83,8 @@ struct Partitions {
     listeners: Mutex<Listeners>,
     changed: Notify,
     image: Mutex<Arc<ClusterImage>>,
+    /// The waiting appends of the partitions whose disk is stalled.
+    stalled: Mutex<HashMap<TopicPartition, Vec<(FollowerAppendJob, super::AppendCompletion)>>>,
 }
 
 impl Partitions {
@@ -185,6 +193,9 @@ impl FollowerPartitions for Partitions {
     }
 
     fn append(&self, append: FollowerAppendJob, completion: super::AppendCompletion) {
+        if let Some(waiting) = self.stalled.lock().get_mut(&append.partition) {
+            return waiting.push((append, completion));
+        }
         let appended = self.with(append.partition, |model| {
             let appended = model.append(append.leader_epoch, append.previous, &append.batches);
             if appended {
@@ -241,16 +252,17 @@ fn registration(id: BrokerId, epoch: i64, address: &str) -> Arc<BrokerRegistrati
 
 impl Pair {
     fn new() -> Self {
-        Self::with_fetchers(1)
+        Self::with_buffer(192 << 20)
     }
 
-    fn with_fetchers(count: usize) -> Self {
+    fn with_buffer(bytes: usize) -> Self {
         let partitions = Arc::new(Partitions::default());
         let follower = Arc::new(Broker {
             id: FOLLOWER,
             epoch: watch::Sender::new(Some(BrokerEpoch(1))),
+            dialer: Dialer::plain(),
         });
-        let fetchers = FetcherManager::new(Arc::clone(&follower) as _, Arc::clone(&partitions) as _, count);
+        let fetchers = FetcherManager::new(Arc::clone(&follower) as _, Arc::clone(&partitions) as _, bytes);
         Self {
             partitions,
             follower,
@@ -275,6 +287,7 @@ impl Pair {
         let leader = Broker {
             id: LEADER,
             epoch: watch::Sender::new(Some(BrokerEpoch(1))),
+            dialer: Dialer::plain(),
         };
         let service = LeaderService::new(Arc::new(leader), Arc::clone(&self.partitions) as _, stop.clone());
         let server = Server::builder()
@@ -452,32 +465,139 @@ async fn an_unresponsive_address_is_abandoned() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_fetcher_has_a_connection_and_keeps_its_partitions() {
-    for (fetchers, expected) in [(1, 1), (3, 3), (1_000, 16)] {
-        let mut pair = Pair::with_fetchers(fetchers);
-        pair.serve(None);
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        pair.register(LEADER, 1, &listener.local_addr().expect("bound").to_string());
-        let leader = pair.port.as_ref().expect("it serves").address;
-        let (accepted, connections) = watch::channel(0);
-        tokio::spawn(async move {
-            while let Ok((mut follower, _)) = listener.accept().await {
-                accepted.send_modify(|count| *count += 1);
-                let mut leader = TcpStream::connect(leader).await.expect("it serves");
-                tokio::spawn(async move { tokio::io::copy_bidirectional(&mut follower, &mut leader).await });
-            }
-        });
-        // One of three brokers leads every third partition.
-        let led: Vec<_> = partitions(60).into_iter().step_by(3).collect();
-        for in_sync in [false, true, false] {
+async fn each_fetcher_has_a_connection_when_their_number_changes() {
+    let mut pair = Pair::new();
+    pair.serve(None);
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    pair.register(LEADER, 1, &listener.local_addr().expect("bound").to_string());
+    let leader = pair.port.as_ref().expect("it serves").address;
+    let (open, mut connections) = watch::channel(0);
+    tokio::spawn(async move {
+        while let Ok((mut follower, _)) = listener.accept().await {
+            let open = open.clone();
+            open.send_modify(|count| *count += 1);
+            let mut leader = TcpStream::connect(leader).await.expect("it serves");
+            tokio::spawn(async move {
+                let _ = tokio::io::copy_bidirectional(&mut follower, &mut leader).await;
+                open.send_modify(|count| *count -= 1);
+            });
+        }
+    });
+    // One of three brokers leads every third partition.
+    let led: Vec<_> = partitions(60).into_iter().step_by(3).collect();
+    for (fetchers, expected) in [(3, 3), (1_000, 16), (1, 1), (2, 2)] {
+        for in_sync in [false, true] {
             for &partition in &led {
                 pair.partitions.produce(partition, 5);
                 pair.follow(partition, in_sync);
             }
+            pair.fetchers.set_fetchers_per_leader(fetchers);
             pair.partitions.wait_until_settled().await;
         }
-        assert_eq!(*connections.borrow(), expected, "{fetchers} fetchers");
+        let is_met = timeout(TIMEOUT, connections.wait_for(|&count| count == expected))
+            .await
+            .is_ok();
+        assert!(
+            is_met,
+            "{fetchers} fetchers have {} connections",
+            *connections.borrow()
+        );
     }
+    assert_eq!(pair.fetchers.lost_leaders().lost_since(LEADER), None);
+}
+
+#[tokio::test]
+async fn partitions_stay_on_their_fetcher_while_new_connections_are_refused() {
+    let mut pair = Pair::new();
+    pair.serve(None);
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    pair.register(LEADER, 1, &listener.local_addr().expect("bound").to_string());
+    let all = partitions(2);
+    for &partition in &all {
+        pair.follow(partition, true);
+    }
+    let (mut follower, _) = listener.accept().await.expect("the follower connects");
+    drop(listener);
+    let leader = pair.port.as_ref().expect("it serves").address;
+    let mut leader = TcpStream::connect(leader).await.expect("it serves");
+    tokio::spawn(async move { tokio::io::copy_bidirectional(&mut follower, &mut leader).await });
+    pair.fetchers.set_fetchers_per_leader(2);
+    for _ in 0..3 {
+        pair.partitions.produce(all[1], 1);
+        pair.partitions.wait_until_settled().await;
+    }
+}
+
+async fn wait_for_free_bytes(pair: &Pair, is_met: impl Fn(u64) -> bool) {
+    let (mut ticks, start) = (
+        tokio::time::interval(Duration::from_millis(5)),
+        tokio::time::Instant::now(),
+    );
+    while !is_met(pair.fetchers.free_buffer_bytes()) {
+        assert!(
+            ticks.tick().await < start + TIMEOUT,
+            "{} bytes are free",
+            pair.fetchers.free_buffer_bytes()
+        );
+    }
+}
+
+#[tokio::test]
+async fn stalled_fetchers_stay_within_the_limit_and_do_not_stop_another() {
+    const LIMIT: usize = 20_000;
+    let mut pair = Pair::with_buffer(LIMIT);
+    pair.serve(None);
+    pair.fetchers.set_fetchers_per_leader(4);
+    let all = partitions(4);
+    *pair.partitions.stalled.lock() = all[1..]
+        .iter()
+        .map(|&partition| (partition, Vec::new()))
+        .collect();
+    for &partition in &all {
+        pair.partitions.produce(partition, 1_000);
+        pair.follow(partition, true);
+    }
+    pair.partitions
+        .wait_until(|models| models[&all[0]].is_settled())
+        .await;
+
+    // The partitions move while their old streams are still appending.
+    pair.fetchers.set_fetchers_per_leader(1);
+    let waiting: Vec<_> = pair
+        .partitions
+        .stalled
+        .lock()
+        .drain()
+        .flat_map(|(_, appends)| appends)
+        .collect();
+    let bytes: usize = waiting.iter().map(|(append, _)| append.batches.len()).sum();
+    assert!((1..=LIMIT).contains(&bytes), "{bytes}");
+    for (append, completion) in waiting {
+        tokio::task::yield_now().await;
+        pair.partitions.append(append, completion);
+    }
+    pair.partitions.wait_until_settled().await;
+    for partition in all {
+        pair.fetchers.update(partition, None);
+    }
+    wait_for_free_bytes(&pair, |free| free == LIMIT as u64).await;
+}
+
+#[tokio::test]
+async fn an_idle_stream_gives_back_its_credit_and_still_replicates() {
+    let mut pair = Pair::with_buffer(20_000);
+    pair.serve(None);
+    pair.fetchers.set_fetchers_per_leader(4);
+    let all = partitions(4);
+    // The first stream takes half of the limit, and each later one half of the rest.
+    for &partition in &all {
+        pair.partitions.produce(partition, 1_000);
+        pair.follow(partition, true);
+        pair.partitions.wait_until_settled().await;
+    }
+    wait_for_free_bytes(&pair, |free| free > 5_000).await;
+    pair.partitions.produce(all[0], 1);
+    pair.partitions.wait_until_settled().await;
 }
 
 /// Forwards connections to `leader`, and its responses at `bytes_per_tick` per tenth of [`IDLE_TIMEOUT`].

@@ -256,7 +256,7 @@ impl Broker {
             broker_id: id,
             lag_max: LAG_MAX,
             disk_threads: 2,
-            node_defaults: NodeDefaults::of_broker(id, [].into()),
+            node_defaults: NodeDefaults::of_broker(id, [("num.replica.fetchers".into(), "2".into())].into()),
             hints,
         };
         let manager = ReplicaManager::new(config, Arc::clone(&logs), Arc::new(cluster.clone()));

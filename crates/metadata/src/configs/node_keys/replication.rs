@@ -1,6 +1,6 @@
 //! The node keys for replication, leader elections and the balancer.
 
-use crate::configs::UpdateMode::{ClusterWide, Ignored, PerBroker, ReadOnly};
+use crate::configs::UpdateMode::{ClusterWide, PerBroker, ReadOnly};
 use crate::configs::ValidValues::AtLeast;
 use crate::configs::key::{NEVER, NoDefault, NodeKey, config_keys};
 
@@ -29,9 +29,9 @@ config_keys! {
     /// the default is 2 for a replication factor of 3 or more, and otherwise 1.
     MIN_INSYNC_REPLICAS: NoDefault = int("min.insync.replicas").valid(AtLeast(1)).update(ClusterWide);
 
-    /// The number of connections over which a follower replicates from each leader. Each can use its own cores, and may
-    /// buffer 12 MiB. Values above 16 count as 16.
-    NUM_REPLICA_FETCHERS: usize = int("num.replica.fetchers").default("1").valid(AtLeast(1)).update(Ignored);
+    /// The number of connections over which a follower replicates from each leader. Each can use its own cores.
+    /// Values above 16 count as 16.
+    NUM_REPLICA_FETCHERS: usize = int("num.replica.fetchers").default("1").valid(AtLeast(1)).update(PerBroker);
 
     /// Whether the balancer automatically moves replicas and leadership from brokers that have many to brokers that
     /// have few. Read by the active controller.

@@ -27,8 +27,7 @@ const FETCHES_MAX: usize = 512;
 /// Invariants:
 /// - An append's `previous` is the log end offset after all appends that were started before it.
 /// - No position is reported while the log is being truncated.
-/// - The flow-control credit that has not been granted to the leader again equals the bytes that are in transit or
-///   being appended.
+/// - Credit is granted only as far as the unused credit and the bytes that are being appended fit in the window.
 #[derive(Debug)]
 pub struct FollowerStream {
     leader: BrokerId,
@@ -50,8 +49,8 @@ pub struct FollowerStream {
     /// the leader has nothing to send.
     moving: BTreeSet<TopicPartition>,
     moves: Vec<TopicPartition>,
-    /// Flow-control credit, in bytes, that has been freed but not yet granted to the leader again.
-    returned: u64,
+    /// The bytes that were granted to the leader and have not arrived. It is negative after a batch that exceeded them.
+    unused_credit: i64,
     generation: u64,
     connected: bool,
     last_heartbeat: MonotonicTime,
@@ -76,7 +75,7 @@ impl FollowerStream {
             work: VecDeque::new(),
             moving: BTreeSet::new(),
             moves: Vec::new(),
-            returned: window,
+            unused_credit: 0,
             generation: 0,
             connected: false,
             last_heartbeat: now,
@@ -159,7 +158,7 @@ impl FollowerStream {
     /// Handles a new connection to the leader. The whole flow-control window can be granted again, and every partition
     /// restarts with a new first fetch.
     pub fn connected(&mut self, now: MonotonicTime) {
-        self.returned = self.window.saturating_sub(self.appending_bytes);
+        self.unused_credit = 0;
         self.stop.clear();
         self.connected = true;
         self.last_received = now;
@@ -180,6 +179,22 @@ impl FollowerStream {
     /// Handles a lost connection. Batches that were already received are still appended.
     pub fn disconnected(&mut self) {
         self.connected = false;
+        self.unused_credit = 0;
+    }
+
+    /// Changes the window. Credit that was already granted stays valid.
+    pub fn set_window(&mut self, window: u64) {
+        self.window = window;
+    }
+
+    /// The bytes that were granted to the leader and have not arrived.
+    pub fn unused_credit(&self) -> u64 {
+        self.unused_credit.max(0) as u64
+    }
+
+    /// The bytes that were granted to the leader and are not appended yet.
+    pub fn outstanding_bytes(&self) -> u64 {
+        self.appending_bytes.saturating_add_signed(self.unused_credit)
     }
 
     /// Records that data has arrived from the leader.
@@ -195,24 +210,18 @@ impl FollowerStream {
     /// Handles an update from the leader. The resulting log operations are available from
     /// [`FollowerStream::take_work`].
     pub fn on_update(&mut self, update: PartitionUpdate, now: MonotonicTime) {
-        let bytes = update.batch_bytes() as u64;
+        self.unused_credit -= update.batch_bytes() as i64;
         let partition = update.partition;
         let current = self.partitions.get_mut(&partition).filter(|followed| {
             followed.phase == FollowerFetchSessionPhase::Open && followed.generation == update.generation
         });
         let Some(followed) = current else {
-            self.returned += bytes;
             return;
         };
-        let after = match followed.validate(&update) {
-            Ok(()) => {
-                self.receive(update);
-                return;
-            }
-            Err(after) => after,
-        };
-        self.returned += bytes;
-        self.close(partition, after, now);
+        match followed.validate(&update) {
+            Ok(()) => self.receive(update),
+            Err(after) => self.close(partition, after, now),
+        }
     }
 
     /// Applies an update that has passed validation.
@@ -263,7 +272,6 @@ impl FollowerStream {
         appended: bool,
         now: MonotonicTime,
     ) {
-        self.returned += bytes as u64;
         self.appending_bytes = self.appending_bytes.saturating_sub(bytes as u64);
         let last = self.ended(partition);
         let Some(followed) = self.partitions.get_mut(&partition) else {
@@ -421,12 +429,14 @@ impl FollowerStream {
         }
         // Grant credit a few times per window: often enough not to starve the leader, and rarely enough to add little
         // traffic.
-        let due = self.returned >= self.window.div_ceil(4);
+        let credit = (self.window as i64 - self.appending_bytes as i64 - self.unused_credit).max(0);
+        let due = credit as u64 >= self.window.div_ceil(4);
         let empty = message.fetches.is_empty() && message.stop.is_empty() && !message.heartbeat;
         if empty && !due {
             return None;
         }
-        message.credit = std::mem::take(&mut self.returned);
+        message.credit = credit as u64;
+        self.unused_credit += credit;
         if message.heartbeat {
             self.last_heartbeat = now;
         }

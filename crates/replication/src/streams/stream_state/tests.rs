@@ -41,6 +41,7 @@ fn step(partitions: usize) -> impl Strategy<Value = Step> {
             .prop_map(|(index, leader, follower)| Step::Throttle(index, leader, follower)),
         6 => index.clone().prop_map(Step::Flush),
         1 => (index, lane()).prop_map(|(index, lane)| Step::Reassign(index, lane)),
+        2 => (lane(), 1..=WINDOW).prop_map(|(lane, window)| Step::Resize(lane, window)),
         4 => (1..700_u16).prop_map(Step::Pass),
         66 => (lane(), act()).prop_map(|(lane, act)| Step::On(lane, act)),
     ]

@@ -136,6 +136,8 @@ pub(super) enum Step {
     /// Sets whether the partition is throttled on the leader and on the follower.
     Throttle(usize, bool, bool),
     Flush(usize),
+    /// Sets a stream's window, to at most [`WINDOW`].
+    Resize(ReplicationStreamKind, u64),
     /// The metadata assigns the replica to a stream again, in the same leader epoch.
     Reassign(usize, ReplicationStreamKind),
     On(ReplicationStreamKind, Act),
@@ -374,6 +376,7 @@ impl World {
                 self.stream(old).commands.push_back(command);
                 self.assign(partition(index), lane);
             }
+            Step::Resize(lane, window) => self.stream(lane).follower.set_window(window),
             Step::On(lane, act) => self.act(lane, act),
             Step::Pass(millis) => {
                 self.now = MonotonicTime(self.now.0 + u64::from(millis));
