@@ -84,7 +84,7 @@ impl ProbedDirectory {
                 return Err(io::Error::other(format!("its file {name} was removed")));
             }
         }
-        super::sync_times::measure(&self.path, || touch(&self.path))
+        super::sync_times::measure(&self.path, 0, || touch(&self.path))
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::long_syncs::LongSyncs;
 use super::process_state;
 
 /// The syncs in one log directory since they were first asked for.
@@ -16,18 +17,28 @@ pub struct SyncTotals {
     pub time: Duration,
 }
 
-#[derive(Default)]
-pub(super) struct SyncTimes(Mutex<Vec<(PathBuf, SyncTotals)>>);
+/// The shares of about the last minute, from 0 to 1, in which writes queued behind a long sync.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct LongSyncShares {
+    /// On the log directory's volume.
+    pub logs: f64,
+    /// On the journal's volume, if it has its own.
+    pub journal: Option<f64>,
+}
 
-/// Runs `sync`, and counts it for the log directory that contains `path`.
-pub(crate) fn measure<T>(path: &Path, sync: impl FnOnce() -> T) -> T {
+#[derive(Default)]
+pub(super) struct SyncTimes(Mutex<Vec<(PathBuf, SyncTotals, LongSyncs)>>);
+
+/// Runs `sync`, which makes `bytes` durable, and counts it for the log directory that contains `path`.
+pub(crate) fn measure<T>(path: &Path, bytes: u64, sync: impl FnOnce() -> T) -> T {
     let began = Instant::now();
     let result = sync();
     let time = began.elapsed();
     let mut directories = process_state::current().sync_times.0.lock();
-    if let Some((_, totals)) = directories.iter_mut().find(|(root, _)| path.starts_with(root)) {
+    if let Some((_, totals, long)) = directories.iter_mut().find(|(root, ..)| path.starts_with(root)) {
         totals.count += 1;
         totals.time += time;
+        long.record(began, time, bytes);
     }
     result
 }
@@ -35,11 +46,18 @@ pub(crate) fn measure<T>(path: &Path, sync: impl FnOnce() -> T) -> T {
 /// Returns the totals of a log directory. The first call starts the counting.
 pub(crate) fn totals(directory: &Path) -> SyncTotals {
     let mut directories = process_state::current().sync_times.0.lock();
-    if let Some((_, totals)) = directories.iter().find(|(root, _)| root == directory) {
+    if let Some((_, totals, _)) = directories.iter().find(|(root, ..)| root == directory) {
         return *totals;
     }
-    directories.push((directory.to_owned(), SyncTotals::default()));
+    directories.push((directory.to_owned(), SyncTotals::default(), LongSyncs::default()));
     SyncTotals::default()
+}
+
+/// The share of about the last minute in which a long sync below `directory` was running. [`totals`] starts the counting.
+pub(crate) fn long_share(directory: &Path) -> f64 {
+    let directories = process_state::current().sync_times.0.lock();
+    let found = directories.iter().find(|(root, ..)| root == directory);
+    found.map_or(0.0, |(.., long)| long.share(Instant::now()))
 }
 
 #[cfg(test)]
@@ -50,8 +68,8 @@ mod tests {
     fn a_sync_counts_only_for_the_directory_that_contains_its_file() {
         let counts = || ["/counted/1", "/counted/10"].map(|root| totals(Path::new(root)).count);
         assert_eq!(counts(), [0, 0]);
-        measure(Path::new("/counted/10/orders-0/0.log"), || ());
-        measure(Path::new("/elsewhere/0.log"), || ());
+        measure(Path::new("/counted/10/orders-0/0.log"), 0, || ());
+        measure(Path::new("/elsewhere/0.log"), 0, || ());
         assert_eq!(counts(), [0, 1]);
     }
 }

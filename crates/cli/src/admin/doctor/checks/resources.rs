@@ -16,8 +16,8 @@ const DAY_SECONDS: i64 = 24 * 3600;
 const FULL_WITHIN_SECONDS: f64 = DAY_SECONDS as f64;
 const EXPIRES_WITHIN_SECONDS: i64 = 14 * DAY_SECONDS;
 const OPEN_FILES_SHARE: f64 = 0.8;
-/// A volume that is saturated without a pause reaches this after about a minute.
-const LONG_SYNC_SHARE: f64 = 0.6;
+/// A volume that is saturated without a pause reaches this after about 40 s.
+const LONG_SYNC_SHARE: f64 = 0.5;
 
 pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     disk_problems(cluster, report);

@@ -648,7 +648,7 @@ fn a_slow_disk_is_named() {
 #[test]
 fn a_volume_at_its_limit_is_a_note() {
     let report = report(|cluster| {
-        for (id, of_logs, of_journal) in [(1, 0.5, None), (2, 0.1, Some(0.7)), (3, 0.86, None)] {
+        for (id, of_logs, of_journal) in [(1, 0.4, None), (2, 0.1, Some(0.7)), (3, 0.86, None)] {
             diagnosis(cluster, id).disks = vec![DiskDiagnosis {
                 path: "/data".to_owned(),
                 long_sync_share: Some(of_logs),
