@@ -249,6 +249,11 @@ impl ReplicaManager {
         }
     }
 
+    /// See [`LogManager::long_sync_shares`].
+    pub fn long_sync_shares(&self, directory: protocol::DirectoryId) -> Option<storage::LongSyncShares> {
+        self.shared.logs.long_sync_shares(directory)
+    }
+
     /// The slow disks of the cluster, as the controller last listed them.
     pub fn slow_disks(&self) -> Arc<SlowDisks> {
         self.shared.slow_disks.load_full()
