@@ -20,7 +20,7 @@ pub const JOURNAL_CHECKPOINT_SECONDS: &str = "ottla_log_journal_checkpoint_secon
 pub const JOURNAL_SIZE_BYTES: &str = "ottla_log_journal_size_bytes";
 /// Gauge for each log directory of the journal bytes that a restart would replay.
 pub const JOURNAL_USED_BYTES: &str = "ottla_log_journal_used_bytes";
-/// Gauge for each log directory: 1 if `ottla.journal.dir` is set, but is not used until the broker restarts.
+/// Gauge for each log directory: 1 if `ottla.journal.dir` is set, but cannot be used.
 pub const JOURNAL_VOLUME_UNUSED: &str = "ottla_log_journal_volume_unused";
 /// Gauge of the producers whose state this broker keeps. Each counts once for every replica that it has written to.
 pub const PRODUCERS: &str = "ottla_log_producers";

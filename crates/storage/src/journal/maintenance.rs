@@ -213,6 +213,7 @@ impl Journal {
 
     pub(super) fn note_maintenance_error(&self, error: &StorageError, action: &str) {
         if error.is_exhaustion() {
+            self.note_full_volume(error);
             tracing::debug!(dir = %self.dir.display(), %error, "cannot {action}; will retry");
         } else {
             self.fail(error);

@@ -18,7 +18,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         OnceLock, Weak,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -58,10 +58,14 @@ pub(crate) struct JournalVolume {
     is_used: OnceLock<bool>,
     has_advised_restart: AtomicBool,
     has_failed: AtomicBool,
+    /// Whether a new file has found no space in this run.
+    was_full: AtomicBool,
     /// Set while the volume is used and has not failed.
     probe: Mutex<Option<DiskProbe>>,
-    /// The state in the location file, if it is known. This lock is taken after `writer` and before `space`.
+    /// The state in the location file, if it is known. This lock is taken after `writer`.
     stored_state: Mutex<Option<JournalState>>,
+    /// The number of calls of [`Journal::require_volume`]. It changes only while `stored_state` is locked.
+    times_required: AtomicU64,
     /// An open handle of the folder, which shows that its path has changed its meaning.
     itself: File,
     is_sequence_unsynced: Mutex<bool>,
@@ -101,8 +105,10 @@ impl JournalVolume {
             is_used: OnceLock::new(),
             has_advised_restart: AtomicBool::new(false),
             has_failed: AtomicBool::new(false),
+            was_full: AtomicBool::new(false),
             probe: Mutex::default(),
             stored_state: Mutex::default(),
+            times_required: AtomicU64::new(0),
             itself,
             is_sequence_unsynced: Mutex::new(false),
             sequence_changed: Condvar::new(),
@@ -192,27 +198,41 @@ impl Journal {
     /// Durably records that a startup after a crash needs the volume, if it is used. Blocks only if that is a change.
     pub(super) fn require_volume(&self) -> Result<(), StorageError> {
         self.used_volume().map_or(Ok(()), |volume| {
-            self.store_state(&mut volume.stored_state.lock(), JournalState::Required)
+            let mut stored = volume.stored_state.lock();
+            volume.times_required.fetch_add(1, Ordering::AcqRel);
+            self.store_state(&mut stored, JournalState::Required)
         })
     }
 
     /// Syncs all journaled records in their segments, and records that no startup needs the volume. It waits neither for
     /// the volume nor for a group in progress, because that group requires the volume again before it is acknowledged.
+    /// If that happens during the syncs, they end early and the volume stays required.
     pub(crate) fn release_volume(&self) -> Result<(), StorageError> {
         let Some(volume) = self.used_volume() else {
             return Ok(());
         };
-        let mut stored = volume.stored_state.lock();
-        if *stored == Some(JournalState::Obsolete) || !location::exists(&self.dir, self.id) {
+        let times_required = volume.times_required.load(Ordering::Acquire);
+        let is_outdated = || volume.times_required.load(Ordering::Acquire) != times_required;
+        if *volume.stored_state.lock() == Some(JournalState::Obsolete)
+            || !location::exists(&self.dir, self.id)
+        {
             return Ok(());
         }
         let logs = self.space.lock().logs();
+        // No lock is held here, or the groups after a short stall would wait for a sync of every log.
         logs.iter()
+            .take_while(|_| !is_outdated())
             .filter_map(Weak::upgrade)
             .try_for_each(|log| log.sync_journaled())?;
         // A deleted log is not synced, so a power loss must not undo the rename of its directory.
         disk::sync_dir(&self.dir)?;
         if self.must_keep_files() {
+            return Ok(());
+        }
+        let mut stored = volume.stored_state.lock();
+        if is_outdated() {
+            // A failed volume needs another attempt.
+            volume.request_sequence_sync();
             return Ok(());
         }
         self.store_state(&mut stored, JournalState::Obsolete)
@@ -298,13 +318,27 @@ impl Journal {
         }
     }
 
-    /// Whether the volume is not open, is not allowed in this run, or has failed. Not blocking.
+    /// Whether the volume is not open, is not allowed in this run, has failed, or has no space for a first file. Not blocking.
     pub(crate) fn cannot_use_volume(&self) -> bool {
+        let Some(volume) = self.volume.get() else {
+            return true;
+        };
         self.has_failed_volume()
-            || self
-                .volume
-                .get()
-                .is_none_or(|volume| volume.is_used.get() == Some(&false))
+            || volume.is_used.get() == Some(&false)
+            || volume.was_full.load(Ordering::Relaxed) && self.space.lock().total_bytes() == 0
+    }
+
+    /// Warns once if `error` shows that the volume is full. The checks of free space cover only the log directories.
+    pub(super) fn note_full_volume(&self, error: &StorageError) {
+        if let (Some(volume), StorageError::NoSpace { path, .. }) = (self.used_volume(), error)
+            && path.starts_with(&volume.folder)
+            && !volume.was_full.swap(true, Ordering::Relaxed)
+        {
+            tracing::warn!(
+                dir = %self.dir.display(), %error,
+                "the journal's volume is full; more logs are synced separately until you free space on it"
+            );
+        }
     }
 
     /// Whether an operation on the volume has failed. Not blocking.

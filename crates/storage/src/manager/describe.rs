@@ -18,7 +18,7 @@ pub struct LogDirectory {
     pub space: Result<DirectorySpace, String>,
     /// The disk's free and reserved space, if it is too full to accept produce requests.
     pub full: Option<FullDisk>,
-    /// Whether `ottla.journal.dir` is set, but is not used until the broker restarts.
+    /// Whether `ottla.journal.dir` is set, but cannot be used.
     pub is_journal_volume_unused: bool,
     /// The logs in the directory. Empty if it is offline.
     pub logs: Vec<ReplicaLogDescription>,

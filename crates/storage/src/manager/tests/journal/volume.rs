@@ -433,3 +433,49 @@ fn an_older_log_directory_is_reported_and_keeps_the_newer_journal() {
     let (manager, report) = start(&stopped.dir, Some(&volume)).expect("opens");
     assert_eq!((report.damaged.len(), manager.kept_journal_files().len()), (2, 2));
 }
+
+#[test]
+fn a_volume_without_space_for_a_first_file_is_reported_until_it_has_some() {
+    let (dir, volume) = (scratch(), scratch());
+    let (manager, _) = start(&dir, Some(&volume)).expect("new");
+    manager.set_journal_level(JOURNAL_VOLUME);
+    enable_journals(&manager, 2 << 20);
+    let (journal, log) = (
+        manager.directories[0].journal(),
+        create(&manager, partition(0), "t"),
+    );
+    assert!(!journal.cannot_use_volume());
+    append(&log, "value");
+    with_failing(&volume, Errno::NOSPC, || try_commit(&manager, &[log])).expect("flushes");
+    assert!(journal.cannot_use_volume());
+    journal.resize_now();
+    assert!(!journal.cannot_use_volume());
+}
+
+#[test]
+fn a_group_does_not_wait_for_the_syncs_that_a_stall_has_started() {
+    let volume = scratch();
+    let fixture = running(&volume, JOURNAL_VOLUME);
+    fixture.write("before the stall");
+    let (segment, second) = (fixture.segment(0), fixture.segment(1));
+    let mut writer = Some((Arc::clone(&fixture.manager), Arc::clone(&fixture.logs[0])));
+    // The first log is already synced when its next group arrives.
+    let commit_meanwhile = move |_: &'static str, path: &Path| {
+        if let Some((manager, log)) = writer.take_if(|_| path == second) {
+            let (sender, result) = mpsc::channel();
+            let thread = std::thread::spawn(move || {
+                append(&log, "last");
+                sender.send(try_commit(&manager, &[log]).ok())
+            });
+            assert_eq!(result.recv_timeout(Duration::from_secs(30)), Ok(Some(0)));
+            thread.join().expect("ends").expect("has sent");
+        }
+        Ok(())
+    };
+    faults::with(commit_meanwhile, || fixture.journal().release_volume()).expect("syncs");
+    let synced = fs::metadata(&segment).expect("stat").len();
+    let stopped = Stopped::of(fixture);
+    set_len(&segment, synced);
+    let (manager, _) = start(&stopped.dir, Some(&volume)).expect("opens");
+    assert!(contains(&manager.get(stopped.ids[0]).expect("is open"), "last"));
+}
