@@ -257,7 +257,7 @@ impl FetcherManagerInner {
             match futures::future::try_join_all(connecting).await {
                 Ok(_) => return self.spread(leader, count),
                 Err(status) => {
-                    tracing::warn!(%leader, reason = status.message(), "cannot connect to the leader; its partitions stay on their current fetchers")
+                    tracing::warn!(%leader, reason = status.message(), "cannot connect to the leader; its partitions stay on their current fetchers");
                 }
             }
             tokio::time::sleep(IDLE_TIMEOUT).await;
