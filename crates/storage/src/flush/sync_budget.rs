@@ -17,8 +17,8 @@ const MIN_BUDGET: u64 = 8;
 const MAX_BUDGET: u64 = 64;
 /// The factor by which more direct syncs must raise the throughput, because they cost CPU time.
 const MIN_GAIN: f64 = 1.05;
-/// The longest pause between two trials, in windows.
-const MAX_PAUSE: u32 = 64;
+/// The longest pause between two trials, in windows. Trials then take under 1 % of the time, and do not set the p99.
+const MAX_PAUSE: u32 = 128;
 
 /// The number of direct syncs that the group commits of one journal may use.
 #[derive(Debug, Default)]
@@ -199,7 +199,7 @@ mod tests {
             ("cloud volume again", [61, 70, 36, 20, 17], 8, 69),
             ("limited by the CPU", [200, 203, 203, 203, 203], 0, 200),
         ] {
-            run.load(450, GROUP, mb_per_s);
+            run.load(900, GROUP, mb_per_s);
             assert_eq!(run.budget.accepted, best, "{disk}");
             assert_eq!(run.load(1200, GROUP, mb_per_s), mean, "{disk}");
         }

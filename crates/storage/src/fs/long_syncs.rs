@@ -39,12 +39,18 @@ impl LongSyncs {
     pub(super) fn record(&mut self, began: Instant, time: Duration, bytes: u64) {
         let ended = began + time;
         self.bytes.add(ended, bytes as f64);
-        let is_long = time >= MIN_TIME && self.bytes.at(ended) * time.as_secs_f64() >= MIN_QUEUED_BYTES;
+        if time >= MIN_TIME && self.bytes.at(ended) * time.as_secs_f64() >= MIN_QUEUED_BYTES {
+            self.record_long(began, ended);
+        }
+    }
+
+    /// Counts this time regardless of its length.
+    pub(super) fn record_long(&mut self, began: Instant, ended: Instant) {
         let from = self
             .long_seconds
             .last
             .map_or(began, |(counted, _)| counted.max(began));
-        if is_long && from < ended {
+        if from < ended {
             self.long_seconds.add(ended, (ended - from).as_secs_f64());
         }
     }

@@ -43,6 +43,14 @@ pub(crate) fn measure<T>(path: &Path, bytes: u64, sync: impl FnOnce() -> T) -> T
     result
 }
 
+/// Counts a time in which the volume of `path` is known to be the limit as a long sync.
+pub(crate) fn record_at_limit(path: &Path, began: Instant, ended: Instant) {
+    let mut directories = process_state::current().sync_times.0.lock();
+    if let Some((.., long)) = directories.iter_mut().find(|(root, ..)| path.starts_with(root)) {
+        long.record_long(began, ended);
+    }
+}
+
 /// Returns the totals of a log directory. The first call starts the counting.
 pub(crate) fn totals(directory: &Path) -> SyncTotals {
     let mut directories = process_state::current().sync_times.0.lock();

@@ -177,7 +177,7 @@ impl Journal {
     }
 
     /// The directory of the `.journal` files.
-    pub(super) fn folder(&self) -> &Path {
+    pub(crate) fn folder(&self) -> &Path {
         self.used_volume().map_or(&self.dir, |volume| &volume.folder)
     }
 
