@@ -139,6 +139,8 @@ struct ReadCaches {
     /// The bytes of compacted segments whose base offsets were checked recently.
     placed: verified::ChecksumVerifiedRangeCache,
     evicted: page_cache::EvictionProgress,
+    /// Where and when a read last missed the page cache.
+    last_miss: Option<(verified::SegmentIdAndGeneration, std::time::Instant)>,
 }
 
 /// The state that the writer lock protects.

@@ -132,6 +132,47 @@ fn older_intact_batches_are_sent_from_their_file_and_damaged_ones_are_not() {
 }
 
 #[test]
+fn a_plain_read_is_sent_from_its_file_until_the_log_is_truncated() {
+    let Some(test) = filled() else { return };
+    test.close(true).expect("closed");
+    let (test, _) = test.reopen(clean(0));
+    let log = Arc::new(test.log);
+    let plain = read(&log, 1);
+    let range = log.file_range_of(&plain).expect("it has just been verified");
+    assert!(sent(Records::File(range)) == plain.bytes);
+    log.truncate_to(Offset(2)).expect("truncated");
+    lead(&log, batch(1, 100_000), 1);
+    assert!(log.file_range_of(&plain).is_none());
+}
+
+#[test]
+fn after_a_miss_the_backlog_is_left_to_disk_threads_and_the_tail_is_not() {
+    let Some(test) = filled() else { return };
+    let log = Arc::new(test.log);
+    for _ in 3..12 {
+        lead(&log, batch(1, 100_000), 0);
+    }
+    let (mut file, mut stored) = (first_segment(&log), Vec::new());
+    file.read_to_end(&mut stored).expect("read");
+    assert!(cached(&log, ALL).is_some());
+    // A short read counts as a miss. An evicted page may return too quickly to cause one.
+    file.set_len(0).expect("emptied");
+    assert!(cached(&log, ALL).is_none());
+    file.write_all_at(&stored, 0).expect("restored");
+    assert!(cached(&log, ALL).is_none());
+    assert!(
+        cached(
+            &log,
+            ReadRequest {
+                from: Offset(11),
+                ..ALL
+            }
+        )
+        .is_some()
+    );
+}
+
+#[test]
 fn concurrently_truncated_bytes_are_neither_found_nor_sent() {
     let Some(test) = filled() else { return };
     let log = Arc::new(test.log);

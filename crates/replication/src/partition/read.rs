@@ -200,6 +200,7 @@ impl Partition {
             return Ok(attempt);
         };
         let (read, isolation) = (allowed.read, allowed.isolation);
+        let mut zero_copy_guard = None;
         let remote = match allowed.remote.take() {
             Some(pointer) => self.read_remote(&pointer, read, isolation)?,
             None => {
@@ -207,6 +208,7 @@ impl Partition {
                     (attempt.found.records, attempt.found.aborted, attempt.next) = cached;
                     return Ok(attempt);
                 }
+                zero_copy_guard = (transfer == TransferMode::ZeroCopy).then(|| allowed.read_guard.clone());
                 match self.read_disk(allowed).await {
                     // The local copy was evicted during the read.
                     Err(PartitionReadError::NotAvailable) if self.is_only_remote(request.from) => {
@@ -220,7 +222,9 @@ impl Partition {
         match remote {
             Some(ReadCommittedResult { read, aborted }) => {
                 attempt.next = read.next_offset;
-                (attempt.found.records, attempt.found.aborted) = (Records::Memory(read.bytes), aborted);
+                let range = zero_copy_guard.and_then(|guard| guard.file_range_of(&read));
+                attempt.found.records = range.map_or(Records::Memory(read.bytes), Records::File);
+                attempt.found.aborted = aborted;
             }
             None => attempt.is_downloading = true,
         }

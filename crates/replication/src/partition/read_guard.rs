@@ -6,14 +6,14 @@
 
 use std::sync::Arc;
 
-use storage::{Log, PreparedLogRead, ReadRequest};
+use storage::{FileRange, Log, PreparedLogRead, ReadOutcome, ReadRequest};
 
 use super::Partition;
 use crate::{PartitionReadError, RoleError};
 
 /// Detects whether a log was truncated after a read was validated. It holds the log and its generation (truncation
 /// counter) at that time.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct TruncationGuard {
     log: Arc<Log>,
     generation: u64,
@@ -25,6 +25,12 @@ impl TruncationGuard {
     pub(super) fn cached_read(&self, request: ReadRequest) -> Option<PreparedLogRead> {
         let read = self.log.cached_read(request)?;
         (self.log.generation() == self.generation).then_some(read)
+    }
+
+    /// Prepares a zero-copy send of batches that were read under this guard, unless the log has been truncated since.
+    pub(super) fn file_range_of(&self, read: &ReadOutcome) -> Option<FileRange> {
+        let range = self.log.file_range_of(read)?;
+        (self.log.generation() == self.generation).then_some(range)
     }
 }
 

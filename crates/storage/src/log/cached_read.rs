@@ -4,7 +4,12 @@
 //! corruption, a file system without `RWF_NOWAIT`) they return `None`, and the caller falls back to [`Log::read`].
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::{fs::File, ops::Range, sync::Arc, time::Instant};
+use std::{
+    fs::File,
+    ops::Range,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
@@ -29,7 +34,7 @@ use crate::segment::Segment;
 /// `max.partition.fetch.bytes`.
 const COPY_BYTES_MAX: usize = (1 << 20) + INDEX_SLACK;
 /// Smaller reads are cheaper to copy into the response than to send with a separate system call.
-const FILE_BYTES_MIN: usize = 64 << 10;
+pub(super) const FILE_BYTES_MIN: usize = 64 << 10;
 /// The average batch size below which a read is copied instead of sent with zero-copy. Copying this many bytes costs as
 /// much as reading one batch header.
 const BYTES_PER_HEADER: u64 = 4 << 10;
@@ -38,6 +43,9 @@ const HEADERS_MIN: u64 = 8;
 const HEADERS_MAX: u64 = 1024;
 /// The size of the reads that verify batches for a zero-copy send. Their buffer stays in the CPU's cache.
 const WINDOW_BYTES: usize = 128 << 10;
+/// How long after a page cache miss a segment's backlog is read only on disk threads. The kernel's read-ahead caches a part of
+/// each such read, which the caller's thread would otherwise copy and verify before it misses again.
+const BACKLOG_ON_DISK_FOR: Duration = Duration::from_secs(10);
 
 /// A copy of a segment's bytes from `position` on.
 #[derive(Default)]
@@ -133,6 +141,16 @@ impl PreparedLogRead {
 
     /// The batches, and the offset after them. Not blocking.
     pub fn records(&self, transfer: TransferMode) -> Option<(Records, Offset)> {
+        if self.left() > COPY_BYTES_MAX {
+            let mut caches = self.log.caches.lock();
+            if caches
+                .last_miss
+                .is_some_and(|(version, at)| version == self.version() && at.elapsed() < BACKLOG_ON_DISK_FOR)
+            {
+                caches.verified.forget(self.version());
+                return None;
+            }
+        }
         let file = self.segment.file_if_open()?;
         let in_file = (transfer == TransferMode::ZeroCopy).then(|| self.locate(&file));
         let found = in_file.flatten().or_else(|| self.copy(&file))?;
@@ -330,8 +348,10 @@ impl PreparedLogRead {
         let read = read_if_cached(file, position, &mut buffer[..from_file]);
         if read.is_none() {
             self.has_missed.store(true, Ordering::Relaxed);
+            let mut caches = self.log.caches.lock();
             // From here on, the kernel's read-ahead loads data from the disk.
-            self.log.caches.lock().verified.forget(self.version());
+            caches.verified.forget(self.version());
+            caches.last_miss = Some((self.version(), Instant::now()));
         }
         read
     }

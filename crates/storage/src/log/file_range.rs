@@ -6,11 +6,13 @@ use std::{
     ops::Range,
     os::{fd::BorrowedFd, unix::fs::FileExt},
     sync::Arc,
+    time::Instant,
 };
 
 use bytes::Bytes;
+use protocol::batch::HEADER_LEN;
 
-use super::{Log, page_cache::read_if_cached};
+use super::{Log, ReadOutcome, cached_read::FILE_BYTES_MIN, page_cache::read_if_cached};
 use crate::{fs::read::is_unreadable, scan::BatchScanner, segment::Segment};
 
 /// The number of bytes whose checksums are verified at once when a zero-copy send misses the page cache, rounded up to
@@ -53,6 +55,41 @@ pub struct FileRange {
     pub(super) bytes: Range<u64>,
     /// The byte range of whole batches whose cached pages have verified checksums. It starts at or before `bytes`.
     pub(super) verified: Range<u64>,
+}
+
+impl Log {
+    /// Returns the place in their segment of the batches that [`Log::read`] has just verified, if a zero-copy send of them is
+    /// possible and cheaper. Not blocking.
+    pub fn file_range_of(self: &Arc<Self>, read: &ReadOutcome) -> Option<FileRange> {
+        let first = read.first.filter(|_| read.bytes.len() >= FILE_BYTES_MIN)?;
+        let (generation, segments) = (self.generation(), self.segments.load());
+        let segment = &segments[Self::segment_index(&segments, first)?];
+        let (bytes, verified_end) = {
+            let caches = self.caches.lock();
+            let end = caches
+                .positions
+                .find(generation, segment.id(), read.next_offset)?;
+            let start = end.checked_sub(read.bytes.len() as u64)?;
+            (
+                start..end,
+                caches
+                    .verified
+                    .end((segment.id(), generation), start, Instant::now()),
+            )
+        };
+        // The cleaner may have replaced the segment, and the file system may lack non-blocking reads.
+        let mut header = [0; HEADER_LEN];
+        read_if_cached(&*segment.file_if_open()?, bytes.start, &mut header)?;
+        (read.bytes.starts_with(&header) && bytes.end <= verified_end.min(segment.written_size())).then(
+            || FileRange {
+                log: Arc::clone(self),
+                generation,
+                segment: Arc::clone(segment),
+                verified: bytes.clone(),
+                bytes,
+            },
+        )
+    }
 }
 
 impl FileRange {
