@@ -170,8 +170,9 @@ impl GroupCommitQueue {
         if let Some((syncs, in_flight)) = direct_syncs {
             state.direct_syncs = Some(syncs);
             state.pacer.on_direct_syncs(duration.clone(), in_flight);
-            // Direct syncs last only while they raise the throughput, which shows that the volume is the limit.
-            crate::fs::sync_times::record_at_limit(self.journal.folder(), began, duration.end);
+            if state.budget.is_confirmed() {
+                crate::fs::sync_times::record_at_limit(self.journal.folder(), began, duration.end);
+            }
         }
         state
             .budget

@@ -24,6 +24,8 @@ const MAX_PAUSE: u32 = 128;
 #[derive(Debug, Default)]
 pub(super) struct DirectSyncBudget {
     accepted: u64,
+    /// Whether the last trial with fewer syncs than the accepted ones carried less.
+    is_confirmed: bool,
     /// Whether the current or next trial has fewer syncs.
     tries_fewer: bool,
     /// The length of the last pause. It grows with each trial that changes nothing.
@@ -76,6 +78,12 @@ impl DirectSyncBudget {
         }
     }
 
+    /// Whether two trials have shown that direct syncs raise the throughput, so that the journal's volume is the limit. One
+    /// trial can succeed by chance.
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.is_confirmed
+    }
+
     /// Records a group commit, and the directory's total of flushed bytes after it.
     pub(super) fn on_group(&mut self, Range { start, end }: Range<Instant>, flushed_bytes: u64) {
         let new = |is_settling| {
@@ -119,7 +127,7 @@ impl DirectSyncBudget {
     fn on_window(&mut self, throughput: f64, is_busy: bool) {
         match self.phase {
             Phase::Before if !is_busy => {
-                self.tries_fewer = true;
+                (self.tries_fewer, self.is_confirmed) = (true, false);
                 self.accepted = self.next_value();
                 (self.pause, self.backoff) = (self.pause / 2, self.backoff / 2);
             }
@@ -145,6 +153,9 @@ impl DirectSyncBudget {
         } else {
             trial > usual * MIN_GAIN
         };
+        if self.tries_fewer {
+            self.is_confirmed = !is_better;
+        }
         if is_better {
             (self.accepted, self.backoff) = (self.next_value(), 4);
         } else {
@@ -202,6 +213,7 @@ mod tests {
             run.load(900, GROUP, mb_per_s);
             assert_eq!(run.budget.accepted, best, "{disk}");
             assert_eq!(run.load(1200, GROUP, mb_per_s), mean, "{disk}");
+            assert_eq!(run.budget.is_confirmed(), best > 0, "{disk}");
         }
     }
 
@@ -209,7 +221,7 @@ mod tests {
     fn a_disk_that_is_mostly_idle_gets_no_direct_syncs() {
         let (mut run, gain) = (Run::new(), [61, 70, 70, 70, 70]);
         run.load(8, GROUP, gain);
-        assert_eq!(run.budget.accepted, 8);
+        assert_eq!((run.budget.accepted, run.budget.is_confirmed()), (8, false));
         run.load(5, GROUP / 4, gain);
         assert_eq!(run.load(600, GROUP / 4, gain), 61);
     }
