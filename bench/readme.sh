@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Draws the chart beside Kafka, as OUT_DIRECTORY/chart.svg, in about 40 minutes. It downloads and builds what it needs.
+# Repeats the README's chart, as OUT_DIRECTORY/chart.svg, in about 40 minutes. It downloads and builds what it needs.
 #
 #   bench/readme.sh [OUT_DIRECTORY]
 #

@@ -1,4 +1,4 @@
-"""Draws the comparison with Kafka as SVG."""
+"""Draws the README's chart as SVG."""
 
 from collections.abc import Iterator
 from statistics import median

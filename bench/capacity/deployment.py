@@ -1,6 +1,7 @@
 """Starts one side's cluster, with the certificates and volumes of a setup."""
 
 import argparse
+import os
 import shutil
 import tempfile
 from collections.abc import Iterator
@@ -22,6 +23,9 @@ SPARE_VOLUME_BYTES = 8 << 30
 SETTINGS = {"broker.session.timeout.ms": "3600000"}
 # Kafka's default buffers are about as small as loopback's packets, which stalls it. With -1, the kernel sizes them.
 KAFKA_SETTINGS = runner.KAFKA_SETTINGS | {f"{name}.buffer.bytes": "-1" for name in ("socket.send", "socket.receive", "replica.socket.receive")}
+# Three brokers that share two cores carry more with fewer threads. A larger machine keeps Kafka's defaults.
+if len(os.sched_getaffinity(0)) <= 2:
+    KAFKA_SETTINGS |= {"num.io.threads": "2", "num.network.threads": "1"}
 
 
 @dataclass
