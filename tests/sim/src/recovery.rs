@@ -26,6 +26,7 @@ pub(crate) async fn doctor(cluster: &Cluster) -> Result<(), String> {
     let texts = [
         " lacks records that were deleted before ",
         " has rows that the topic has lost ",
+        " compaction may have removed tombstones ",
     ];
     let (differences, rest): (Vec<_>, Vec<_>) = output
         .lines()

@@ -119,6 +119,31 @@ impl Leaf {
         }
     }
 
+    /// Drops the rows for which `removed` is true.
+    pub(super) fn remove_rows(&mut self, removed: &[bool]) {
+        let (repetitions, data) = (
+            std::mem::take(&mut self.repetitions),
+            std::mem::take(&mut self.data),
+        );
+        let (mut values, mut begun_rows) = (split_values(&data, self.width), 0);
+        for (index, definition) in std::mem::take(&mut self.definitions).into_iter().enumerate() {
+            let repetition = repetitions.get(index).copied().unwrap_or(0);
+            begun_rows += usize::from(repetition == 0);
+            let value = (definition == self.max_definition)
+                .then(|| values.next())
+                .flatten();
+            if !removed[begun_rows - 1] {
+                self.push(
+                    value,
+                    Levels {
+                        definition,
+                        repetition,
+                    },
+                );
+            }
+        }
+    }
+
     /// Adds the rows of another buffer for the same column.
     pub(super) fn append(&mut self, other: Self) {
         self.definitions.extend(other.definitions);

@@ -1,4 +1,4 @@
-//! Rewrites small files as one. It copies values and levels column by column, and never assembles a row.
+//! Rewrites files as one. It copies values and levels column by column, and never assembles a row.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -14,24 +14,38 @@ use crate::memory::row_group_bytes;
 /// The caller verifies the files' checksums, because damage can pass for other rows. Besides the result, it holds
 /// at most two row groups in memory.
 pub fn merge(files: &[Bytes], schema_id: i32) -> Result<DataFile, DataError> {
+    merge_without(files, &[], schema_id)
+}
+
+/// Like [`merge`], without some rows. `removed` says for each row of each file whether it is left out.
+pub fn merge_without(files: &[Bytes], removed: &[Vec<bool>], schema_id: i32) -> Result<DataFile, DataError> {
     let mut merged = None;
     for (index, file) in files.iter().enumerate() {
-        // The reader can panic on a file that is invalid although its checksum matches.
-        catch_unwind(AssertUnwindSafe(|| copy_file(file, &mut merged)))
-            .unwrap_or_else(|_| Err(DataError("it crashes the Parquet reader".to_owned())))
-            .map_err(|error| {
+        catch_panic(|| copy_file(file, removed.get(index).map(Vec::as_slice), &mut merged)).map_err(
+            |error| {
                 DataError(format!(
                     "cannot merge file {} of {}: {error}",
                     index + 1,
                     files.len()
                 ))
-            })?;
+            },
+        )?;
     }
     let merged = merged.ok_or_else(|| DataError("there are no files to merge".to_owned()))?;
     Ok(merged.finish(schema_id)?)
 }
 
-fn copy_file(file: &Bytes, merged: &mut Option<FileWriter>) -> Result<(), DataError> {
+/// Runs code that reads Parquet. The reader can panic on a file that is invalid although its checksum matches.
+pub(super) fn catch_panic<T>(read: impl FnOnce() -> Result<T, DataError>) -> Result<T, DataError> {
+    catch_unwind(AssertUnwindSafe(read))
+        .unwrap_or_else(|_| Err(DataError("it crashes the Parquet reader".to_owned())))
+}
+
+fn copy_file(
+    file: &Bytes,
+    mut removed: Option<&[bool]>,
+    merged: &mut Option<FileWriter>,
+) -> Result<(), DataError> {
     let reader = SerializedFileReader::new(file.clone())?;
     let schema = reader.metadata().file_metadata().schema_descr();
     let merged = match merged {
@@ -51,13 +65,21 @@ fn copy_file(file: &Bytes, merged: &mut Option<FileWriter>) -> Result<(), DataEr
                 return Err(DataError("its columns have different numbers of rows".to_owned()));
             }
         }
+        if let Some(rest) = &mut removed {
+            let unexpected = || DataError("it has more rows than its manifest says".to_owned());
+            let removed = rest.split_off(..group.rows).ok_or_else(unexpected)?;
+            for leaf in &mut group.leaves {
+                leaf.remove_rows(removed);
+            }
+            group.rows = removed.iter().filter(|is_removed| !**is_removed).count();
+        }
         if merged.buffered.bytes() + group.bytes() > row_group_bytes() {
             merged.end_row_group()?;
         }
-        merged.buffered.rows += group.rows;
-        for (leaf, added) in merged.buffered.leaves.iter_mut().zip(group.leaves) {
-            leaf.append(added);
-        }
+        merged.buffered.append(group);
+    }
+    if removed.is_some_and(|rest| !rest.is_empty()) {
+        return Err(DataError("it has fewer rows than its manifest says".to_owned()));
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Compares the rows of a topic's table with the ledger.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use anyhow::{Context, ensure};
@@ -47,6 +47,39 @@ impl History {
                 .with_context(|| format!("partition {index}"))?;
         }
         ensure!(rest.is_empty(), "it has {}", rest[0]);
+        Ok(())
+    }
+
+    /// Checks that `rows` are the last committed record of each key, unless that is a tombstone. A table that has reported
+    /// missed tombstones may also have rows of keys of which the log has nothing left.
+    pub(crate) fn compare_latest_rows(
+        &self,
+        topic: &str,
+        rows: &[Row],
+        may_miss_tombstones: bool,
+    ) -> anyhow::Result<()> {
+        let ledger = &*self.reader.ledger();
+        for (index, id) in (0..).zip(self.reader.shared.of_topic(topic)) {
+            let mut latest = BTreeMap::new();
+            for &(offset, value) in self.contents[id].records() {
+                latest.insert(ledger.writes[value].key, (offset, value));
+            }
+            for row in rows.iter().filter(|row| row.partition == index) {
+                let value =
+                    identify(ledger, id, row).with_context(|| format!("{row} is not a committed record"))?;
+                ensure!(row.value.is_some(), "{row} is a tombstone");
+                match latest.remove(&ledger.writes[value].key) {
+                    Some((offset, _)) => ensure!(offset == row.offset, "offset {offset} has replaced {row}"),
+                    None => ensure!(may_miss_tombstones, "the key at {row} was deleted"),
+                }
+            }
+            for (offset, value) in latest.into_values() {
+                ensure!(
+                    ledger.writes[value].size.is_none(),
+                    "it lacks offset {offset} of partition {index}"
+                );
+            }
+        }
         Ok(())
     }
 }

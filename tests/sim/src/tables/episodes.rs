@@ -116,7 +116,7 @@ async fn truncate(
     all.sort();
     table.may_be_truncated = true;
     table
-        .expect_rows(stale, |rows, differences| {
+        .expect_rows(stale, |rows, Table { differences, .. }| {
             let mut found: Vec<_> = rows.iter().map(encode).collect();
             found.sort();
             ensure!(
@@ -146,7 +146,7 @@ fn encode(row: &Row) -> (i64, Bytes) {
 
 async fn expect_records(table: &mut Table, broker: &Node, probe: &Probe) {
     table
-        .expect_rows(broker, |rows, differences| {
+        .expect_rows(broker, |rows, Table { differences, .. }| {
             let (found, expected) = (rows.len(), probe.expected.len());
             // A write whose acknowledgement was lost is in the log too.
             let rows: Vec<_> = rows.iter().map(encode).collect();

@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 use bytes::Bytes;
 use parquet::{
     file::reader::{FileReader, SerializedFileReader},
-    record::Field,
+    record::{Field, RowAccessor},
 };
 use protocol::checksum::crc32c;
 use tables::format::{EntryStatus, TableMetadata, read_manifest, read_manifest_list};
@@ -78,10 +78,26 @@ impl Version {
         let metadata = parse(url, TableMetadata::parse)?;
         let current = metadata.snapshots.last().context("there is no snapshot")?;
         let (mut files, mut rows) = (vec![url.to_owned(), current.manifest_list.clone()], Vec::new());
-        for manifest in parse(&current.manifest_list, read_manifest_list)? {
+        let mut manifests = parse(&current.manifest_list, read_manifest_list)?;
+        manifests.sort_by_key(|manifest| !manifest.has_deletes);
+        // By the data files' URLs, the sequence number of their delete file and its positions.
+        let mut deletes = BTreeMap::<String, (i64, BTreeSet<i64>)>::new();
+        for manifest in manifests {
             for entry in parse(&manifest.path, read_manifest)? {
-                if entry.status != EntryStatus::Deleted {
-                    let file = entry.file;
+                if entry.status == EntryStatus::Deleted {
+                    continue;
+                }
+                let file = entry.file;
+                if manifest.has_deletes {
+                    for row in parquet::record::reader::RowIter::from_file_into(Box::new(
+                        SerializedFileReader::new(Bytes::from(read(&file.path)?))?,
+                    )) {
+                        let row = row?;
+                        let (sequence, positions) = deletes.entry(row.get_string(0)?.clone()).or_default();
+                        *sequence = entry.sequence;
+                        ensure!(positions.insert(row.get_long(1)?), "{url} deletes {row} twice");
+                    }
+                } else {
                     let found = cache.rows(&file.path)?;
                     ensure!(
                         found.len() as i64 == file.rows,
@@ -90,26 +106,29 @@ impl Version {
                         found.len(),
                         file.rows
                     );
-                    rows.extend_from_slice(found);
-                    files.push(file.path);
+                    let (sequence, positions) = deletes.remove(&file.path).unwrap_or_default();
+                    let kept = (0..)
+                        .zip(found)
+                        .filter(|(position, _)| sequence < entry.sequence || !positions.contains(position));
+                    rows.extend(kept.map(|(_, row)| row.clone()));
                 }
+                files.push(file.path);
             }
             files.push(manifest.path);
         }
+        ensure!(deletes.is_empty(), "{url} has deletes for files that it lacks");
         // Engines answer `count(*)` from the summary.
-        let total = current.summary.get("total-records");
+        let total = current.count("total-records") - current.count("total-position-deletes");
         ensure!(
-            total == Some(&rows.len().to_string()),
+            total == rows.len() as i64,
             "{url} has {} rows, but its summary says {total:?}",
             rows.len()
         );
         rows.sort();
-        let merges = metadata.snapshots.iter().filter(|snapshot| {
-            snapshot
-                .summary
-                .get("operation")
-                .is_some_and(|name| name == "replace")
-        });
+        let merges = metadata
+            .snapshots
+            .iter()
+            .filter(|snapshot| snapshot.operation() == "replace");
         Ok(Self {
             sequence: sequence(url),
             files,

@@ -20,6 +20,7 @@ use crate::{
 };
 
 const MODE: (&str, &str) = ("ottla.iceberg.mode", "key_value");
+const LATEST_ROWS: (&str, &str) = ("ottla.iceberg.rows", "latest");
 const TARGET_LAG: &str = "ottla.iceberg.target.lag.ms";
 /// Just below the shortest `ottla.tier.delete.delay.ms`.
 const SCAN_TIME: Duration = Duration::from_millis(950);
@@ -58,6 +59,7 @@ impl<'a> Tables<'a> {
         let table = |topic: &Topic| {
             let mut table = Table::new(&topic.name);
             table.may_be_truncated = topic.kind == TopicKind::PageCache;
+            table.keeps_latest_rows = topic.configs.iter().any(|(key, _)| key == LATEST_ROWS.0);
             table
         };
         Self {
@@ -81,6 +83,16 @@ impl<'a> Tables<'a> {
             let lags = if index == 0 { [50, 200] } else { [1_000, 4_000] };
             let lag = lags[rng.random_range(0..2)];
             topic.configs.push((TARGET_LAG.to_owned(), lag.to_string()));
+            topic.configs.push((
+                "ottla.iceberg.snapshot.lifetime.ms".to_owned(),
+                "20000".to_owned(),
+            ));
+            if matches!(topic.kind, TopicKind::Plain | TopicKind::Compacted) && tables.rng.random() {
+                topic
+                    .configs
+                    .push((LATEST_ROWS.0.to_owned(), LATEST_ROWS.1.to_owned()));
+                tables.all[index].keeps_latest_rows = true;
+            }
             if tables.late.as_ref() != Some(&topic.name) {
                 topic.configs.push((MODE.0.to_owned(), MODE.1.to_owned()));
             }
@@ -136,8 +148,12 @@ impl<'a> Tables<'a> {
         for table in &mut self.all {
             let topic = table.topic.clone();
             table
-                .expect_rows(self.cluster.broker(1), |rows, differences| {
-                    history.compare_table(&topic, rows, differences)
+                .expect_rows(self.cluster.broker(1), |rows, table| {
+                    if table.keeps_latest_rows {
+                        history.compare_latest_rows(&topic, rows, table.may_miss_tombstones)
+                    } else {
+                        history.compare_table(&topic, rows, &table.differences)
+                    }
                 })
                 .await;
         }

@@ -1,8 +1,14 @@
 //! Follows the committed versions of one table, and checks each against those before it.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
-use protocol::grpc::v1::{DescribeTablesRequest, TableDifference, TableStatus, admin_client::AdminClient};
+use bytes::Bytes;
+use protocol::grpc::v1::{
+    DescribeTablesRequest, TableDifference, TableNoticeKind, TableStatus, admin_client::AdminClient,
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::files::{self, MANIFEST_LIST, METADATA, RowCache, Version};
@@ -13,14 +19,22 @@ use crate::{
     report::{self, fail},
 };
 
-/// The most snapshots, and the most files that a scan may read, once the writer has caught up.
-const LIMIT: usize = 100;
+/// The most files that a scan may read once the writer has caught up.
+const MAX_FILES: usize = 100;
+/// The most snapshots with the longest target lag of a run.
+const MAX_SNAPSHOTS: usize = 800;
 
 #[derive(Default)]
 pub(super) struct Table {
     pub(super) topic: String,
     /// Whether the topic may lose committed records, after which the table has their offsets twice.
     pub(super) may_be_truncated: bool,
+    /// Whether it has `ottla.iceberg.rows=latest`.
+    pub(super) keeps_latest_rows: bool,
+    /// Whether it has reported that compaction may have removed tombstones first.
+    pub(super) may_miss_tombstones: bool,
+    /// With the latest rows, the highest offset that each partition's key has had.
+    key_offsets: BTreeMap<(i32, Option<Bytes>), i64>,
     pub(super) location: String,
     /// The newest version that a broker has named.
     pub(super) version: Version,
@@ -68,6 +82,8 @@ impl Table {
                 self.differences.push(*found);
             }
         }
+        let mut notices = status.contents.iter().flat_map(|contents| &contents.notices);
+        self.may_miss_tombstones |= notices.any(|notice| notice.kind() == TableNoticeKind::MissedTombstones);
         let stored = files::list(&self.location);
         report::count(
             "table files deleted",
@@ -101,7 +117,9 @@ impl Table {
             }
         }
         let mut later = next.rows.iter();
-        if let Some(row) = self
+        if self.keeps_latest_rows {
+            self.check_keys(&next);
+        } else if let Some(row) = self
             .version
             .rows
             .iter()
@@ -119,6 +137,34 @@ impl Table {
         self.version = next;
     }
 
+    /// Checks that each key has one row, which it had in the last version or which is later than all its earlier ones.
+    fn check_keys(&mut self, next: &Version) {
+        let (url, mut keys) = (&next.files[0], BTreeSet::new());
+        for row in &next.rows {
+            if !keys.insert((row.partition, &row.key)) {
+                fail(
+                    "table-duplicate",
+                    format_args!("{url} has another row with the key at {row}"),
+                );
+            }
+            let earlier = self
+                .key_offsets
+                .insert((row.partition, row.key.clone()), row.offset);
+            if earlier >= Some(row.offset) && self.version.rows.binary_search(row).is_err() {
+                fail(
+                    "table-row-returns",
+                    format_args!("{url} has {row}, which was replaced or deleted"),
+                );
+            }
+        }
+        let removed = self
+            .version
+            .rows
+            .iter()
+            .filter(|row| next.rows.binary_search(row).is_err());
+        report::count("table rows removed", removed.count() as u64);
+    }
+
     /// Checks that a version which was current less than a delete delay ago can still be read.
     pub(super) fn expect_files(&self) {
         if let Some(url) = self.version.files.iter().find(|url| !files::exists(url)) {
@@ -130,11 +176,11 @@ impl Table {
         }
     }
 
-    /// Waits until the writer reports no lag, and `compare` accepts the rows and the differences.
+    /// Waits until the writer reports no lag, and `compare` accepts the rows and what the table has reported.
     pub(super) async fn expect_rows(
         &mut self,
         broker: &Node,
-        compare: impl Fn(&[Row], &[TableDifference]) -> anyhow::Result<()>,
+        compare: impl Fn(&[Row], &Self) -> anyhow::Result<()>,
     ) {
         let deadline = Instant::now() + recovery::TIMEOUT;
         loop {
@@ -142,7 +188,7 @@ impl Table {
             self.observe(&status);
             let is_read = self.version.files.first() == Some(&status.metadata_location);
             let (check, problem) = if is_read && status.lag_offsets == Some(0) && status.error.is_empty() {
-                match compare(&self.version.rows, &self.differences) {
+                match compare(&self.version.rows, self) {
                     Ok(()) => break,
                     // The writer may not have seen the last records yet.
                     Err(error) => ("table-differs", format!("{error:#}; {:?}", self.differences)),
@@ -173,7 +219,7 @@ impl Table {
             };
             let (versions, lists) = (count(METADATA), count(MANIFEST_LIST));
             let (snapshots, scanned) = (self.version.snapshots, self.version.files.len());
-            if versions == 1 && lists == snapshots && snapshots.max(scanned) < LIMIT {
+            if versions == 1 && lists == snapshots && snapshots <= MAX_SNAPSHOTS && scanned < MAX_FILES {
                 return;
             }
             if Instant::now() > deadline {
