@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use schemas::payload::{FramedPayload, RecordPart};
 use schemas::rest::{RestRequest, plan};
+use schemas::rows::{Mapping, RowOptions};
 use schemas::tasks::InProcessRunner;
 use schemas::{
     ParsedSchema, Registry, RegistryError, RegistryErrorCode, SchemaDefinition, SchemaOrigin, SchemaSource,
@@ -69,8 +70,13 @@ fn convert_to_row(format: SchemaType, text: &str, payload: &[u8]) {
         no_references,
     )
     .expect("a stored schema has a source");
-    for is_framed in [true, false] {
-        if let Err(error) = RUNNER.with(|runner| source.rows(runner, &[payload], is_framed, 0)) {
+    for (mapping, is_framed) in [(Mapping::V1, false), (Mapping::V2, true)] {
+        let options = RowOptions {
+            mapping,
+            is_framed,
+            ..RowOptions::default()
+        };
+        if let Err(error) = RUNNER.with(|runner| source.rows(runner, &[payload], &options, 0)) {
             assert!(error.is(RegistryErrorCode::TooLarge), "{error}");
         }
     }

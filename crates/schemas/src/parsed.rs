@@ -10,7 +10,7 @@ use crate::compatibility::{Incompatibilities, StepBudget, TooComplexError};
 use crate::json_schema::JsonSchema;
 use crate::limits::PAYLOAD_BYTES;
 use crate::protobuf::{PrintStyle, ProtobufSchema};
-use crate::rows::RowRequest;
+use crate::rows::{JsonRows, RowRequest};
 use crate::tasks::DecodedBody;
 use crate::{FieldType, RegistryError, SchemaDefinition, SchemaOrigin, SchemaSource, SchemaType, json};
 
@@ -260,12 +260,13 @@ impl ParsedSchema {
     }
 
     /// The result of a task that converts payloads to rows.
-    pub(crate) fn rows(&self, request: &RowRequest, data: &[u8]) -> Vec<u8> {
-        match &self.format {
+    pub(crate) fn rows(&self, request: &RowRequest, data: &[u8]) -> Result<Vec<u8>, RegistryError> {
+        Ok(match &self.format {
+            _ if request.options.as_json => request.execute(&JsonRows(self), data),
             Format::Avro(schema) => request.execute(schema, data),
-            Format::Protobuf(schema) => request.execute(schema, data),
+            Format::Protobuf(schema) => schema.rows(request, data)?,
             Format::Json(schema) => request.execute(schema, data),
-        }
+        })
     }
 
     /// Like [`Self::decode`], but fails if the JSON would lack some of the data, such as unknown Protobuf fields.

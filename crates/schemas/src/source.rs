@@ -16,6 +16,8 @@ pub enum SchemaOrigin {
     Submitted,
     /// A registry, perhaps another product with other rules. The schema only needs to be usable.
     Stored,
+    /// The payloads themselves. See [`SchemaSource::embedded_json`].
+    Embedded,
 }
 
 /// The text of a referenced schema, under the name by which it is referred to.
@@ -51,6 +53,16 @@ impl SchemaSource {
             origin,
             key,
         }
+    }
+
+    /// The source for the rows of JSON without a registry. Kafka Connect's envelope gives typed fields, and other JSON its text.
+    pub fn embedded_json() -> Self {
+        Self::new(
+            SchemaType::Json,
+            "{}".to_owned(),
+            Vec::new(),
+            SchemaOrigin::Embedded,
+        )
     }
 
     /// Gathers the texts for a schema of a subject in `context`. `fetch` returns a version of a subject that it refers to.

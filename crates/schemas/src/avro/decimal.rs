@@ -1,5 +1,7 @@
 //! Converts between a decimal's text and its unscaled value in big-endian two's complement.
 
+use crate::json_schema::numbers;
+
 /// The most digits, and the largest scale. The conversions take quadratic time.
 pub(super) const MAX_DIGITS: usize = 1000;
 
@@ -42,6 +44,17 @@ pub(super) fn to_bytes(text: &str, scale: usize, size: usize) -> Option<Vec<u8>>
     let mut padded = vec![sign(bytes[0]); size.saturating_sub(bytes.len() - redundant)];
     padded.extend(&bytes[redundant..]);
     Some(padded)
+}
+
+/// Like [`to_bytes`], for a JSON number, which may have an exponent.
+pub(super) fn number_to_bytes(text: &str, scale: usize, size: usize) -> Option<Vec<u8>> {
+    let (digits, exponent) = numbers::decimal(text);
+    let sign = if text.starts_with('-') { "-" } else { "" };
+    to_bytes(
+        &format!("{sign}0{digits}"),
+        scale.checked_add_signed(exponent as isize)?,
+        size,
+    )
 }
 
 /// The text with `scale` places. `None` if there are no bytes, or too many digits.

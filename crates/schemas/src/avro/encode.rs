@@ -1,15 +1,16 @@
 //! Converts JSON to Avro's binary encoding.
 
-use std::collections::HashSet;
-
 use serde_json::Value;
 
-use super::{AvroField, AvroSchema, AvroType, EXACT_DIGITS, TypeIndex, decimal};
+use super::{AvroField, AvroSchema, AvroType, LogicalUnit, TypeIndex, decimal};
 use crate::JsonStyle;
 use crate::compatibility::{StepBudget, TooComplexError};
-use crate::json::{self, excerpt};
+use crate::json::excerpt;
+use crate::json_schema::address;
+use crate::json_schema::numbers::{self, RoundedNumbers};
 use crate::limits::{DECODED_BYTES, JSON_DEPTH};
 use crate::payload::write_zigzag;
+use crate::rows::unscaled;
 
 struct AvroEncoder<'a> {
     schema: &'a AvroSchema,
@@ -17,12 +18,13 @@ struct AvroEncoder<'a> {
     out: &'a mut Vec<u8>,
     /// Bounds the backtracking in nested unions.
     budget: &'a mut StepBudget,
-    /// The [rounded numbers](json::rounded_numbers) of the input, which no decimal may take.
-    rounded: HashSet<u64>,
+    rounded: RoundedNumbers,
     /// Whether the current value is part of a default. A schema gives decimals as raw bytes there.
     is_default: bool,
     /// Whether a date or a time may be given as text.
     reads_times: bool,
+    /// Whether `1.0` is an integer, and a complete record may have further members, as in Avro's Java decoder.
+    is_lenient: bool,
 }
 
 impl AvroSchema {
@@ -45,18 +47,20 @@ impl AvroSchema {
             style,
             out,
             budget: &mut StepBudget::default(),
-            rounded: json::rounded_numbers(text),
+            rounded: numbers::find_rounded(text, value)?,
+            is_lenient: false,
             is_default: false,
             reads_times: false,
         };
-        // A value that fits without reading text as times keeps the branches that it selects that way.
+        // A value that fits by the strict rules keeps the branches that it selects that way.
         let encoded = encoder.value(self.root, value, 0);
-        if encoded.is_ok() || style == JsonStyle::Standard || self.units.is_empty() {
+        if encoded.is_ok() || (style == JsonStyle::Readable && self.units.is_empty()) {
             return encoded;
         }
         encoder.out.truncate(start);
         *encoder.budget = StepBudget::default();
-        encoder.reads_times = true;
+        encoder.reads_times = style == JsonStyle::Readable;
+        encoder.is_lenient = style == JsonStyle::Standard;
         encoder.value(self.root, value, 0)
     }
 
@@ -71,7 +75,8 @@ impl AvroSchema {
             style: JsonStyle::Readable,
             out: &mut Vec::new(),
             budget,
-            rounded: HashSet::new(),
+            rounded: RoundedNumbers::new(),
+            is_lenient: false,
             is_default: true,
             reads_times: false,
         };
@@ -122,9 +127,41 @@ impl AvroEncoder<'_> {
         }
     }
 
+    /// The text of a number, with all the digits of the input.
+    fn exact(&self, value: &Value) -> Option<String> {
+        let original = self.rounded.get(&address(value)).cloned();
+        original.or_else(|| value.as_number().map(numbers::parsed_text))
+    }
+
+    fn integer(&self, value: &Value) -> Option<i64> {
+        match value.as_i64() {
+            None if self.is_lenient => unscaled(&self.exact(value)?, 0)?.try_into().ok(),
+            number => number,
+        }
+    }
+
+    /// Fails for text such as `"12.34"` in place of a decimal's bytes, if the precision shows the mistake.
+    fn check_not_text(&self, index: TypeIndex, bytes: &[u8]) -> Result<(), String> {
+        if let Some(
+            unit @ LogicalUnit::Decimal {
+                precision: precision @ 1..,
+                ..
+            },
+        ) = self.schema.units.get(&index)
+            && bytes.iter().all(|byte| b"0123456789+-.,eE$ ".contains(byte))
+            && decimal::to_text(bytes, 0).is_some_and(|digits| digits.len() as u64 > *precision)
+        {
+            return Err(format!(
+                "a string gives the bytes of a decimal, and these exceed {unit}; write the number without quotes"
+            ));
+        }
+        Ok(())
+    }
+
     /// The bytes of a `bytes` value, or of a `fixed` value of this size.
     fn bytes(
         &self,
+        index: TypeIndex,
         value: &Value,
         decimal_scale: Option<usize>,
         size: Option<usize>,
@@ -138,6 +175,9 @@ impl AvroEncoder<'_> {
             }
             _ => raw_bytes(value)?,
         };
+        if self.style == JsonStyle::Standard && !self.is_default && !value.is_number() {
+            self.check_not_text(index, &bytes)?;
+        }
         match size {
             Some(size) if size != bytes.len() => Err(format!("expected {size} bytes, found {}", bytes.len())),
             _ => Ok(bytes),
@@ -145,21 +185,18 @@ impl AvroEncoder<'_> {
     }
 
     fn decimal(&self, value: &Value, scale: usize, size: usize) -> Result<Vec<u8>, String> {
-        let text = match (value, value.as_f64().filter(|_| value.is_f64())) {
-            (Value::String(text), _) => text.clone(),
-            (_, Some(number)) if self.rounded.contains(&number.to_bits()) => {
-                return Err(format!(
-                    "write a decimal of more than {EXACT_DIGITS} digits as a string"
-                ));
-            }
-            (_, Some(number)) => number.to_string(),
-            _ => excerpt(value),
+        let bytes = match value {
+            Value::String(text) => decimal::to_bytes(text, scale, size),
+            _ => self
+                .exact(value)
+                .and_then(|text| decimal::number_to_bytes(&text, scale, size)),
         };
-        decimal::to_bytes(&text, scale, size).ok_or_else(|| {
+        bytes.ok_or_else(|| {
             format!(
                 "expected a decimal with at most {scale} places and {} digits, found {}",
                 decimal::MAX_DIGITS,
-                excerpt(value)
+                self.exact(value)
+                    .map_or_else(|| excerpt(value), |text| format!("{text:.60}"))
             )
         })
     }
@@ -208,10 +245,15 @@ impl AvroEncoder<'_> {
             AvroType::Null => value.as_null().ok_or_else(mismatch)?,
             AvroType::Boolean => self.out.push(value.as_bool().ok_or_else(mismatch)?.into()),
             AvroType::Int => {
-                let number = value.as_i64().filter(|&number| i32::try_from(number).is_ok());
+                let number = self
+                    .integer(value)
+                    .filter(|&number| i32::try_from(number).is_ok());
                 write_zigzag(self.out, number.ok_or_else(mismatch)?);
             }
-            AvroType::Long => write_zigzag(self.out, value.as_i64().ok_or_else(mismatch)?),
+            AvroType::Long => {
+                let number = self.integer(value).ok_or_else(mismatch)?;
+                write_zigzag(self.out, number);
+            }
             AvroType::Float => {
                 let number = self
                     .float(value)
@@ -224,11 +266,13 @@ impl AvroEncoder<'_> {
                 .extend(self.float(value).ok_or_else(mismatch)?.to_le_bytes()),
             AvroType::String => self.with_length(value.as_str().ok_or_else(mismatch)?.as_bytes()),
             AvroType::Bytes { decimal_scale } => {
-                self.with_length(&self.bytes(value, *decimal_scale, None)?);
+                self.with_length(&self.bytes(index, value, *decimal_scale, None)?);
             }
             AvroType::Fixed {
                 size, decimal_scale, ..
-            } => self.out.extend(self.bytes(value, *decimal_scale, Some(*size))?),
+            } => self
+                .out
+                .extend(self.bytes(index, value, *decimal_scale, Some(*size))?),
             AvroType::Enum { symbols, .. } => {
                 let position = symbols.iter().position(|symbol| value == symbol);
                 write_zigzag(self.out, position.ok_or_else(mismatch)? as i64);
@@ -254,14 +298,13 @@ impl AvroEncoder<'_> {
             }
             AvroType::Record { name, fields } => {
                 let members = value.as_object().ok_or_else(mismatch)?;
+                let known = fields
+                    .iter()
+                    .filter(|field| members.contains_key(&field.name))
+                    .count();
+                let ignores_others = self.is_default || (self.is_lenient && known == fields.len());
                 // A misspelt field would otherwise silently get its default.
-                if !self.is_default
-                    && fields
-                        .iter()
-                        .filter(|field| members.contains_key(&field.name))
-                        .count()
-                        < members.len()
-                {
+                if !ignores_others && known < members.len() {
                     let unknown = members
                         .keys()
                         .find(|key| fields.iter().all(|field| field.name != **key));
@@ -321,9 +364,17 @@ impl AvroEncoder<'_> {
             plain.sort_by_key(|&(position, _)| self.schema.time_unit(branches[position]).is_some());
         }
         let (start, mut reasons) = (self.out.len(), Vec::new());
+        // Ignoring members must not make a value fit a branch that it does not name.
+        let (is_lenient, is_choice) = (
+            self.is_lenient,
+            named.is_some() || self.schema.is_wrapped(branches),
+        );
         for (position, value) in before.into_iter().chain(plain).chain(after) {
             write_zigzag(self.out, position as i64);
-            match self.value(branches[position], value, depth) {
+            self.is_lenient &= !is_choice || named.is_some_and(|(_, inner)| std::ptr::eq(inner, value));
+            let encoded = self.value(branches[position], value, depth);
+            self.is_lenient = is_lenient;
+            match encoded {
                 Ok(()) => return Ok(()),
                 Err(_) if matches!(types[branches[position]], AvroType::Null) && branches.len() > 1 => {}
                 Err(reason) => reasons.push(reason),

@@ -8,8 +8,8 @@ use super::decode::AvroDecoder;
 use super::{AvroSchema, AvroType, LogicalUnit, TypeIndex};
 use crate::JsonStyle;
 use crate::rows::{
-    DAY, Encoding, FieldTag, MICROSECOND, MILLISECOND, Primitive, RowField, RowFormat, RowWriter, Shape,
-    TreeBuilder, connect_time, decimal_type,
+    DAY, Encoding, FieldTag, MICROSECOND, MILLISECOND, Mapping, Primitive, RowField, RowFormat, RowWriter,
+    Shape, TreeBuilder, VARIABLE_DECIMAL_NAME,
 };
 
 impl AvroSchema {
@@ -29,11 +29,23 @@ impl AvroSchema {
     }
 
     /// The column for a type's logical type. As the specification demands, an invalid one is ignored.
-    fn logical_type(&self, index: TypeIndex) -> Option<(Primitive, Encoding)> {
+    fn logical_type(&self, index: TypeIndex, mapping: Mapping) -> Option<(Primitive, Encoding)> {
         let attributes = || self.attributes.get(&index)?.parse::<serde_json::Value>().ok();
+        let connect_type = |base| {
+            let attributes = attributes()?;
+            mapping.connect_type(
+                attributes["connect.name"].as_str()?,
+                base,
+                &attributes["connect.parameters"],
+            )
+        };
         match (&self.types[index], self.units.get(&index)) {
-            (_, Some(&LogicalUnit::Decimal { precision, scale })) => {
-                Some((decimal_type(precision, scale as u64)?, Encoding::Plain))
+            (_, Some(&LogicalUnit::Decimal { precision, scale })) if precision >= scale.max(1) as u64 => {
+                let scale = i64::try_from(scale).unwrap_or(i64::MAX);
+                Some((
+                    mapping.decimal_type(Some(precision), scale),
+                    Encoding::Unscaled(scale),
+                ))
             }
             (kind, Some(LogicalUnit::Time(name))) => {
                 let primitive = match (kind, name.as_str()) {
@@ -51,7 +63,14 @@ impl AvroSchema {
                 };
                 Some((primitive, Encoding::Count(unit)))
             }
-            (AvroType::Int | AvroType::Long, None) => connect_time(attributes()?["connect.name"].as_str()?),
+            (AvroType::Int | AvroType::Long, None) => connect_type("integer"),
+            (AvroType::String, _) => connect_type("string"),
+            (AvroType::Bytes { .. }, _) if mapping != Mapping::V1 => connect_type("bytes"),
+            (AvroType::Record { name, fields }, _) if name.full == VARIABLE_DECIMAL_NAME => {
+                let types = fields.iter().map(|field| self.types[field.type_index].name());
+                let column = mapping.connect_type(&name.full, "object", &serde_json::Value::Null);
+                column.filter(|_| types.eq(["int", "bytes"]))
+            }
             (AvroType::Fixed { size: 16, .. }, None) => {
                 (attributes()?["logicalType"] == "uuid").then_some((Primitive::String, Encoding::Plain))
             }
@@ -61,11 +80,15 @@ impl AvroSchema {
 
     fn row_type(&self, index: TypeIndex, tree: &mut TreeBuilder<TypeIndex>) -> Result<RowField, String> {
         let index = self.without_null(index);
+        if let Some(logical) = self.logical_type(index, tree.mapping) {
+            return tree.encoded(logical);
+        }
         let primitive = match &self.types[index] {
             AvroType::Record { name, fields } => {
                 return tree.nested(Shape::Struct, Some(index), |tree| {
                     let members = fields.iter().map(|field| {
-                        let member = self.row_type(field.type_index, tree)?;
+                        let mut member = self.row_type(field.type_index, tree)?;
+                        member.has_default = field.default.as_ref().is_some_and(|value| !value.is_null());
                         let tag = FieldTag {
                             message: name.unqualified().to_owned(),
                             number: None,
@@ -99,7 +122,7 @@ impl AvroSchema {
                 Primitive::String
             }
         };
-        tree.encoded(self.logical_type(index).unwrap_or((primitive, Encoding::Plain)))
+        tree.primitive(primitive)
     }
 
     /// A member per branch other than null. It has the branch's name, with a namespace only if that is needed.
@@ -139,23 +162,21 @@ impl AvroSchema {
 impl RowFormat for AvroSchema {
     type Root = ();
 
-    fn root_of(&self, _: &mut &[u8], _: bool) -> Result<(), String> {
+    fn root_of(&self, _: &mut &[u8]) -> Result<(), String> {
         Ok(())
     }
 
-    fn tree(&self, (): &()) -> Result<(RowField, bool), String> {
-        let is_record = matches!(self.types[self.without_null(self.root)], AvroType::Record { .. });
-        Ok((
-            TreeBuilder::build(|tree| self.row_type(self.root, tree))?,
-            is_record,
-        ))
+    fn tree(&self, (): &(), mapping: Mapping) -> Result<(RowField, bool), String> {
+        let tree = TreeBuilder::build(mapping, |tree| self.row_type(self.root, tree))?;
+        let is_record = tree.shape == Shape::Struct
+            && matches!(self.types[self.without_null(self.root)], AvroType::Record { .. });
+        Ok((tree, is_record))
     }
 
     fn write(&self, (): &(), tree: &RowField, body: &[u8], row: &mut RowWriter) -> Result<(), String> {
         if matches!(self.types[self.root], AvroType::Bytes { decimal_scale: None }) {
             // Confluent's serializers write a plain `bytes` schema without a length.
-            row.binary(body);
-            return Ok(());
+            return write_bytes(body, tree, row);
         }
         let decoder = AvroDecoder {
             schema: self,
@@ -172,6 +193,18 @@ impl RowFormat for AvroSchema {
             rest => Err(format!("{rest} bytes follow the value")),
         }
     }
+}
+
+fn write_bytes(bytes: &[u8], field: &RowField, row: &mut RowWriter) -> Result<(), String> {
+    match (field.encoding, field.shape) {
+        (Encoding::Unscaled(scale), shape) => row.decimal(bytes, scale, shape),
+        (_, Shape::Primitive(Primitive::String)) => {
+            let uuid = Uuid::from_slice(bytes).map_err(|error| error.to_string())?;
+            row.binary(uuid.to_string().as_bytes());
+        }
+        _ => row.binary(bytes),
+    }
+    Ok(())
 }
 
 struct Transcoder<'a> {
@@ -199,19 +232,20 @@ impl<'a> Transcoder<'a> {
             AvroType::Int | AvroType::Long => self.integer(index, field)?,
             AvroType::Float => self.row.fixed::<4>(self.decoder.array()?),
             AvroType::Double => self.row.fixed::<8>(self.decoder.array()?),
-            AvroType::String => self.string().map(drop)?,
-            AvroType::Bytes { decimal_scale } => {
-                let bytes = self.decoder.bytes()?;
-                self.bytes(bytes, *decimal_scale, field.shape)?;
+            AvroType::String if field.shape == Shape::Primitive(Primitive::String) => {
+                self.string().map(drop)?;
             }
-            AvroType::Fixed {
-                size, decimal_scale, ..
-            } => {
-                let bytes = self.decoder.take(*size)?;
-                self.bytes(bytes, *decimal_scale, field.shape)?;
-            }
+            AvroType::String => self
+                .row
+                .time_text(&String::from_utf8_lossy(self.decoder.bytes()?), field.shape),
+            AvroType::Bytes { .. } => write_bytes(self.decoder.bytes()?, field, self.row)?,
+            AvroType::Fixed { size, .. } => write_bytes(self.decoder.take(*size)?, field, self.row)?,
             AvroType::Enum { symbols, .. } => self.row.binary(self.decoder.choice(symbols)?.as_bytes()),
             AvroType::Array(element) | AvroType::Map(element) => self.blocks(*element, field)?,
+            AvroType::Record { .. } if field.encoding == Encoding::VariableScale => {
+                let scale = i32::try_from(self.decoder.long()?).map_err(|_| "a scale is out of range")?;
+                self.row.decimal(self.decoder.bytes()?, scale.into(), field.shape);
+            }
             AvroType::Record { fields, .. } => {
                 self.row.begin_struct();
                 for (source, member) in fields.iter().zip(&field.children) {
@@ -258,23 +292,6 @@ impl<'a> Transcoder<'a> {
         Ok(())
     }
 
-    fn bytes(&mut self, bytes: &[u8], decimal_scale: Option<usize>, shape: Shape) -> Result<(), String> {
-        match (shape, decimal_scale) {
-            (Shape::Primitive(Primitive::Decimal { scale, .. }), _) => {
-                self.row.decimal(bytes, scale.into(), shape);
-            }
-            (Shape::Primitive(Primitive::String), Some(scale)) => {
-                self.row.decimal(bytes, scale as i64, shape);
-            }
-            (Shape::Primitive(Primitive::String), None) => {
-                let uuid = Uuid::from_slice(bytes).map_err(|error| error.to_string())?;
-                self.row.binary(uuid.to_string().as_bytes());
-            }
-            _ => self.row.binary(bytes),
-        }
-        Ok(())
-    }
-
     fn blocks(&mut self, element: TypeIndex, field: &RowField) -> Result<(), String> {
         let (position, mut total, mut keys) = (self.row.begin_entries(), 0, HashSet::new());
         let element_field = field.children.last().expect("a list or a map has children");
@@ -282,7 +299,6 @@ impl<'a> Transcoder<'a> {
             let count = self.decoder.long()?;
             if count == 0 {
                 self.row.set_count(position, total);
-                // Some engines fail the whole query on a repeated key.
                 if field.shape == Shape::Map && keys.len() < total {
                     self.row.discard_entries(position);
                 }

@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::AvroSchema;
-use crate::JsonStyle::Readable;
+use crate::JsonStyle::{Readable, Standard};
 use crate::compatibility::StepBudget;
 use crate::{SchemaOrigin, json};
 
@@ -235,9 +235,17 @@ fn decimal(precision: usize, scale: usize) -> Value {
 #[test]
 fn decimals_are_exact_or_refused() {
     let schema = parse(&decimal(99, 45)).unwrap();
-    for rounded in ["2.00000000000000000001", "300000000000000000001", "1e-999"] {
-        assert!(encode(&schema, rounded).unwrap_err().contains("as a string"));
+    for (number, text) in [
+        ("2.00000000000000000001", "2.00000000000000000001"),
+        ("-3.00000000000000000001e20", "-300000000000000000001"),
+        ("1.2345678901234567e18", "1234567890123456700"),
+    ] {
+        assert_eq!(
+            encode(&schema, number).unwrap(),
+            encode(&schema, &format!("{text:?}")).unwrap()
+        );
     }
+    assert!(encode(&schema, "1e-999").unwrap_err().contains("45 places"));
     let long = format!("\"-{0}.{0}\"", "123456789".repeat(5));
     assert_eq!(
         schema.decode(&encode(&schema, &long).unwrap(), Readable).unwrap(),
@@ -247,6 +255,48 @@ fn decimals_are_exact_or_refused() {
     let cents = parse(&decimal(9, 2)).unwrap();
     assert_eq!(encode(&cents, "1.280").unwrap(), [4, 0, 128]);
     assert_eq!(encode(&cents, "-128e-2").unwrap(), [2, 128]);
+}
+
+fn encode_standard(schema: &Value, text: &str) -> Result<Vec<u8>, String> {
+    let mut out = Vec::new();
+    parse(schema)?.encode(&json::parse(text)?, text, Standard, &mut out)?;
+    Ok(out)
+}
+
+#[test]
+fn standard_json_refuses_only_text_beyond_a_decimals_precision() {
+    let nullable = json!(["null", decimal(10, 2)]);
+    for text in [r#""12.34""#, r#"{"bytes":"12.34"}"#, r#""$1,200""#] {
+        assert!(
+            encode_standard(&nullable, text)
+                .unwrap_err()
+                .contains("without quotes")
+        );
+    }
+    for text in ["12.34", r#"{"bytes":12.34}"#, r#""\u0004\u00d2""#] {
+        assert_eq!(encode_standard(&nullable, text).unwrap(), [2, 4, 4, 0xD2]);
+    }
+    for text in ["12.34", r#""\u0004\u00d2""#] {
+        assert_eq!(encode_standard(&decimal(3, 2), text).unwrap(), [4, 4, 0xD2]);
+    }
+}
+
+#[test]
+fn standard_json_takes_whole_numbers_and_complete_records_with_further_members() {
+    let record = record(json!([{"name": "a", "type": "long", "default": 0}]));
+    let (nullable, choice) = (json!(["null", record]), json!(["int", record]));
+    for text in [r#"{"a":1.0}"#, r#"{"a":1,"b":2}"#, r#"{"R":{"a":1e0,"b":2}}"#] {
+        assert_eq!(encode_standard(&nullable, text).unwrap(), [2, 2]);
+    }
+    for text in [
+        r#"{"A":1}"#,
+        r#"{"R":{"a":1.5}}"#,
+        r#"{"a":1.00000000000000000001}"#,
+    ] {
+        assert!(encode_standard(&nullable, text).is_err(), "{text}");
+    }
+    assert!(encode_standard(&choice, r#"{"a":1,"b":2}"#).is_err());
+    assert_eq!(encode_standard(&json!(["long", "double"]), "1.0").unwrap()[0], 2);
 }
 
 proptest! {

@@ -4,11 +4,12 @@
 
 mod compatibility;
 mod drafts;
+pub(crate) mod envelope;
 mod equality;
 mod evaluated;
 mod field_type;
 mod keywords;
-mod numbers;
+pub(crate) mod numbers;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -60,7 +61,7 @@ struct RefResolver<'a> {
     origin: SchemaOrigin,
 }
 
-fn address(value: &Value) -> usize {
+pub(crate) fn address(value: &Value) -> usize {
     std::ptr::from_ref(value).addr()
 }
 

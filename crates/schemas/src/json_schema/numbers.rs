@@ -11,13 +11,13 @@ use super::{JsonSchema, address};
 use crate::json;
 
 /// The original text of each number that parsing has rounded, by the address of its value.
-pub(super) type RoundedNumbers = HashMap<usize, String>;
+pub(crate) type RoundedNumbers = HashMap<usize, String>;
 
 /// A parsed number, and its original text if it was rounded.
 type SourceNumber<'a> = (&'a Value, Option<&'a String>);
 
 /// The significant digits of a JSON number, and the power of ten of the last one. The sign is dropped.
-pub(super) fn decimal(text: &str) -> (String, i64) {
+pub(crate) fn decimal(text: &str) -> (String, i64) {
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     let all = [whole, fraction].concat();
@@ -34,7 +34,7 @@ pub(super) fn decimal(text: &str) -> (String, i64) {
 }
 
 /// The decimal that a parsed number stands for.
-pub(super) fn parsed_text(number: &Number) -> String {
+pub(crate) fn parsed_text(number: &Number) -> String {
     match number.as_f64() {
         // In this range, a double is compared with 64-bit integers by its binary value.
         Some(double) if number.is_f64() && (9e15..2e19).contains(&double.abs()) => format!("{double:.0}"),
@@ -48,7 +48,7 @@ fn is_rounded(text: &str) -> bool {
 }
 
 /// Finds the rounded numbers of `value`, which was parsed from `text`.
-pub(super) fn find_rounded(text: &str, value: &Value) -> Result<RoundedNumbers, String> {
+pub(crate) fn find_rounded(text: &str, value: &Value) -> Result<RoundedNumbers, String> {
     let (quoted, mut found) = (json::quote_tokens(text, is_rounded), RoundedNumbers::new());
     if quoted == text {
         return Ok(found);

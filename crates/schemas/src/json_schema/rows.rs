@@ -5,7 +5,6 @@ use std::fmt;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use prost_reflect::prost_types::Timestamp;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -13,8 +12,8 @@ use serde_json::value::RawValue;
 use super::{JsonSchema, address, numbers};
 use crate::json;
 use crate::rows::{
-    Encoding, FieldTag, Primitive, RowField, RowFormat, RowWriter, SECOND, Shape, TreeBuilder, connect_time,
-    decimal_type, shifted,
+    Encoding, FieldTag, Mapping, Primitive, RowField, RowFormat, RowWriter, Shape, TreeBuilder, Unfit,
+    unscaled,
 };
 
 /// A type is identified by the addresses of the subschemas that describe its parts.
@@ -22,9 +21,6 @@ type JsonTree = TreeBuilder<BTreeSet<usize>>;
 
 /// Subschemas that all apply to a value. A type consists of one or more such alternatives.
 type Alternative<'a> = Vec<&'a Value>;
-
-/// The precision of a Kafka Connect decimal that states none.
-const DEFAULT_PRECISION: u64 = 38;
 
 pub(super) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
@@ -74,36 +70,31 @@ pub(super) fn type_names<'a>(parts: &[&'a Value]) -> Vec<&'a str> {
 }
 
 /// The column for a logical type of Kafka Connect or Debezium.
-fn connect_type(type_name: &str, schema: &Value) -> Option<(Primitive, Encoding)> {
-    match schema["connect.name"]
+fn connect_type(type_name: &str, schema: &Value, mapping: Mapping) -> Option<(Primitive, Encoding)> {
+    let name = schema["connect.name"]
         .as_str()
-        .or_else(|| schema["title"].as_str())?
-    {
-        "org.apache.kafka.connect.data.Decimal" => {
-            let parameter = |name: &str| schema["connect.parameters"][name].as_str()?.parse::<u16>().ok();
-            let precision = parameter("connect.decimal.precision").map_or(DEFAULT_PRECISION, u64::from);
-            let scale = parameter("scale")?;
-            Some((
-                decimal_type(precision, scale.into()).unwrap_or(Primitive::String),
-                Encoding::ConnectDecimal(scale),
-            ))
-        }
-        name => connect_time(name).filter(|_| type_name == "integer"),
-    }
+        .or_else(|| schema["title"].as_str())?;
+    let column = |base| mapping.connect_type(name, base, &schema["connect.parameters"]);
+    // Converters declare a decimal as a number or as a string.
+    column(type_name).or_else(|| column("bytes").filter(|_| type_name != "object"))
 }
 
 /// The column for one alternative, unless it is no scalar.
-fn scalar_type(type_name: &str, parts: &[&Value]) -> Option<(Primitive, Encoding)> {
+fn scalar_type(type_name: &str, parts: &[&Value], mapping: Mapping) -> Option<(Primitive, Encoding)> {
+    let is_bytes = mapping != Mapping::V1 && parts.iter().any(|part| part["connect.type"] == "bytes");
     let primitive = match (type_name, parts.iter().find_map(|part| part["format"].as_str())) {
         ("boolean", _) => Primitive::Boolean,
         ("integer", _) => Primitive::Long,
         ("number", _) => Primitive::Double,
         ("string", Some("date-time")) => Primitive::TimestampTz,
         ("string", Some("date")) => Primitive::Date,
+        ("string", _) if is_bytes => Primitive::Binary,
         ("string", _) => Primitive::String,
         _ => return None,
     };
-    let logical = parts.iter().find_map(|part| connect_type(type_name, part));
+    let logical = parts
+        .iter()
+        .find_map(|part| connect_type(type_name, part, mapping));
     Some(logical.unwrap_or((primitive, Encoding::Plain)))
 }
 
@@ -172,6 +163,13 @@ impl JsonSchema {
                     .map(|name| (name, parts)),
             );
         }
+        if let [("object", parts)] = typed[..]
+            && let Some(logical) = parts
+                .iter()
+                .find_map(|part| connect_type("object", part, tree.mapping))
+        {
+            return tree.encoded(logical);
+        }
         let are_all =
             |names: &[&str]| !typed.is_empty() && typed.iter().all(|(name, _)| names.contains(name));
         let lacks = |keyword: &str| {
@@ -223,7 +221,7 @@ impl JsonSchema {
         }
         let scalars: Option<Vec<_>> = typed
             .iter()
-            .map(|(name, parts)| scalar_type(name, parts))
+            .map(|(name, parts)| scalar_type(name, parts, tree.mapping))
             .collect();
         tree.encoded(match scalars.as_deref() {
             Some([first, rest @ ..]) if rest.iter().all(|other| other == first) => *first,
@@ -239,20 +237,24 @@ impl JsonSchema {
 impl RowFormat for JsonSchema {
     type Root = ();
 
-    fn root_of(&self, _: &mut &[u8], _: bool) -> Result<(), String> {
+    fn root_of(&self, _: &mut &[u8]) -> Result<(), String> {
         Ok(())
     }
 
-    fn tree(&self, (): &()) -> Result<(RowField, bool), String> {
-        let tree = TreeBuilder::build(|tree| self.row_type(&[vec![self.root()]], tree))?;
+    fn tree(&self, (): &(), mapping: Mapping) -> Result<(RowField, bool), String> {
+        let tree = TreeBuilder::build(mapping, |tree| self.row_type(&[vec![self.root()]], tree))?;
         let is_record = tree.shape == Shape::Struct;
         Ok((tree, is_record))
     }
 
     fn write(&self, (): &(), tree: &RowField, body: &[u8], row: &mut RowWriter) -> Result<(), String> {
-        let value: &RawValue = serde_json::from_slice(body).map_err(json::not_json)?;
-        write_value(value.get(), tree, row)
+        write_root(body, tree, row)
     }
+}
+
+pub(super) fn write_root(body: &[u8], tree: &RowField, row: &mut RowWriter) -> Result<(), String> {
+    let value: &RawValue = serde_json::from_slice(body).map_err(json::not_json)?;
+    write_value(value.get(), tree, row)
 }
 
 /// Reads the members of an object, and whether it repeats a key. The last value counts, as in most parsers.
@@ -276,17 +278,28 @@ impl<'de> Visitor<'de> for Members {
 
 /// Writes valid JSON. It is parsed a level at a time, so that numbers and untyped values keep their text.
 fn write_value(text: &str, field: &RowField, row: &mut RowWriter) -> Result<(), String> {
-    let expected = |what: &str| format!("{text:.60} is not {what}");
     match field.shape {
         _ if text == "null" => row.null(),
+        Shape::Struct if field.encoding == Encoding::Pair => {
+            let Ok([key, value]) = serde_json::from_str::<[&RawValue; 2]>(text) else {
+                return wrong_type(text, "a pair", row);
+            };
+            row.begin_struct();
+            write_value(key.get(), &field.children[0], row)?;
+            write_value(value.get(), &field.children[1], row)?;
+        }
         Shape::Struct | Shape::Map => {
             let members = serde_json::Deserializer::from_str(text).deserialize_map(Members);
-            let (members, has_repeated_key) = members.map_err(|_| expected("an object"))?;
+            let Ok((members, has_repeated_key)) = members else {
+                return wrong_type(text, "an object", row);
+            };
             row.is_partial |= has_repeated_key;
             write_members(members, field, row)?;
         }
         Shape::List => {
-            let items: Vec<&RawValue> = serde_json::from_str(text).map_err(|_| expected("an array"))?;
+            let Ok(items) = serde_json::from_str::<Vec<&RawValue>>(text) else {
+                return wrong_type(text, "an array", row);
+            };
             let position = row.begin_entries();
             row.set_count(position, items.len());
             for item in items {
@@ -295,10 +308,27 @@ fn write_value(text: &str, field: &RowField, row: &mut RowWriter) -> Result<(), 
         }
         Shape::Primitive(Primitive::Json) => row.binary(json::minify(text).as_bytes()),
         Shape::Primitive(primitive) => {
-            write_scalar(text, primitive, field.encoding, row).map_err(expected)?;
+            write_scalar(text, primitive, field.encoding, row)
+                .or_else(|expected| wrong_type(text, expected, row))?;
         }
     }
     row.check_size()
+}
+
+/// Makes the field null. It fails for the root, which has no column, and under [`Mapping::V1`].
+fn wrong_type(text: &str, expected: &str, row: &mut RowWriter) -> Result<(), String> {
+    if row.mapping == Mapping::V1 || row.bytes.is_empty() {
+        return Err(format!("{text:.60} is not {expected}"));
+    }
+    row.unfit(Unfit::Type);
+    row.check_size()
+}
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct VariableDecimal {
+    scale: i32,
+    value: String,
 }
 
 /// Fails with the JSON type that the value should have.
@@ -315,12 +345,34 @@ fn write_scalar(
     );
     // Half of a surrogate pair is valid JSON, but has no UTF-8.
     let string = || serde_json::from_str::<String>(text).ok();
+    let bytes = || BASE64.decode(string()?).ok();
+    // Java writes these numbers as strings.
+    let is_not_finite =
+        row.mapping != Mapping::V1 && matches!(text, r#""NaN""# | r#""Infinity""# | r#""-Infinity""#);
     match (primitive, encoding) {
-        (_, Encoding::ConnectDecimal(scale)) if is_string => {
-            let bytes = string().and_then(|text| BASE64.decode(text).ok());
-            row.decimal(&bytes.ok_or("a decimal")?, scale.into(), shape);
+        (_, Encoding::Unscaled(scale)) if is_string => {
+            row.decimal(&bytes().ok_or("a decimal")?, scale, shape);
         }
-        (Primitive::Double, _) | (_, Encoding::ConnectDecimal(_)) if !is_number => return Err("a number"),
+        (_, Encoding::VariableScale) => {
+            let VariableDecimal { scale, value } = serde_json::from_str(text).map_err(|_| "a decimal")?;
+            row.decimal(
+                &BASE64.decode(value).map_err(|_| "a decimal")?,
+                scale.into(),
+                shape,
+            );
+        }
+        (Primitive::Binary, _) => row.binary(&bytes().ok_or("Base64")?),
+        (Primitive::Float, _) if is_number || is_not_finite => {
+            let number = text.trim_matches('"').parse::<f32>().ok();
+            let number = number.filter(|number| is_not_finite || number.is_finite());
+            row.fixed_or_unfit(number.map(f32::to_le_bytes), Unfit::Number);
+        }
+        (Primitive::Double, _) if is_not_finite => {
+            row.fixed(text.trim_matches('"').parse().unwrap_or(f64::NAN).to_le_bytes());
+        }
+        (Primitive::Float | Primitive::Double, _) | (_, Encoding::Unscaled(_)) if !is_number => {
+            return Err("a number");
+        }
         (Primitive::Decimal { precision, scale }, _) => row.unscaled(unscaled(text, scale), precision),
         (Primitive::Double, _) => {
             let number = text.parse::<f64>().ok().filter(|number| number.is_finite());
@@ -328,9 +380,9 @@ fn write_scalar(
                 let may_be_rounded = text.len() > f64::DIGITS as usize || !number.is_normal();
                 may_be_rounded && numbers::decimal(text) != numbers::decimal(&format!("{number:e}"))
             });
-            row.fixed_or_unfit(number.map(f64::to_le_bytes));
+            row.fixed_or_unfit(number.map(f64::to_le_bytes), Unfit::Number);
         }
-        (Primitive::Long, _) | (_, Encoding::Count(_)) => {
+        (Primitive::Int | Primitive::Long, _) | (_, Encoding::Count(_)) => {
             // JSON Schema also counts `1.0` and `1e3` as integers.
             let number = match text.parse::<i64>() {
                 Ok(number) => Some(number),
@@ -339,17 +391,20 @@ fn write_scalar(
             };
             match encoding {
                 Encoding::Count(unit) => row.time(number.map(|number| i128::from(number) * unit), shape),
-                _ => row.fixed_or_unfit(number.map(i64::to_le_bytes)),
+                _ if primitive == Primitive::Int => {
+                    let number = number.and_then(|number| i32::try_from(number).ok());
+                    row.fixed_or_unfit(number.map(i32::to_le_bytes), Unfit::Number);
+                }
+                _ => row.fixed_or_unfit(number.map(i64::to_le_bytes), Unfit::Number),
             }
         }
         (Primitive::Boolean, _) => row.fixed([u8::from(text.parse::<bool>().map_err(|_| "a boolean")?)]),
-        (_, Encoding::AnyScalar | Encoding::ConnectDecimal(_)) if !text.starts_with(['"', '[', '{']) => {
+        (_, Encoding::AnyScalar | Encoding::Unscaled(_)) if !text.starts_with(['"', '[', '{']) => {
             row.binary(text.as_bytes());
         }
         _ if !is_string => return Err("a string"),
-        (Primitive::Date, _) => row.time(string().and_then(|date| instant(date + "T00:00:00Z")), shape),
-        (Primitive::TimestampTz, _) => row.time(string().and_then(instant), shape),
-        _ => row.text_or_unfit(string().as_deref()),
+        (Primitive::String, _) => row.text_or_unfit(string().as_deref()),
+        _ => row.time_text(&string().unwrap_or_default(), shape),
     }
     Ok(())
 }
@@ -374,27 +429,4 @@ fn write_members(
     }
     row.is_partial |= !members.is_empty();
     Ok(())
-}
-
-/// The exact value of a JSON number, times ten to the power of `scale`.
-fn unscaled(text: &str, scale: u8) -> Option<i128> {
-    let (digits, exponent) = numbers::decimal(text);
-    let sign = if text.starts_with('-') { "-" } else { "" };
-    shifted(
-        format!("{sign}0{digits}").parse().ok()?,
-        exponent + i64::from(scale),
-    )
-}
-
-/// The nanoseconds since 1970. A time without an offset is in UTC.
-fn instant(mut text: String) -> Option<i128> {
-    const MINUTES_END: usize = "0000-00-00T00:00".len();
-    // Java leaves out seconds that are zero.
-    if text.get(MINUTES_END..).is_some_and(|rest| !rest.starts_with(':')) {
-        text.insert_str(MINUTES_END, ":00");
-    }
-    // The parser also accepts years of any length.
-    let has_plain_year = text.bytes().take(4).all(|byte| byte.is_ascii_digit());
-    let time = has_plain_year.then(|| text.parse::<Timestamp>().ok())??;
-    Some(i128::from(time.seconds) * SECOND + i128::from(time.nanos))
 }

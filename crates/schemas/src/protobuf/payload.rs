@@ -130,7 +130,7 @@ fn encode_message(descriptor: MessageDescriptor, value: Value, text: &str) -> Re
 
 /// Whether the message declares each top-level field of `data`, with that wire type. It decodes no values, because
 /// schema validation calls it on the produce path.
-fn fits(message: &MessageDescriptor, mut data: &[u8]) -> bool {
+pub(super) fn fits(message: &MessageDescriptor, mut data: &[u8]) -> bool {
     while !data.is_empty() {
         let Ok((number, wire_type)) = decode_key(&mut data) else {
             return false;

@@ -1,6 +1,6 @@
 //! Converts Protobuf payloads to [rows](crate::rows).
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -12,12 +12,13 @@ use prost_reflect::{
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use super::payload::to_json;
+use super::payload::{fits, to_json};
 use super::{ProtobufSchema, similar_names};
-use crate::JsonStyle;
 use crate::rows::{
-    FieldTag, Primitive, RowField, RowFormat, RowWriter, SECOND, Shape, TreeBuilder, decimal_type,
+    FieldTag, Mapping, Primitive, RowField, RowFormat, RowRequest, RowWriter, SECOND, Shape, TreeBuilder,
+    Unfit, VARIABLE_DECIMAL,
 };
+use crate::{JsonStyle, RegistryError, RegistryErrorCode};
 
 /// A message is identified by its full name.
 type MessageTree = TreeBuilder<String>;
@@ -72,7 +73,7 @@ fn field_type(field: &FieldDescriptor, tree: &mut MessageTree) -> Result<RowFiel
 }
 
 /// The column that the `field_meta` option of a `confluent.type.Decimal` describes.
-fn declared_decimal(field: &FieldDescriptor) -> Option<Primitive> {
+fn declared_decimal(field: &FieldDescriptor, mapping: Mapping) -> Option<Primitive> {
     let options = field.options();
     let (_, meta) = options
         .extensions()
@@ -83,10 +84,20 @@ fn declared_decimal(field: &FieldDescriptor) -> Option<Primitive> {
             .as_map()?
             .get(&MapKey::String(name.to_owned()))?
             .as_str()?
-            .parse::<u64>()
+            .parse::<i32>()
             .ok()
     };
-    decimal_type(param("precision")?, param("scale")?)
+    let precision = param("precision").and_then(|precision| u64::try_from(precision).ok());
+    let column = mapping.decimal_type(precision, param("scale")?.into());
+    (precision.is_some() || mapping != Mapping::V1).then_some(column)
+}
+
+/// Whether a message is Debezium's decimal. Kafka Connect's converter drops the package from its name.
+fn is_variable_decimal(message: &MessageDescriptor) -> bool {
+    let fields = message
+        .fields()
+        .map(|field| (field.number(), field.kind(), field.is_list()));
+    message.name() == "VariableScaleDecimal" && fields.eq([(1, Kind::Int32, false), (2, Kind::Bytes, false)])
 }
 
 fn single_type(kind: &Kind, field: &FieldDescriptor, tree: &mut MessageTree) -> Result<RowField, String> {
@@ -111,7 +122,13 @@ fn single_type(kind: &Kind, field: &FieldDescriptor, tree: &mut MessageTree) -> 
             ("google.protobuf.Timestamp", 2, _) => Primitive::TimestampTz,
             ("google.type.Date", 3, _) => Primitive::Date,
             ("google.type.TimeOfDay", 4, _) => Primitive::Time,
-            ("confluent.type.Decimal", 3, _) => declared_decimal(field).unwrap_or(Primitive::String),
+            ("confluent.type.Decimal", 3, _) => {
+                declared_decimal(field, tree.mapping).unwrap_or(match tree.mapping {
+                    Mapping::V1 => Primitive::String,
+                    Mapping::V2 => VARIABLE_DECIMAL,
+                })
+            }
+            _ if tree.mapping != Mapping::V1 && is_variable_decimal(message) => VARIABLE_DECIMAL,
             _ if matches!(
                 well_known_name(message),
                 Some("Any" | "Struct" | "Value" | "ListValue")
@@ -125,20 +142,100 @@ fn single_type(kind: &Kind, field: &FieldDescriptor, tree: &mut MessageTree) -> 
     tree.primitive(primitive)
 }
 
-impl RowFormat for ProtobufSchema {
+/// Adds the names of a message and of those within it. Returns whether it is new.
+fn visit(root: &MessageDescriptor, seen: &mut HashSet<String>) -> bool {
+    let (before, mut pending) = (seen.len(), vec![root.clone()]);
+    while let Some(message) = pending.pop() {
+        if seen.insert(message.full_name().to_owned()) {
+            pending.extend(
+                message
+                    .fields()
+                    .filter_map(|field| field.kind().as_message().cloned()),
+            );
+        }
+    }
+    seen.len() > before
+}
+
+impl ProtobufSchema {
+    /// The top-level message that contains all others. It may only be a wrapper, such as a list of the first message, so it
+    /// replaces that one only if it fits the `sample`.
+    fn outermost_message(&self, sample: &[u8]) -> Option<MessageDescriptor> {
+        // Only the last message that those before it do not contain can contain all.
+        let (mut seen, mut within) = (HashSet::new(), HashSet::new());
+        let found = self
+            .file
+            .messages()
+            .filter(|message| visit(message, &mut seen))
+            .last()?;
+        visit(&found, &mut within);
+        let is_plausible = self.file.messages().next()? == found
+            || (!sample.is_empty()
+                && fits(&found, sample)
+                && DynamicMessage::decode(found.clone(), sample).is_ok());
+        (within == seen && is_plausible).then_some(found)
+    }
+
+    /// Converts payloads. Without indexes, another message often reads them without an error, but into the wrong fields.
+    pub(crate) fn rows(&self, request: &RowRequest, data: &[u8]) -> Result<Vec<u8>, RegistryError> {
+        let options = &request.options;
+        // No message starts with a zero. Such a payload has a schema id and indexes, and need not wait for a name.
+        let bodies = request.bodies(data).filter(|body| !body.starts_with(&[0]));
+        let sample = bodies.max_by_key(|body| body.len());
+        let outermost = || self.outermost_message(sample.unwrap_or_default());
+        let takes_first = !options.is_framed && options.message.is_none() && options.mapping == Mapping::V1;
+        let unframed = (!options.is_framed).then(|| {
+            if takes_first || options.message.is_some() {
+                return self.message_named(options.message.as_deref());
+            }
+            let known = options
+                .known_message
+                .as_deref()
+                .and_then(|name| self.message_named(Some(name)).ok());
+            known
+                .or_else(outermost)
+                .ok_or_else(|| "the schema does not show which one they have".to_owned())
+        });
+        if let (Some(Err(reason)), Some(_), false) = (&unframed, sample, takes_first) {
+            return Err(RegistryErrorCode::StoreFailure.error(format!(
+                "the Protobuf message of the values is unknown, because {reason}. Set the topic's ottla.iceberg.mode to \
+                 value_schema_latest:protobuf_name=MESSAGE"
+            )));
+        }
+        let rows = MessageRows {
+            schema: self,
+            unframed,
+            differs_in_v2: takes_first
+                && outermost().is_some_and(|outer| Some(outer) != self.file.messages().next()),
+        };
+        Ok(request.execute(&rows, data))
+    }
+}
+
+struct MessageRows<'a> {
+    schema: &'a ProtobufSchema,
+    /// The message of all payloads, unless they have indexes.
+    unframed: Option<Result<MessageDescriptor, String>>,
+    /// Whether [`Mapping::V2`] would choose another one.
+    differs_in_v2: bool,
+}
+
+impl RowFormat for MessageRows<'_> {
     type Root = MessageDescriptor;
 
-    fn root_of(&self, body: &mut &[u8], is_framed: bool) -> Result<MessageDescriptor, String> {
-        Ok(if is_framed {
-            self.message_of(body)
-                .ok_or("its message indexes name no message of the schema")?
-        } else {
-            self.file.messages().next().ok_or("the schema has no message")?
+    fn root_of(&self, body: &mut &[u8]) -> Result<MessageDescriptor, String> {
+        self.unframed.clone().unwrap_or_else(|| {
+            let message = self.schema.message_of(body);
+            message.ok_or_else(|| "its message indexes name no message of the schema".to_owned())
         })
     }
 
-    fn tree(&self, root: &MessageDescriptor) -> Result<(RowField, bool), String> {
-        Ok((TreeBuilder::build(|tree| message_type(root, tree))?, true))
+    fn tree(&self, root: &MessageDescriptor, mapping: Mapping) -> Result<(RowField, bool), String> {
+        let mut tree = TreeBuilder::build(mapping, |tree| message_type(root, tree))?;
+        for field in &mut tree.children {
+            field.differs_in_v2 = self.differs_in_v2;
+        }
+        Ok((tree, true))
     }
 
     fn write(
@@ -186,18 +283,17 @@ fn write_message(message: &DynamicMessage, field: &RowField, row: &mut RowWriter
     if let Some(wrapped) = wrapped_field(&descriptor) {
         return write_value(&message.get_field(&wrapped), &wrapped.kind(), field, row);
     }
-    if let Shape::Primitive(Primitive::Decimal { .. } | Primitive::String) = field.shape {
-        let value = message.get_field_by_number(1);
-        match value
-            .as_deref()
-            .and_then(Value::as_bytes)
-            .zip(integer(message, 3))
-        {
-            Some((bytes, scale)) => row.decimal(bytes, scale, field.shape),
-            None => row.unfit(),
+    let (value, scale) = match descriptor.name() {
+        "Decimal" => (message.get_field_by_number(1), integer(message, 3)),
+        "VariableScaleDecimal" => (message.get_field_by_number(2), integer(message, 1)),
+        _ => {
+            row.time(nanoseconds(message, field.shape), field.shape);
+            return Ok(());
         }
-    } else {
-        row.time(nanoseconds(message, field.shape), field.shape);
+    };
+    match value.as_deref().and_then(Value::as_bytes).zip(scale) {
+        Some((bytes, scale)) => row.decimal(bytes, scale, field.shape),
+        None => row.unfit(Unfit::Number),
     }
     Ok(())
 }
@@ -220,7 +316,7 @@ fn nanoseconds(message: &DynamicMessage, shape: Shape) -> Option<i128> {
             let midnight = Timestamp::date(year, part(2, 13)? as u8, part(3, 32)? as u8).ok()?;
             i128::from(midnight.seconds) * SECOND
         }
-        Shape::Primitive(Primitive::Time) => {
+        Shape::Primitive(Primitive::Time | Primitive::String) => {
             (part(1, 24)? * 3600 + part(2, 60)? * 60 + part(3, 60)?) * SECOND + part(4, SECOND)?
         }
         _ => i128::from(integer(message, 1)?) * SECOND + part(2, SECOND)?,

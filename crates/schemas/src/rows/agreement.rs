@@ -33,29 +33,29 @@ impl Row<'_> {
 }
 
 /// The unread bytes of a row.
-struct Cursor<'a>(&'a [u8]);
+pub(super) struct Cursor<'a>(pub(super) &'a [u8]);
 
 /// A primitive value, without the width of an integer and the precision of a decimal.
 #[derive(PartialEq)]
-enum Scalar<'a> {
+pub(super) enum Scalar<'a> {
     Integer(i64),
     Other(Primitive, &'a [u8]),
 }
 
 impl<'a> Cursor<'a> {
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+    pub(super) fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         self.0.split_off(..N)?.try_into().ok()
     }
 
-    fn is_present(&mut self) -> bool {
+    pub(super) fn is_present(&mut self) -> bool {
         self.array() == Some([1])
     }
 
-    fn count(&mut self) -> Option<usize> {
+    pub(super) fn count(&mut self) -> Option<usize> {
         Some(u32::from_le_bytes(self.array()?) as usize)
     }
 
-    fn scalar(&mut self, primitive: Primitive) -> Option<Scalar<'a>> {
+    pub(super) fn scalar(&mut self, primitive: Primitive) -> Option<Scalar<'a>> {
         let (kind, length) = match primitive {
             Primitive::Int => return Some(Scalar::Integer(i32::from_le_bytes(self.array()?).into())),
             Primitive::Long => return Some(Scalar::Integer(i64::from_le_bytes(self.array()?))),

@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{RowField, RowWriter};
+use super::{Mapping, Primitive, RowField, RowWriter, TreeBuilder};
+use crate::ParsedSchema;
 
 const TREE: u8 = 0;
 const COMPLETE_ROW: u8 = 1;
@@ -25,10 +26,10 @@ pub(crate) trait RowFormat {
     type Root: PartialEq;
 
     /// Determines a payload's type, and removes the bytes that name it.
-    fn root_of(&self, body: &mut &[u8], is_framed: bool) -> Result<Self::Root, String>;
+    fn root_of(&self, body: &mut &[u8]) -> Result<Self::Root, String>;
 
     /// The type's tree, and whether it is a record.
-    fn tree(&self, root: &Self::Root) -> Result<(RowField, bool), String>;
+    fn tree(&self, root: &Self::Root, mapping: Mapping) -> Result<(RowField, bool), String>;
 
     /// Writes a payload as a value of `tree`.
     fn write(
@@ -40,11 +41,45 @@ pub(crate) trait RowFormat {
     ) -> Result<(), String>;
 }
 
+/// Converts each payload to one column with its JSON.
+pub(crate) struct JsonRows<'a>(pub(crate) &'a ParsedSchema);
+
+impl RowFormat for JsonRows<'_> {
+    type Root = ();
+
+    fn root_of(&self, _: &mut &[u8]) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn tree(&self, (): &(), mapping: Mapping) -> Result<(RowField, bool), String> {
+        let tree = TreeBuilder::<()>::build(mapping, |tree| tree.primitive(Primitive::Json))?;
+        Ok((tree, false))
+    }
+
+    fn write(&self, (): &(), _: &RowField, body: &[u8], row: &mut RowWriter) -> Result<(), String> {
+        self.0.decode(body).map(|json| row.binary(json.as_bytes()))
+    }
+}
+
+/// How payloads become rows.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RowOptions {
+    /// The table's mapping.
+    pub mapping: Mapping,
+    /// Whether Protobuf payloads start with message indexes.
+    pub is_framed: bool,
+    /// The message of Protobuf payloads without indexes, if the topic names one.
+    pub message: Option<String>,
+    /// The message of the table's first Protobuf row. One that is added to the schema does not replace it.
+    pub known_message: Option<String>,
+    /// Whether a row has only the [payload's JSON](Row::json). The payloads must be framed.
+    pub as_json: bool,
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct RowRequest {
     pub(crate) sizes: Vec<usize>,
-    /// Whether Protobuf payloads start with message indexes.
-    pub(crate) is_framed: bool,
+    pub(crate) options: RowOptions,
     /// The result ends before the payload that would make it larger, unless that is the first.
     pub(crate) result_bytes: usize,
 }
@@ -57,10 +92,15 @@ fn push_entry(result: &mut Vec<u8>, kind: u8, tree: usize, bytes: &[u8]) {
 }
 
 impl RowRequest {
-    pub(crate) fn execute<F: RowFormat>(&self, format: &F, mut data: &[u8]) -> Vec<u8> {
+    pub(crate) fn bodies<'a>(&self, mut data: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
+        self.sizes.iter().map_while(move |&size| data.split_off(..size))
+    }
+
+    pub(crate) fn execute<F: RowFormat>(&self, format: &F, data: &[u8]) -> Vec<u8> {
         let mut trees = Vec::new();
         let (mut result, mut row) = (Vec::with_capacity(data.len() * 5 / 4), RowWriter::default());
-        for body in self.sizes.iter().map_while(|&size| data.split_off(..size)) {
+        row.mapping = self.options.mapping;
+        for body in self.bodies(data) {
             let start = result.len();
             match self.convert(format, body, &mut trees, &mut row, &mut result) {
                 Ok(tree) if row.is_partial => push_entry(&mut result, PARTIAL_ROW, tree, &row.bytes),
@@ -85,10 +125,15 @@ impl RowRequest {
         result: &mut Vec<u8>,
     ) -> Result<usize, String> {
         row.restart(body.len());
-        let root = format.root_of(&mut body, self.is_framed)?;
+        let root = format.root_of(&mut body)?;
         let index = trees.iter().position(|(known, _)| *known == root);
         let index = index.unwrap_or_else(|| {
-            let mut tree = format.tree(&root);
+            let mut tree = format.tree(&root, self.options.mapping);
+            if let (Mapping::V1, Ok((v1, _))) = (self.options.mapping, &mut tree)
+                && let Ok((v2, _)) = format.tree(&root, Mapping::V2)
+            {
+                v1.mark_differences(&v2);
+            }
             let fields = match &mut tree {
                 Ok((record, true)) => &record.children[..],
                 Ok((value, false)) => {
@@ -124,6 +169,13 @@ pub struct Row<'a> {
     pub bytes: &'a [u8],
     /// Whether the payload has data that the row lacks, such as fields that the schema does not declare.
     pub is_partial: bool,
+}
+
+impl<'a> Row<'a> {
+    /// The text of a row that was converted with [`RowOptions::as_json`].
+    pub fn json(self) -> Option<&'a str> {
+        str::from_utf8(self.bytes.strip_prefix(&[1, 1])?.get(size_of::<u32>()..)?).ok()
+    }
 }
 
 /// The results for the first payloads of a group.

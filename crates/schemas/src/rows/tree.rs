@@ -5,7 +5,7 @@ use std::hash::Hash;
 
 use serde::{Deserialize, Serialize};
 
-use super::Encoding;
+use super::{Encoding, Mapping};
 
 /// The most primitive fields of a tree, at any depth.
 pub const MAX_COLUMNS: usize = 1000;
@@ -38,7 +38,7 @@ pub enum Primitive {
     },
     /// Days since 1970.
     Date,
-    /// Microseconds since midnight.
+    /// Microseconds since midnight. Only [`Mapping::V1`] has it, because Spark cannot read a table with this type.
     Time,
     /// Microseconds since 1970 in an unknown time zone.
     Timestamp,
@@ -88,13 +88,27 @@ pub struct RowField {
     pub shape: Shape,
     /// The parts of its type.
     pub children: Vec<Self>,
+    /// Whether it is a field of Avro or Kafka Connect with a default other than null.
+    pub has_default: bool,
+    /// Whether its tree has [`Mapping::V1`], and [`Mapping::V2`] gives it another type or chooses another Protobuf message.
+    pub differs_in_v2: bool,
     /// Only the worker needs it.
     #[serde(skip)]
     pub(crate) encoding: Encoding,
 }
 
+impl RowField {
+    pub(super) fn mark_differences(&mut self, v2: &Self) {
+        self.differs_in_v2 |= self.shape != v2.shape;
+        for (child, v2) in self.children.iter_mut().zip(&v2.children) {
+            child.mark_differences(v2);
+        }
+    }
+}
+
 /// Builds one tree. `K` identifies a type of the schema that may contain itself.
 pub(crate) struct TreeBuilder<K> {
+    pub(crate) mapping: Mapping,
     ancestors: Vec<Option<K>>,
     columns: usize,
     name_bytes: usize,
@@ -115,13 +129,16 @@ fn unnamed(shape: Shape, children: Vec<RowField>) -> RowField {
         tag: FieldTag::default(),
         shape,
         children,
+        has_default: false,
+        differs_in_v2: false,
         encoding: Encoding::Plain,
     }
 }
 
 impl<K: Clone + Eq + Hash> TreeBuilder<K> {
-    fn new(max_depth: usize) -> Self {
+    fn new(mapping: Mapping, max_depth: usize) -> Self {
         Self {
+            mapping,
             ancestors: Vec::new(),
             columns: 0,
             name_bytes: 0,
@@ -133,14 +150,17 @@ impl<K: Clone + Eq + Hash> TreeBuilder<K> {
     }
 
     /// Builds the deepest tree that is within the limits. It fails only if the root's own fields exceed them.
-    pub(crate) fn build(root: impl Fn(&mut Self) -> Result<RowField, String>) -> Result<RowField, String> {
-        let mut tree = Self::new(MAX_DEPTH);
+    pub(crate) fn build(
+        mapping: Mapping,
+        root: impl Fn(&mut Self) -> Result<RowField, String>,
+    ) -> Result<RowField, String> {
+        let mut tree = Self::new(mapping, MAX_DEPTH);
         loop {
             match root(&mut tree) {
                 Err(_) if tree.deepest > 1 => {
                     tree = Self {
                         recursive: tree.recursive,
-                        ..Self::new(tree.deepest - 1)
+                        ..Self::new(mapping, tree.deepest - 1)
                     };
                 }
                 result => return result,
@@ -163,6 +183,10 @@ impl<K: Clone + Eq + Hash> TreeBuilder<K> {
         if self.columns > MAX_COLUMNS {
             return Err(format!("its schema needs more than {MAX_COLUMNS} columns"));
         }
+        let primitive = match primitive {
+            Primitive::Time if self.mapping != Mapping::V1 => Primitive::String,
+            other => other,
+        };
         Ok(unnamed(Shape::Primitive(primitive), Vec::new()))
     }
 
@@ -174,7 +198,7 @@ impl<K: Clone + Eq + Hash> TreeBuilder<K> {
         *self.recursive.entry(key.clone()).or_insert_with(|| {
             let mut search = Self {
                 visited: Some(HashSet::new()),
-                ..Self::new(MAX_DEPTH)
+                ..Self::new(self.mapping, MAX_DEPTH)
             };
             // A limit only ends the search.
             let _ = children(&mut search);

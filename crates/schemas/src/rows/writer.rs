@@ -4,9 +4,17 @@
 //!
 //! A well-formed value that its column cannot hold becomes null and makes the row partial, so the table keeps the payload.
 
-use super::{DAY, MICROSECOND, Primitive, Shape};
+use std::ops::Range;
+
+use prost_reflect::prost_types::Timestamp;
+
+use super::{DAY, MICROSECOND, Mapping, Primitive, SECOND, Shape, Unfit};
 use crate::avro::decimal::to_text;
+use crate::json_schema::numbers;
 use crate::limits::decoded_bytes;
+
+/// The years 1 to 9999. Some engines fail a query that meets another one.
+const YEARS: Range<i128> = -719_162 * DAY..2_932_897 * DAY;
 
 /// The largest row for a payload of this size.
 pub fn max_row_bytes(payload_bytes: usize) -> usize {
@@ -15,7 +23,8 @@ pub fn max_row_bytes(payload_bytes: usize) -> usize {
 
 #[derive(Default)]
 pub(crate) struct RowWriter {
-    pub(super) bytes: Vec<u8>,
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) mapping: Mapping,
     pub(crate) limit: usize,
     /// Whether the payload has data that the row lacks.
     pub(crate) is_partial: bool,
@@ -64,47 +73,66 @@ impl RowWriter {
     }
 
     /// Writes null for a value that its column cannot hold.
-    pub(crate) fn unfit(&mut self) {
+    pub(crate) fn unfit(&mut self, reason: Unfit) {
         self.is_partial = true;
-        self.null();
+        self.bytes.push(reason as u8);
     }
 
-    /// Replaces the list or the map at `position` with [`Self::unfit`]. Its bytes still count, to bound the time.
+    /// Replaces the map at `position` with [`Self::unfit`]. Its bytes still count, to bound the time.
     pub(crate) fn discard_entries(&mut self, position: usize) {
         self.limit = self.limit.saturating_sub(self.bytes.len() - position);
         self.bytes.truncate(position - 1);
-        self.unfit();
+        self.unfit(Unfit::RepeatedKey);
     }
 
-    pub(crate) fn fixed_or_unfit<const N: usize>(&mut self, value: Option<[u8; N]>) {
+    pub(crate) fn fixed_or_unfit<const N: usize>(&mut self, value: Option<[u8; N]>, reason: Unfit) {
         match value {
             Some(value) => self.fixed(value),
-            None => self.unfit(),
+            None => self.unfit(reason),
         }
     }
 
     pub(crate) fn text_or_unfit(&mut self, text: Option<&str>) {
         match text {
             Some(text) => self.binary(text.as_bytes()),
-            None => self.unfit(),
+            None => self.unfit(Unfit::Text),
         }
     }
 
-    /// Writes the nanoseconds since 1970 or since midnight as a date, a time or a timestamp.
+    /// Writes the nanoseconds since 1970 or since midnight as a date, a timestamp, or a time of day, which may be text.
     pub(crate) fn time(&mut self, nanos: Option<i128>, shape: Shape) {
+        let nanos = nanos.filter(|nanos| match shape {
+            Shape::Primitive(Primitive::Time | Primitive::String) => (0..DAY).contains(nanos),
+            _ => self.mapping == Mapping::V1 || YEARS.contains(nanos),
+        });
         if shape == Shape::Primitive(Primitive::Date) {
             let days = nanos.and_then(|nanos| i32::try_from(nanos.div_euclid(DAY)).ok());
-            return self.fixed_or_unfit(days.map(i32::to_le_bytes));
+            return self.fixed_or_unfit(days.map(i32::to_le_bytes), Unfit::Time);
         }
-        let nanos =
-            nanos.filter(|nanos| shape != Shape::Primitive(Primitive::Time) || (0..DAY).contains(nanos));
         let micros = nanos.and_then(|nanos| i64::try_from(nanos.div_euclid(MICROSECOND)).ok());
-        self.fixed_or_unfit(micros.map(i64::to_le_bytes));
+        if let (Shape::Primitive(Primitive::String), Some(micros)) = (shape, micros) {
+            let (seconds, fraction) = (micros / 1_000_000, micros % 1_000_000);
+            let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
+            return self.binary(format!("{hour:02}:{minute:02}:{second:02}.{fraction:06}").as_bytes());
+        }
+        self.fixed_or_unfit(micros.map(i64::to_le_bytes), Unfit::Time);
+    }
+
+    /// Writes a date or a timestamp in ISO 8601.
+    pub(crate) fn time_text(&mut self, text: &str, shape: Shape) {
+        let text = match shape {
+            // Debezium appends the offset of UTC to a date.
+            Shape::Primitive(Primitive::Date) => {
+                format!("{}T00:00:00Z", text.strip_suffix('Z').unwrap_or(text))
+            }
+            _ => text.to_owned(),
+        };
+        self.time(instant(text), shape);
     }
 
     pub(crate) fn unscaled(&mut self, number: Option<i128>, precision: u8) {
         let number = number.filter(|number| number.unsigned_abs() < 10_u128.pow(precision.into()));
-        self.fixed_or_unfit(number.map(i128::to_le_bytes));
+        self.fixed_or_unfit(number.map(i128::to_le_bytes), Unfit::Number);
     }
 
     /// Writes an unscaled value in big-endian two's complement as a decimal, or else as text.
@@ -115,6 +143,8 @@ impl RowWriter {
         }) = shape
         {
             let number = signed(bytes).and_then(|number| shifted(number, i64::from(places) - scale));
+            // A value above 128 bits fits if it ends in enough zeros.
+            let number = number.or_else(|| unscaled(&to_text(bytes, scale.try_into().ok()?)?, places));
             return self.unscaled(number, precision);
         }
         let text = match usize::try_from(scale) {
@@ -134,11 +164,34 @@ fn signed(bytes: &[u8]) -> Option<i128> {
 }
 
 /// Multiplies by a power of ten. `None` if the result is no integer of 128 bits.
-pub(crate) fn shifted(number: i128, exponent: i64) -> Option<i128> {
+fn shifted(number: i128, exponent: i64) -> Option<i128> {
     let power = 10_i128.checked_pow(exponent.unsigned_abs().try_into().ok()?)?;
     if exponent < 0 {
         (number % power == 0).then_some(number / power)
     } else {
         number.checked_mul(power)
     }
+}
+
+/// The exact value of a JSON number, times ten to the power of `scale`.
+pub(crate) fn unscaled(text: &str, scale: u8) -> Option<i128> {
+    let (digits, exponent) = numbers::decimal(text);
+    let sign = if text.starts_with('-') { "-" } else { "" };
+    shifted(
+        format!("{sign}0{digits}").parse().ok()?,
+        exponent + i64::from(scale),
+    )
+}
+
+/// The nanoseconds since 1970. A time without an offset is in UTC.
+fn instant(mut text: String) -> Option<i128> {
+    const MINUTES_END: usize = "0000-00-00T00:00".len();
+    // Java leaves out seconds that are zero.
+    if text.get(MINUTES_END..).is_some_and(|rest| !rest.starts_with(':')) {
+        text.insert_str(MINUTES_END, ":00");
+    }
+    // The parser also accepts years of any length.
+    let has_plain_year = text.bytes().take(4).all(|byte| byte.is_ascii_digit());
+    let time = has_plain_year.then(|| text.parse::<Timestamp>().ok())??;
+    Some(i128::from(time.seconds) * SECOND + i128::from(time.nanos))
 }

@@ -7,6 +7,7 @@ use serde_json::to_vec;
 use super::{SchemaAnalysis, SchemaTask, TaskKind};
 use crate::avro::AvroSchema;
 use crate::compatibility::{CompatibilityLevel, MAX_INCOMPATIBILITIES, StepBudget, TooComplexError};
+use crate::json_schema::envelope::EmbeddedSchemas;
 use crate::limits::{RECORD_BYTES, SUBJECT_BYTES};
 use crate::protobuf::{PrintStyle, ProtobufSchema};
 use crate::rows::Layout;
@@ -63,7 +64,10 @@ impl LoadedSchema {
                 let decoded = bodies.map(|body| parsed.decode_unframed(message.as_deref(), body, false));
                 to_vec(&decoded.collect::<Vec<_>>())
             }
-            TaskKind::Rows(request) => return Ok(parsed.rows(request, data)),
+            TaskKind::Rows(request) if self.source.origin == SchemaOrigin::Embedded => {
+                return Ok(request.execute(&EmbeddedSchemas::default(), data));
+            }
+            TaskKind::Rows(request) => return parsed.rows(request, data),
             TaskKind::Layout => to_vec(&Layout(parsed.avro().map(AvroSchema::layout))),
             TaskKind::EncodeEach { id, sizes } => {
                 let texts = sizes.iter().map_while(|&size| data.split_off(..size));

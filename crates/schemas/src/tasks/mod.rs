@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::compatibility::{CompatibilityLevel, StepBudget};
 use crate::parsed::{Fingerprint, check_payload_size};
-use crate::rows::{Layout, RowBatch, RowRequest};
+use crate::rows::{Layout, RowBatch, RowOptions, RowRequest};
 use crate::{JsonStyle, RegistryError, RegistryErrorCode, SchemaSource, TimeField};
 pub use execution::LoadedSchema;
 
@@ -155,19 +155,19 @@ impl SchemaSource {
         )
     }
 
-    /// Converts payloads without their schema ids to rows. Unless `is_framed`, Protobuf payloads also lack message indexes.
+    /// Converts payloads without their schema ids to rows. The error is transient if the topic has to name their Protobuf message.
     ///
     /// The batch has the first payload, and as many of the next ones as fit into `result_bytes`.
     pub fn rows(
         &self,
         runner: &dyn TaskRunner,
         bodies: &[&[u8]],
-        is_framed: bool,
+        options: &RowOptions,
         result_bytes: usize,
     ) -> Result<RowBatch, RegistryError> {
         let task = SchemaTask(TaskKind::Rows(RowRequest {
             sizes: checked_sizes(bodies)?,
-            is_framed,
+            options: options.clone(),
             result_bytes,
         }));
         RowBatch::parse(runner.run(self, &task, &bodies.concat())?)
