@@ -5,6 +5,7 @@ use std::marker::PhantomData;
 use std::str::FromStr;
 
 use bytes::Bytes;
+use chrono::DateTime;
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
@@ -32,6 +33,16 @@ pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> RestResult<T> {
         };
         code.error(format!("The request's body is invalid: {error}."))
     })
+}
+
+/// The milliseconds since 1970 of a time in RFC 3339.
+pub(crate) fn timestamp_ms(text: &str) -> RestResult<i64> {
+    let time = DateTime::parse_from_rfc3339(text).map_err(|_| {
+        RestErrorCode::BadRequest.error(format!(
+            "The timestamp {text:?} must have the form 2026-01-31T12:00:00Z."
+        ))
+    })?;
+    Ok(time.timestamp_millis())
 }
 
 pub(crate) fn to_json(value: &impl Serialize) -> Bytes {

@@ -176,6 +176,28 @@ pub(crate) fn offset_query(topic: &str, partition: i32, at: At) -> OffsetQuery {
     }
 }
 
+/// Looks up the first record at or after each query's time. Without one, the result is the partition's end.
+pub(crate) async fn offsets_at_times(
+    service: &CallerScopedBrokerService,
+    queries: Vec<OffsetQuery>,
+) -> RestResult<Vec<i64>> {
+    // The ends come first, so that a record that arrives in between is not skipped.
+    let ends = queries
+        .iter()
+        .map(|query| OffsetQuery {
+            at: Some(LATEST),
+            ..query.clone()
+        })
+        .collect();
+    let ends = offsets(service, ends).await?;
+    let found = find_offsets(service, queries, Instant::now() + LOOKUP_TIMEOUT).await?;
+    Ok(found
+        .into_iter()
+        .zip(ends)
+        .map(|(answer, end)| answer.offset.unwrap_or(end))
+        .collect())
+}
+
 /// Looks up starts or ends of partitions at their leaders, and returns one offset per query.
 pub(crate) async fn offsets(
     service: &CallerScopedBrokerService,

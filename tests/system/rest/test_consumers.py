@@ -2,6 +2,7 @@
 
 import base64
 from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from confluent_kafka import Producer
@@ -153,6 +154,39 @@ def test_a_record_that_does_not_fit_is_never_skipped(rest, topic):
         assert "partition 0, offset 1" in rest.send("GET", f"{instance}/records?timeout=60000").json()["message"]
     rest.call("POST", f"{instance}/positions", {"offsets": [{"topic": topic, "partition": 0, "offset": 2}]})
     assert rest.values(instance) == [3]
+
+
+def test_a_plain_key_hides_no_value(rest, topic):
+    records = [{"key": key, "value": "MQ=="} for key in ("YWRh", "Mg==")]
+    rest.call("POST", f"/topics/{topic}/partitions/0", {"records": records}, "binary")
+    found = [(record["key"], record.get("key_format"), record["value"]) for record in rest.records(rest.subscribe(topic))]
+    assert found == [("YWRh", "binary", 1), (2, None, 1)]
+
+
+def test_a_position_can_be_a_time(rest, topic):
+    def hours_ago(hours):
+        return (datetime.now(UTC) - timedelta(hours=hours)).isoformat()
+
+    def seek(hours):
+        rest.call("POST", f"{instance}/positions", {"timestamps": [{"topic": topic, "partition": 0, "timestamp": hours_ago(hours)}]})
+
+    for hours in (4, 2):
+        record = {"partition_id": 0, "timestamp": hours_ago(hours), "value": {"type": "JSON", "data": hours}}
+        rest.call("POST", f"/v3/clusters/any/topics/{topic}/records", record, headers={"Content-Type": "application/json"})
+    instance = assign(rest, topic)
+    seek(3)
+    assert rest.values(instance) == [2]
+    seek(5)
+    seek(1)
+    rest.produce(topic, ["next"])
+    assert rest.values(instance) == ["next"]
+
+
+def test_an_id_names_an_instance_and_never_causes_an_error(rest, topic):
+    bodies = [{"id": "a"}, {"id": "b", "name": "c"}, {"id": "a"}, {"id": 5}, {"id": ".."}]
+    names = [rest.call("POST", f"/consumers/{topic}", body)["instance_id"] for body in bodies]
+    assert names[:2] == ["a", "c"]
+    assert len(set(names)) == len(bodies)
 
 
 def test_an_idle_instance_blocks_no_rebalance(rest, topic):

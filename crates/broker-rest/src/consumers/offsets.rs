@@ -261,15 +261,17 @@ impl Consumer {
         Ok(committed)
     }
 
+    /// A query for an assigned partition, with the instance's isolation level.
+    pub(super) fn offset_query(&self, tp: TopicPartition, at: At) -> OffsetQuery {
+        OffsetQuery {
+            read_committed: self.settings.isolation == FetchIsolation::ReadCommitted,
+            ..topics::offset_query(self.positions[&tp].topic.as_str(), tp.partition.get(), at)
+        }
+    }
+
     /// Moves assigned partitions to their starts or their ends.
     pub(super) async fn seek_to(&mut self, partitions: &[TopicPartition], at: At) -> RestResult<()> {
-        let queries = partitions
-            .iter()
-            .map(|tp| OffsetQuery {
-                read_committed: self.settings.isolation == FetchIsolation::ReadCommitted,
-                ..topics::offset_query(self.positions[tp].topic.as_str(), tp.partition.get(), at)
-            })
-            .collect();
+        let queries = partitions.iter().map(|&tp| self.offset_query(tp, at)).collect();
         let offsets = topics::offsets(&self.service, queries).await?;
         for (tp, offset) in partitions.iter().zip(offsets) {
             self.positions

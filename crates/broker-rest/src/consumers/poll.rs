@@ -235,9 +235,10 @@ impl Consumer {
         let Some(first) = partitions.first() else {
             return Ok(RoundOutcome::Nothing);
         };
-        if let Some(decoder) = &first.decoder {
-            decoder.refresh().await;
-        }
+        let knows_all_schemas = match &first.decoder {
+            Some(decoder) => decoder.refresh().await,
+            None => true,
+        };
         let _cancel_decoding: Vec<_> = partitions
             .iter()
             .filter_map(|partition| Some(partition.decoder.as_ref()?.cancel_on_drop()))
@@ -245,7 +246,7 @@ impl Consumer {
         let memory = proxy.broker.memory.clone();
         let rendered = proxy
             .rendering
-            .beside(move || RecordRenderer::render(format, max_bytes, &memory, partitions))
+            .beside(move || RecordRenderer::render(format, max_bytes, &memory, partitions, knows_all_schemas))
             .await?;
         // The positions have not moved yet, so a later round reads these records again.
         if self.commit_starts(&rendered.with_records).await.is_err() {

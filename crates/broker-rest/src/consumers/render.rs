@@ -1,6 +1,6 @@
 //! Converts fetched batches to the JSON of a response, on a blocking thread.
 //!
-//! A partition stops before a record that cannot be converted. That is an error once the record would be the response's first.
+//! A partition stops before a record whose value cannot be converted. That is an error once the record would be the response's first.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -49,6 +49,9 @@ pub(super) struct RenderedRecords {
 struct JsonRecord<'a> {
     topic: &'a str,
     key: Option<Box<RawValue>>,
+    /// Present if the key does not fit the instance's format, and is given in Base64.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_format: Option<&'a str>,
     value: Option<Box<RawValue>>,
     partition: i32,
     offset: i64,
@@ -68,6 +71,8 @@ pub(super) struct RecordRenderer {
     /// What is left of `max_bytes`, which counts keys and values.
     room: usize,
     is_full: bool,
+    /// Whether the broker's copy of the registry is as new as the records.
+    knows_all_schemas: bool,
     json: Vec<u8>,
     /// The size of `json` that `held` covers.
     json_limit: usize,
@@ -108,7 +113,12 @@ fn decode(
 
 impl RecordRenderer {
     /// Reserves the response's memory before it is built. The response gets smaller if little is free.
-    fn new(format: EmbeddedFormat, max_bytes: usize, memory: &ClientMemoryPool) -> Self {
+    fn new(
+        format: EmbeddedFormat,
+        max_bytes: usize,
+        memory: &ClientMemoryPool,
+        knows_all_schemas: bool,
+    ) -> Self {
         let mut json_limit = (JSON_FACTOR * max_bytes).clamp(body::SMALL_BYTES, JSON_BYTES);
         // This ends, because a small body needs no reservation.
         let held = loop {
@@ -121,6 +131,7 @@ impl RecordRenderer {
             format,
             room: max_bytes,
             is_full: false,
+            knows_all_schemas,
             json: Vec::new(),
             json_limit,
             held,
@@ -132,8 +143,9 @@ impl RecordRenderer {
         max_bytes: usize,
         memory: &ClientMemoryPool,
         partitions: Vec<FetchedPartition>,
+        knows_all_schemas: bool,
     ) -> RestResult<RenderedRecords> {
-        let mut renderer = Self::new(format, max_bytes, memory);
+        let mut renderer = Self::new(format, max_bytes, memory, knows_all_schemas);
         let (mut cursors, mut with_records) = (Vec::new(), Vec::new());
         for mut partition in partitions {
             let length_before = renderer.json.len();
@@ -219,10 +231,19 @@ impl RecordRenderer {
                     key: &header.key,
                     value: header.value.as_ref().map(|value| BASE64.encode(value)),
                 });
+                let may_fit_later = !self.knows_all_schemas && key.is_some();
+                let (key, key_format) = match Self::embed(self.format, record, RecordPart::Key, key) {
+                    Err(_) if !may_fit_later => (
+                        Self::embed(EmbeddedFormat::Binary, record, RecordPart::Key, None)?,
+                        Some(EmbeddedFormat::Binary.name()),
+                    ),
+                    key => (key?, None),
+                };
                 let json = JsonRecord {
                     topic: partition.topic.as_str(),
-                    key: self.embed(record, RecordPart::Key, key)?,
-                    value: self.embed(record, RecordPart::Value, value)?,
+                    key,
+                    key_format,
+                    value: Self::embed(self.format, record, RecordPart::Value, value)?,
                     partition: partition.tp.partition.get(),
                     offset: record.offset,
                     timestamp: record.timestamp_ms,
@@ -245,7 +266,7 @@ impl RecordRenderer {
     }
 
     fn embed(
-        &self,
+        format: EmbeddedFormat,
         record: &FetchedRecord,
         part: RecordPart,
         decoded: Option<DecodedPayload>,
@@ -256,10 +277,10 @@ impl RecordRenderer {
         let misfit = |reason: &str| {
             RestErrorCode::Conversion.error(format!(
                 "the {part} does not fit the format {}: {reason}. Use the format binary, or move the position past this record.",
-                self.format.name()
+                format.name()
             ))
         };
-        let json = match (self.format, decoded) {
+        let json = match (format, decoded) {
             (EmbeddedFormat::Binary, _) => to_raw_value(&BASE64.encode(bytes)),
             (EmbeddedFormat::Json, _) => serde_json::from_slice(bytes),
             (EmbeddedFormat::Schema(_), None) => return Err(misfit("it names no schema")),

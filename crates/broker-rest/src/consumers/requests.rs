@@ -9,6 +9,7 @@ use broker::service::CallerScopedBrokerService;
 use bytes::Bytes;
 use coordinator::group::TopicPattern;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use protocol::grpc::v1::offset_query::At;
 use protocol::grpc::v1::{
     AssignedTopic, CommittedOffset, CommittedRequest, RestForwardReply, RestForwardRequest,
 };
@@ -27,7 +28,7 @@ use super::positions::{Cursor, Position};
 use super::registry::{Instance, InstanceKey};
 use super::settings::ConsumerSettings;
 use crate::error::{self, RestError, RestErrorCode, RestResult};
-use crate::fields::{BoundedList, Quotable, parse, to_json};
+use crate::fields::{BoundedList, Quotable, parse, timestamp_ms, to_json};
 use crate::{RestProxy, topics};
 
 /// The longest name of a group or an instance, in bytes.
@@ -69,6 +70,27 @@ struct JsonOffset {
     partition: Quotable<i32>,
     offset: Quotable<i64>,
     metadata: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct JsonPositions {
+    offsets: Option<BoundedList<JsonOffset, MAX_PARTITIONS>>,
+    timestamps: Option<BoundedList<JsonTimestamp, MAX_PARTITIONS>>,
+}
+
+#[derive(Deserialize)]
+#[serde(expecting = "an object with a topic, a partition and a timestamp")]
+struct JsonTimestamp {
+    topic: String,
+    partition: Quotable<i32>,
+    timestamp: String,
+}
+
+/// The older way to name an instance. An id that is unusable or taken is ignored.
+#[derive(Deserialize)]
+struct JsonInstanceId {
+    id: String,
 }
 
 impl JsonOffset {
@@ -173,7 +195,7 @@ pub(super) async fn serve(
         }
         ("POST", ["subscription"]) => subscribe(&mut consumer, parse(body)?).await?,
         ("POST", ["assignments"]) => assign(&mut consumer, parse(body)?).await?,
-        ("POST", ["positions"]) => seek(&mut consumer, parse(body)?)?,
+        ("POST", ["positions"]) => seek(&mut consumer, parse(body)?).await?,
         ("POST", ["positions", edge @ ("beginning" | "end")]) => {
             let wanted = parse::<JsonPartitions>(body)?.partitions.0;
             let mut partitions = wanted
@@ -225,22 +247,26 @@ fn instance_key(request: &RestForwardRequest, name: &str) -> InstanceKey {
     }
 }
 
+fn is_valid_name(text: &str) -> bool {
+    text.len() <= NAME_BYTES && !text.contains(char::is_control) && !["", ".", ".."].contains(&text.trim())
+}
+
 async fn create(
     proxy: &Arc<RestProxy>,
     service: CallerScopedBrokerService,
     request: &RestForwardRequest,
 ) -> RestResult<RestForwardReply> {
     let (settings, name) = ConsumerSettings::parse(&request.body)?;
+    let name = name.filter(|name| !name.is_empty());
+    let id = parse::<JsonInstanceId>(&request.body)
+        .ok()
+        .filter(|_| name.is_none());
     let (group, name) = (
         &request.group_id,
-        name.filter(|name| !name.is_empty())
-            .unwrap_or_else(|| Uuid::new_v4().to_string()),
+        name.unwrap_or_else(|| Uuid::new_v4().to_string()),
     );
     for text in [group, &name] {
-        if text.len() > NAME_BYTES
-            || text.contains(char::is_control)
-            || ["", ".", ".."].contains(&text.trim())
-        {
+        if !is_valid_name(text) {
             return Err(RestErrorCode::InvalidConsumerConfig.error(format!(
                 "The name of a group or an instance must be a path segment of at most {NAME_BYTES} bytes without control characters, not {text:?}."
             )));
@@ -248,6 +274,10 @@ async fn create(
     }
     // This waits until the coordinator has loaded the group, so that the client's next request need not be retried.
     committed(&service, group, Vec::new()).await?;
+    let name = id
+        .map(|json| json.id)
+        .filter(|id| is_valid_name(id) && Instance::find(proxy, &instance_key(request, id)).is_err())
+        .unwrap_or(name);
     Instance::create(
         proxy,
         instance_key(request, &name),
@@ -360,17 +390,28 @@ fn assigned(consumer: &Consumer, topic: &str, partition: i32) -> RestResult<Topi
         })
 }
 
-fn seek(consumer: &mut Consumer, json: JsonOffsets) -> RestResult<()> {
-    let offsets = json
-        .offsets
-        .ok_or_else(|| RestErrorCode::Unprocessable.error("The request needs \"offsets\"."))?;
-    let targets = offsets.0.iter().map(|offset| {
-        Ok((
+async fn seek(consumer: &mut Consumer, json: JsonPositions) -> RestResult<()> {
+    if json.offsets.is_none() && json.timestamps.is_none() {
+        return Err(RestErrorCode::Unprocessable.error("The request needs \"offsets\" or \"timestamps\"."));
+    }
+    let (mut targets, mut queries) = (Vec::new(), BTreeMap::new());
+    for offset in json.offsets.into_iter().flat_map(|list| list.0) {
+        targets.push((
             assigned(consumer, &offset.topic, offset.partition.0)?,
             offset.cursor(0)?,
-        ))
-    });
-    for (tp, cursor) in targets.collect::<RestResult<Vec<_>>>()? {
+        ));
+    }
+    for time in json.timestamps.into_iter().flat_map(|list| list.0) {
+        let tp = assigned(consumer, &time.topic, time.partition.0)?;
+        let at = At::TimestampMs(timestamp_ms(&time.timestamp)?.max(0));
+        queries.insert(tp, consumer.offset_query(tp, at));
+    }
+    if !queries.is_empty() {
+        let (partitions, queries): (Vec<_>, _) = queries.into_iter().unzip();
+        let offsets = Box::pin(topics::offsets_at_times(&consumer.service, queries)).await?;
+        targets.extend(partitions.into_iter().zip(offsets.into_iter().map(Cursor::at)));
+    }
+    for (tp, cursor) in targets {
         consumer
             .positions
             .entry(tp)

@@ -92,12 +92,7 @@ impl PendingRecord {
         pending.record.partition = json.partition_id.map(|partition| partition.0);
         pending.record.headers = convert_headers(json.headers)?;
         if let Some(text) = json.timestamp {
-            let time = DateTime::parse_from_rfc3339(&text).map_err(|_| {
-                invalid(format!(
-                    "The timestamp {text:?} must have the form 2026-01-31T12:00:00Z."
-                ))
-            })?;
-            pending.record.timestamp_ms = Some(time.timestamp_millis());
+            pending.record.timestamp_ms = Some(fields::timestamp_ms(&text)?);
         }
         for (part, data) in [(RecordPart::Key, json.key), (RecordPart::Value, json.value)] {
             if let Some(data) = data {

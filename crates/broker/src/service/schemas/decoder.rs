@@ -102,13 +102,17 @@ impl RecordDecoder {
         Self { style, ..self }
     }
 
-    /// Learns the schemas of the records that have been produced so far.
-    pub async fn refresh(&self) {
+    /// Learns the schemas of the records that have been produced so far, and returns whether that succeeded.
+    /// A record whose schema is still missing says so.
+    pub async fn refresh(&self) -> bool {
         let broker = self.service.broker(AuthorizationGrant::FREE);
-        if broker.images.current().topic(SCHEMAS_TOPIC).is_some() {
-            // A record whose schema is still missing says so.
-            let _ = broker.schemas.current(Instant::now() + REFRESH_TIMEOUT).await;
-        }
+        let has_registry = broker.images.current().topic(SCHEMAS_TOPIC).is_some();
+        !has_registry
+            || broker
+                .schemas
+                .current(Instant::now() + REFRESH_TIMEOUT)
+                .await
+                .is_ok()
     }
 
     /// A guard that stops the decoding when it is dropped. The task that serves the client holds it.
