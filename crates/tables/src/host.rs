@@ -13,6 +13,7 @@ use protocol::{ErrorCode, LeaderEpoch, Offset, TopicName, TopicPartition};
 use schemas::tasks::TaskRunner;
 
 use crate::data::SchemaLookup;
+use crate::publish::ExternalCatalog;
 
 /// An operation that can fail. The error names its remedy, and the writer retries.
 pub type HostFuture<'a, T> = BoxFuture<'a, Result<T, String>>;
@@ -45,6 +46,9 @@ pub trait TableHost: Send + Sync {
 
     /// The broker's static configuration.
     fn node(&self) -> &NodeDefaults;
+
+    /// The catalog to which the tables are published, if there is one.
+    fn catalog(&self) -> Option<&dyn ExternalCatalog>;
 
     /// The cluster's time in milliseconds since 1970.
     fn cluster_ms(&self) -> i64;

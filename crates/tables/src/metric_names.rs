@@ -6,7 +6,7 @@ use protocol::grpc::v1::TableStatus;
 pub type TableGauge = (&'static str, &'static str, fn(&TableStatus) -> Option<u64>);
 
 /// All gauges.
-pub const GAUGES: [TableGauge; 7] = [
+pub const GAUGES: [TableGauge; 8] = [
     (
         "ottla_table_lag_offsets",
         "Committed offsets that the topic's Iceberg table has not reached.",
@@ -21,6 +21,11 @@ pub const GAUGES: [TableGauge; 7] = [
         "ottla_table_failing_seconds",
         "Time for which the table's writer has been failing, or 0.",
         |table| Some(table.error_ms / 1000),
+    ),
+    (
+        "ottla_table_publication_failing_seconds",
+        "Time for which publishing the table to the external catalog has been failing, or 0.",
+        |table| Some(table.publication.as_ref()?.error_ms / 1000),
     ),
     ("ottla_table_rows", "Rows in the table.", |table| {
         Some(table.contents.as_ref()?.rows)

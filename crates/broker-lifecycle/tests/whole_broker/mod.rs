@@ -30,6 +30,7 @@ pub(crate) fn config(controller: &FakeController, dir: &Path) -> BrokerConfig {
     let node_id = BrokerId(1);
     BrokerConfig {
         object_store: None,
+        external_catalog: None,
         node_id,
         cluster_id: None,
         listeners: vec![ListenerConfig {

@@ -4,6 +4,7 @@
 //! `metadata::configs`. This crate does not parse properties.
 
 pub mod advertised_host;
+mod catalog;
 mod console;
 
 use std::collections::BTreeMap;
@@ -22,6 +23,7 @@ use transport::NodeSecurity;
 
 use coordinator::group::{AssignorKind, MigrationPolicy};
 
+pub use catalog::CatalogSettings;
 pub use console::{ConsoleAccess, ConsoleSettings};
 pub use security::SecurityProtocol;
 pub use server::listener::ConnectionLimits;
@@ -256,6 +258,8 @@ impl Default for TransactionSettings {
 pub struct BrokerConfig {
     /// The object store for tiered topics (`ottla.tier.url` and its credentials).
     pub object_store: Option<tiering::StoreSettings>,
+    /// The external catalog to which Iceberg tables are published.
+    pub external_catalog: Option<CatalogSettings>,
     /// `node.id`.
     pub node_id: BrokerId,
     /// The cluster that this broker must belong to. If `None`, the id comes from its log directories or the quorum.

@@ -59,6 +59,11 @@ pub struct RestorableTopic {
 }
 
 impl RestorableTopic {
+    /// Whether the topic's Iceberg table outlives it.
+    pub fn keeps_table(&self) -> bool {
+        crate::configs::keeps_table(&self.configs)
+    }
+
     /// The leader epoch with which all partitions are restored. Every record in them has a lower one.
     pub fn next_leader_epoch(&self) -> LeaderEpoch {
         let epochs = self

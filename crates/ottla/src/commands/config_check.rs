@@ -353,6 +353,19 @@ mod tests {
     }
 
     #[test]
+    fn a_catalog_url_with_credentials_is_rejected_and_hidden() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        for setting in [
+            "ottla.iceberg.catalog.url=https://id:MARKER@localhost",
+            "ottla.iceberg.catalog.oauth.url=https://localhost/?secret=MARKER",
+        ] {
+            let report = report(dir.path(), &[setting]);
+            assert!(report.rejected[0].contains("without credentials"));
+            assert!(!format!("{report:?}").contains("MARKER"));
+        }
+    }
+
+    #[test]
     fn passwords_in_urls_are_hidden() {
         let dir = tempfile::tempdir().expect("temp dir");
         let report = report(

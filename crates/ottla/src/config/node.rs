@@ -376,6 +376,7 @@ fn broker(
     let secret = reader.secret(node_keys::OTTLA_TIER_SECRET_ACCESS_KEY.name);
     let object_store = tiering::StoreSettings::of(&node_defaults, secret.map(security::Secret::expose))?;
     Ok(BrokerConfig {
+        external_catalog: broker::config::CatalogSettings::of(&node_defaults)?,
         node_id,
         cluster_id: None,
         advertised: endpoints,

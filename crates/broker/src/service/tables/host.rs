@@ -17,9 +17,10 @@ use replication::FetchIsolation;
 use schemas::payload::RecordPart;
 use storage::RetentionClock;
 use tables::data::SchemaLookup;
-use tables::{Computation, HostFuture, PartitionRead, ReadBatch, TableHost};
+use tables::{Computation, ExternalCatalog, HostFuture, PartitionRead, ReadBatch, TableHost};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::catalog::CatalogClient;
 use super::schemas::{TableWorkers, TopicSchemas};
 use super::threads::TableThreads;
 use crate::context::BrokerContext;
@@ -44,6 +45,7 @@ const QUERIED_PARTITIONS: usize = 1000;
 pub(super) struct BrokerTableHost {
     broker: Arc<BrokerContext>,
     threads: TableThreads,
+    catalog: Option<CatalogClient>,
 }
 
 fn offset_of(answer: &OffsetAnswer) -> Result<i64, String> {
@@ -62,6 +64,7 @@ impl BrokerTableHost {
         Self {
             broker: Arc::clone(broker),
             threads: TableThreads::default(),
+            catalog: broker.config.external_catalog.clone().map(CatalogClient::new),
         }
     }
 
@@ -104,6 +107,10 @@ impl TableHost for BrokerTableHost {
 
     fn node(&self) -> &NodeDefaults {
         &self.broker.config.node_defaults
+    }
+
+    fn catalog(&self) -> Option<&dyn ExternalCatalog> {
+        Some(self.catalog.as_ref()?)
     }
 
     fn cluster_ms(&self) -> i64 {

@@ -15,6 +15,7 @@ mod network;
 mod replication;
 mod share_groups;
 mod streams_groups;
+mod tables;
 mod tiering;
 mod tls;
 mod topics;
@@ -30,6 +31,7 @@ pub use network::*;
 pub use replication::*;
 pub use share_groups::*;
 pub use streams_groups::*;
+pub use tables::*;
 pub use tiering::*;
 pub use tls::*;
 pub use topics::*;
@@ -46,6 +48,7 @@ const DEFS: &[&[ConfigDef]] = &[
     replication::DEFS,
     share_groups::DEFS,
     streams_groups::DEFS,
+    tables::DEFS,
     tiering::DEFS,
     tls::DEFS,
     topics::DEFS,

@@ -1,0 +1,255 @@
+//! The HTTP client for the external Iceberg catalog.
+//!
+//! Credentials go only to the configured URLs: it uses no proxy, and follows neither a redirect nor an address in the
+//! catalog's configuration.
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{Certificate, Client, Method, RequestBuilder, Url};
+use serde_json::Value;
+use tables::{CatalogError, ExternalCatalog};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::config::CatalogSettings;
+
+/// The time for a whole request, including the name lookup. Only the catalog's copy waits for it.
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// How long the result of a login is used after a failure, and at most. All tables share it.
+const SESSION_LIFETIME: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(300));
+const MAX_RESPONSE_BYTES: usize = 32 << 20;
+
+pub(super) struct CatalogClient {
+    settings: CatalogSettings,
+    /// The result of the last login, and when it expires. The lock is held during a login.
+    session: Mutex<(Result<Arc<Session>, String>, Instant)>,
+}
+
+/// It holds secrets, and must not be printed.
+struct Session {
+    http: Client,
+    /// The catalog's URL, including its prefix.
+    url: String,
+    token: Option<String>,
+    lifetime: Duration,
+}
+
+fn without_status(message: String) -> CatalogError {
+    CatalogError {
+        status: None,
+        message,
+    }
+}
+
+/// Includes the causes, because reqwest's own message says only that the request failed.
+fn connection_error(error: reqwest::Error) -> CatalogError {
+    let causes = std::iter::successors(Some(&error as &dyn Error), |&cause| cause.source());
+    let causes = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");
+    without_status(format!(
+        "{causes}. Check that the server is running, and its URL and ottla.iceberg.catalog.ca.file"
+    ))
+}
+
+async fn read_file(key: &str, path: &str) -> Result<String, String> {
+    let text = tokio::fs::read_to_string(path).await;
+    text.map_err(|error| format!("cannot read ottla.iceberg.catalog.{key}: {error}"))
+}
+
+/// Encodes the pairs that have a value, for a form or a query.
+fn encode(pairs: &[(&str, Option<&str>)]) -> String {
+    let pairs = pairs.iter().filter_map(|&(name, value)| Some((name, value?)));
+    let url = Url::parse_with_params("form:", pairs).expect("a scheme alone is a URL");
+    url.query().unwrap_or_default().to_owned()
+}
+
+fn parse(body: &[u8]) -> Value {
+    serde_json::from_slice(body).unwrap_or_default()
+}
+
+impl Session {
+    async fn open(settings: &CatalogSettings) -> Result<Self, String> {
+        let mut builder = Client::builder()
+            .redirect(reqwest::redirect::Policy::none())
+            .no_proxy()
+            .timeout(TIMEOUT);
+        if let Some(path) = &settings.ca_file {
+            let authorities = Certificate::from_pem_bundle(read_file("ca.file", path).await?.as_bytes());
+            builder = builder.tls_certs_merge(authorities.map_err(connection_error)?);
+        } else if settings.url.starts_with("http:") && settings.oauth_url.starts_with("http:") {
+            // The machine may have no root certificates.
+            builder = builder.tls_certs_only([]);
+        }
+        // It fails only if there is a provider already.
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange")]
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        // Building a client reads the system's certificates.
+        let http = tokio::task::spawn_blocking(|| builder.build()).await;
+        let mut session = Self {
+            http: http
+                .map_err(|error| error.to_string())?
+                .map_err(connection_error)?,
+            url: settings.url.clone(),
+            token: None,
+            lifetime: SESSION_LIFETIME.1,
+        };
+        if let Some(path) = &settings.credentials_file {
+            session
+                .log_in(settings, &read_file("credentials.file", path).await?)
+                .await?;
+        }
+        let query = encode(&[("warehouse", settings.warehouse.as_deref())]);
+        let url = format!("{}/config?{query}", settings.url);
+        let config = parse(&session.send(session.http.get(url.trim_end_matches('?'))).await?);
+        let prefix = config["overrides"]["prefix"]
+            .as_str()
+            .or_else(|| config["defaults"]["prefix"].as_str());
+        let url = format!("{}/{}", settings.url, prefix.unwrap_or_default());
+        url.trim_end_matches('/').clone_into(&mut session.url);
+        Ok(session)
+    }
+
+    /// Gets a token with the contents of the credentials file. No error quotes the file or the token endpoint's response.
+    async fn log_in(&mut self, settings: &CatalogSettings, credentials: &str) -> Result<(), String> {
+        let [id, secret, token] = ["client.id", "client.secret", "token"].map(|wanted| {
+            let mut pairs = credentials
+                .trim_start_matches('\u{feff}')
+                .lines()
+                .filter_map(|line| line.split_once('='));
+            let (_, value) = pairs.rfind(|(name, _)| name.trim() == wanted)?;
+            Some(value.trim()).filter(|value| !value.is_empty())
+        });
+        if id.is_some() != secret.is_some() || id.is_some() == token.is_some() {
+            return Err("ottla.iceberg.catalog.credentials.file needs either the lines client.id= and client.secret=, or \
+                        the line token=".to_owned());
+        }
+        if let Some(token) = token {
+            self.token = Some(token.to_owned());
+            return Ok(());
+        }
+        let form = encode(&[
+            ("grant_type", Some("client_credentials")),
+            ("client_id", id),
+            ("client_secret", secret),
+            ("scope", settings.scope.as_deref()),
+        ]);
+        let request = self.http.post(&settings.oauth_url).body(form);
+        let no_token = |status: u16| {
+            format!(
+                "{} responds with status {status} and no token. Check ottla.iceberg.catalog.credentials.file and the \
+                 ottla.iceberg.catalog.oauth keys",
+                settings.oauth_url
+            )
+        };
+        let body = self
+            .send(request.header(CONTENT_TYPE, "application/x-www-form-urlencoded"))
+            .await;
+        let body = parse(&body.map_err(|error| error.status.map_or(error.message, no_token))?);
+        self.token = Some(
+            body["access_token"]
+                .as_str()
+                .ok_or_else(|| no_token(200))?
+                .to_owned(),
+        );
+        if let Some(seconds) = body["expires_in"].as_u64() {
+            self.lifetime = Duration::from_secs(seconds / 2).clamp(SESSION_LIFETIME.0, SESSION_LIFETIME.1);
+        }
+        Ok(())
+    }
+
+    async fn send(&self, mut request: RequestBuilder) -> Result<Bytes, CatalogError> {
+        if let Some(token) = &self.token {
+            request = request.bearer_auth(token);
+        }
+        let (mut response, mut body) = (request.send().await.map_err(connection_error)?, Vec::new());
+        while let Some(chunk) = response.chunk().await.map_err(connection_error)? {
+            body.extend_from_slice(&chunk);
+            if body.len() > MAX_RESPONSE_BYTES {
+                return Err(without_status(format!(
+                    "the response of {} is too large",
+                    response.url()
+                )));
+            }
+        }
+        let status = response.status().as_u16();
+        let advice = match status {
+            200..300 => return Ok(body.into()),
+            300..=399 => "Redirects are not followed, so set ottla.iceberg.catalog.url to the final address",
+            401 | 403 | 419 => "Check ottla.iceberg.catalog.credentials.file, and its rights in the catalog",
+            _ => {
+                "Check the ottla.iceberg.catalog keys, and that the catalog can read and write the table's directory"
+            }
+        };
+        let body = parse(&body);
+        let mut cause = body["error"]["message"]
+            .as_str()
+            .unwrap_or("no reason")
+            .replace(char::is_control, " ");
+        if let Some(token) = &self.token {
+            cause = cause.replace(token, "[hidden]");
+        }
+        Err(CatalogError {
+            status: Some(status),
+            message: format!(
+                "{} responds with status {status} ({cause:.1000}). {advice}",
+                response.url()
+            ),
+        })
+    }
+}
+
+impl CatalogClient {
+    pub(super) fn new(settings: CatalogSettings) -> Self {
+        let session = Mutex::new((Err(String::new()), Instant::now()));
+        Self { settings, session }
+    }
+
+    async fn session(&self) -> Result<Arc<Session>, String> {
+        let mut last = self.session.lock().await;
+        if Instant::now() >= last.1 {
+            let opened = Session::open(&self.settings).await;
+            let lifetime = opened
+                .as_ref()
+                .map_or(SESSION_LIFETIME.0, |session| session.lifetime);
+            *last = (opened.map(Arc::new), Instant::now() + lifetime);
+        }
+        last.0.clone()
+    }
+}
+
+impl ExternalCatalog for CatalogClient {
+    fn namespace(&self) -> &str {
+        &self.settings.namespace
+    }
+
+    fn request(
+        &self,
+        method: &'static str,
+        path: String,
+        body: Option<Value>,
+    ) -> BoxFuture<'_, Result<Bytes, CatalogError>> {
+        Box::pin(async move {
+            let session = self.session().await.map_err(without_status)?;
+            let method = Method::from_bytes(method.as_bytes()).expect("the publisher uses standard methods");
+            let mut request = session.http.request(method, format!("{}/{path}", session.url));
+            if let Some(body) = body {
+                request = request
+                    .header(CONTENT_TYPE, "application/json")
+                    .body(body.to_string());
+            }
+            let result = session.send(request).await;
+            if result
+                .as_ref()
+                .is_err_and(|error| matches!(error.status, None | Some(401 | 419)))
+            {
+                let mut last = self.session.lock().await;
+                last.1 = last.1.min(Instant::now() + SESSION_LIFETIME.0);
+            }
+            result
+        })
+    }
+}

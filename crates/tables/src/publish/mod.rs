@@ -1,0 +1,264 @@
+//! Copies each table's committed metadata to an external Iceberg REST catalog.
+//!
+//! The writer never waits for this. Each step compares the catalog's copy with the table, so it can be repeated on any broker.
+
+mod entries;
+mod plan;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::ClusterImage;
+use parking_lot::Mutex;
+use protocol::features::CHANGE_DATA_TABLES;
+use protocol::grpc::v1::TablePublication;
+use protocol::{BrokerId, TopicId, TopicName};
+use serde_json::json;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+
+use self::entries::{CatalogEntry, CatalogNamespace};
+pub use self::entries::{CatalogError, ExternalCatalog};
+use self::plan::PublishStep;
+use crate::directory::{ReadError, TableDirectory};
+use crate::format::{FileName, TableMetadata};
+use crate::host::{TableHost, compute};
+use crate::status::{CommittedTable, WriterStatus};
+
+/// The table property with the sequence number of the last commit that erased rows.
+pub(crate) const ERASED_PROPERTY: &str = "ottla.erased";
+/// The most tables that a broker publishes at one time.
+pub(crate) const CONCURRENT_PUBLICATIONS: usize = 8;
+/// The folder in a table's directory for the catalog's metadata files.
+const FOLDER: &str = "catalog";
+/// The file in a table's directory that names the manifest lists of the snapshots that may be current in the catalog.
+const PIN_FILE: &str = "catalog/published.text";
+const PIN_FILE_BYTES: u64 = 1 << 16;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest pause after a table's failure, and how long it fails before that is logged.
+const RETRY_DELAY: Duration = Duration::from_secs(30);
+/// How often the catalog is checked while nothing changes.
+const CHECK_INTERVAL: Duration = Duration::from_secs(600);
+
+/// What a publisher reports about its table.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PublicationStatus {
+    name: String,
+    /// The metadata file whose snapshots the catalog has.
+    metadata_file: Option<String>,
+    /// The last error, and since when steps have been failing.
+    failure: Option<(String, Instant)>,
+}
+
+impl PublicationStatus {
+    pub(crate) fn describe(&self, metadata_file: Option<&String>) -> TablePublication {
+        let failure = self.failure.clone();
+        let (error, failing) = failure
+            .map(|(error, since)| (error, since.elapsed()))
+            .unwrap_or_default();
+        TablePublication {
+            name: self.name.clone(),
+            is_current: metadata_file.is_some() && self.metadata_file.as_ref() == metadata_file,
+            error,
+            error_ms: failing.as_millis() as u64,
+        }
+    }
+}
+
+/// Engines and catalogs split names at dots. No two topics' names differ only in dots and underscores.
+fn table_name(topic: &TopicName) -> String {
+    topic.as_str().replace('.', "_")
+}
+
+/// The manifest lists whose files the catalog's readers need, even if their snapshots have expired. Erasing rows overrides that.
+pub(crate) async fn pinned_manifest_lists(
+    directory: TableDirectory<'_>,
+    table: &TableMetadata,
+) -> Result<Vec<String>, ReadError> {
+    if directory.host.catalog().is_none() {
+        return Ok(Vec::new());
+    }
+    let key = format!("{}/{PIN_FILE}", directory.pointer.directory);
+    let stored = directory.host.read_file(&key, PIN_FILE_BYTES).await;
+    let stored = stored.map_err(ReadError::Store)?.unwrap_or_default();
+    let erased = table
+        .properties
+        .get(ERASED_PROPERTY)
+        .and_then(|sequence| sequence.parse().ok());
+    let is_pinned = |list: &&str| FileName::parse(list).is_some_and(|name| Some(name.sequence) >= erased);
+    Ok(String::from_utf8_lossy(&stored)
+        .lines()
+        .filter(is_pinned)
+        .map(str::to_owned)
+        .collect())
+}
+
+async fn pin(host: &dyn TableHost, table: &CommittedTable, lists: &str) -> Result<(), String> {
+    let key = format!("{}/{PIN_FILE}", table.pointer.directory);
+    if !matches!(host.read_file(&key, PIN_FILE_BYTES).await, Ok(Some(stored)) if stored == lists) {
+        host.write_file(&key, lists.to_owned().into()).await?;
+    }
+    Ok(())
+}
+
+/// Registers a copy of the metadata file, because the sweep deletes the original. Creating a table would change the field ids.
+async fn register(
+    namespace: CatalogNamespace<'_>,
+    name: &str,
+    table: &Arc<CommittedTable>,
+) -> Result<(), String> {
+    let (host, folder) = (namespace.host, format!("{}/{FOLDER}", table.pointer.directory));
+    namespace.create_if_absent().await?;
+    // Failed attempts have left these.
+    let mut earlier = host.list_files(&folder).await?;
+    earlier.retain(|key| FileName::parse(key).is_some_and(|name| name.sequence < table.pointer.sequence));
+    if !earlier.is_empty() {
+        host.delete_files(earlier).await?;
+    }
+    let (key, table) = (
+        format!("{folder}/{}", table.pointer.metadata_file),
+        Arc::clone(table),
+    );
+    let contents = compute(host, move |_| {
+        plan::first_metadata(&table.version.metadata).map_err(|error| error.to_string())
+    });
+    host.write_file(&key, contents.await?.into()).await?;
+    let request = json!({"name": name, "metadata-location": host.url(&key)});
+    namespace.request("POST", "/register", Some(request)).await?;
+    Ok(())
+}
+
+/// Makes at most one change to the catalog's copy. Returns whether that then equals `table`.
+async fn step(
+    namespace: CatalogNamespace<'_>,
+    name: &str,
+    table: &Arc<CommittedTable>,
+) -> Result<bool, String> {
+    let (host, ours) = (namespace.host, &table.version.metadata);
+    if host.image().metadata_version() < CHANGE_DATA_TABLES {
+        return Err(format!(
+            "publishing needs metadata.version {CHANGE_DATA_TABLES}. Run `ottla features upgrade` once every node runs this version"
+        ));
+    }
+    let current = &ours
+        .snapshots
+        .last()
+        .expect("a committed version has a snapshot")
+        .manifest_list;
+    let step = match namespace.load(name, true).await? {
+        CatalogEntry::Absent => {
+            pin(host, table, current).await?;
+            return register(namespace, name, table).await.map(|()| true);
+        }
+        CatalogEntry::Table(theirs) if theirs.table_uuid == ours.table_uuid => {
+            plan::next_step(ours, table.pointer.sequence, theirs)?
+        }
+        CatalogEntry::Deleted => PublishStep::Replace,
+        CatalogEntry::Lost(directory) if directory == table.pointer.directory => PublishStep::Replace,
+        CatalogEntry::Table(_) | CatalogEntry::Lost(_) => {
+            return Err(
+                "the catalog has another table with this name. Rename or drop it there, or change \
+                        ottla.iceberg.catalog.namespace"
+                    .to_owned(),
+            );
+        }
+    };
+    match step {
+        PublishStep::UpToDate => {}
+        PublishStep::Replace => return namespace.drop_table(name).await.map(|()| false),
+        PublishStep::Commit {
+            request,
+            manifest_lists,
+        } => {
+            // If the response is lost, either snapshot may be the current one.
+            pin(host, table, &manifest_lists.join("\n")).await?;
+            namespace
+                .request("POST", &format!("/tables/{name}"), Some(request))
+                .await?;
+            if manifest_lists.last() != Some(current) {
+                return Ok(false);
+            }
+        }
+    }
+    pin(host, table, current).await.map(|()| true)
+}
+
+/// Publishes the versions that a writer reports in `status`. It returns only if the broker has no external catalog.
+pub(crate) async fn publish_table(
+    host: Arc<dyn TableHost>,
+    topic: TopicName,
+    turns: Arc<Semaphore>,
+    status: Arc<Mutex<WriterStatus>>,
+) {
+    let Some(catalog) = host.catalog() else { return };
+    let (namespace, name) = (
+        CatalogNamespace {
+            host: &*host,
+            catalog,
+        },
+        table_name(&topic),
+    );
+    let mut state = PublicationStatus {
+        name: format!("{}.{name}", catalog.namespace()),
+        ..PublicationStatus::default()
+    };
+    let (mut checked, mut has_warned) = (Instant::now(), false);
+    loop {
+        status.lock().publication = Some(state.clone());
+        let failing = state.failure.as_ref().map(|(_, since)| since.elapsed());
+        sleep((failing.unwrap_or_default() / 2).clamp(POLL_INTERVAL, RETRY_DELAY)).await;
+        let _turn = turns.acquire().await;
+        let Some(table) = status.lock().table.clone() else {
+            continue;
+        };
+        let file = &table.pointer.metadata_file;
+        if state.metadata_file.as_ref() == Some(file) && checked.elapsed() < CHECK_INTERVAL {
+            continue;
+        }
+        checked = Instant::now();
+        let result = step(namespace, &name, &table).await;
+        let since = state.failure.take().map_or(checked, |(_, since)| since);
+        let is_lasting = result.is_err() && since.elapsed() >= RETRY_DELAY;
+        state.metadata_file = (result == Ok(true)).then(|| file.clone());
+        if let Err(error) = result {
+            if is_lasting && !has_warned {
+                tracing::warn!(%topic, error, "cannot publish the Iceberg table to the external catalog; retrying");
+            }
+            state.failure = Some((error, since));
+        }
+        has_warned = is_lasting;
+    }
+}
+
+fn table_names(image: &ClusterImage) -> BTreeSet<String> {
+    let name = |id: &TopicId| Some(table_name(&image.topics.get(id)?.name));
+    image.tiering.tables.keys().filter_map(name).collect()
+}
+
+/// Drops deleted tables from the catalog while this is the live broker with the lowest id. They have no publisher.
+pub(crate) async fn drop_deleted_tables(host: Arc<dyn TableHost>, me: BrokerId) {
+    let Some(catalog) = host.catalog() else { return };
+    let (mut known, mut due) = (BTreeSet::new(), Instant::now());
+    loop {
+        sleep(POLL_INTERVAL).await;
+        if host.image().live_brokers().any(|broker| broker.id < me) {
+            continue;
+        }
+        let tables = host.image().tiering.tables.keys().copied().collect();
+        if Instant::now() >= due || !known.is_subset(&tables) {
+            let namespace = CatalogNamespace {
+                host: &*host,
+                catalog,
+            };
+            if let Err(error) = namespace.drop_deleted().await {
+                tracing::warn!(
+                    error,
+                    "cannot check the external catalog for deleted Iceberg tables; retrying later"
+                );
+            }
+            due = Instant::now() + CHECK_INTERVAL;
+        }
+        known = tables;
+    }
+}
