@@ -2,6 +2,7 @@
 //!
 //! It only tells an engine where a table's files are. The engine reads them from the store with its own credentials.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use bytes::Bytes;
 use protocol::ErrorCode;
 use security::acl::Operation;
 use security::quota::QuotaKey;
+use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -155,7 +157,10 @@ async fn serve(
             if method == Method::HEAD {
                 return exists();
             }
-            load_table(&service, &topic).await?
+            let only_refs = uri
+                .query()
+                .is_some_and(|query| query.split('&').any(|pair| pair == "snapshots=refs"));
+            load_table(listener, &service, &topic, only_refs).await?
         }
         _ => {
             return Err(CatalogError::new(
@@ -240,8 +245,23 @@ fn unknown_table(topic: &str) -> CatalogError {
     RestErrorCode::TopicNotFound.error(message).into()
 }
 
+/// A metadata file with only its last snapshot, which is that of the table's only reference. The snapshot log stays, because
+/// Java's client does not load it again with the other snapshots.
+fn with_current_snapshot(metadata: &[u8]) -> Option<Bytes> {
+    let mut fields: BTreeMap<&str, &RawValue> = serde_json::from_slice(metadata).ok()?;
+    let snapshots: Vec<&RawValue> = serde_json::from_str(fields.get("snapshots")?.get()).ok()?;
+    let current = to_raw_value(&[snapshots.last()?]).ok()?;
+    fields.insert("snapshots", &current);
+    Some(to_json(&fields))
+}
+
 /// The response with a table's metadata. Its size counts towards the caller's `consumer_byte_rate`.
-async fn load_table(service: &CallerScopedBrokerService, topic: &str) -> Result<Bytes, CatalogError> {
+async fn load_table(
+    listener: &RestListener,
+    service: &CallerScopedBrokerService,
+    topic: &str,
+    only_refs: bool,
+) -> Result<Bytes, CatalogError> {
     let authorized = service.view().authorize_topic(topic, Operation::Read);
     authorized.map_err(|code| topics::topic_error(code, topic, Operation::Read))?;
     let waited = timeout(QUOTA_TIMEOUT, service.wait_for_quota(QuotaKey::ConsumerByteRate)).await;
@@ -249,7 +269,14 @@ async fn load_table(service: &CallerScopedBrokerService, topic: &str) -> Result<
         RestErrorCode::Unavailable.error("The client has exceeded its consumer_byte_rate quota. Retry later.")
     })?;
     let loaded = service.load_table(topic).await?;
-    let table = loaded.ok_or_else(|| unknown_table(topic))?;
+    let mut table = loaded.ok_or_else(|| unknown_table(topic))?;
+    if only_refs {
+        let all = table.metadata;
+        let reduced = listener
+            .proxy
+            .parse(all.len(), move || with_current_snapshot(&all).unwrap_or(all));
+        table.metadata = reduced.await;
+    }
     let location = Value::from(table.metadata_location.as_str());
     let start = format!(r#"{{"metadata-location":{location},"config":{{}},"metadata":"#);
     let body = [start.as_bytes(), &table.metadata[..], b"}"].concat();

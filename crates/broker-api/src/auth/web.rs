@@ -19,6 +19,7 @@ use security::sasl::{PasswordCheckResult, SaslMechanism};
 use security::scram::http::{AUTHENTICATION_INFO, AuthHeaderParameters, MECHANISMS};
 use security::scram::{self, ScramChallenge, ScramCredentials, ScramMechanism, ScramServer};
 use security::{Principal, Secret};
+use serde_json::json;
 use tonic::Status;
 
 use super::expiry::LoginCredentials;
@@ -118,7 +119,7 @@ async fn enter(
             response
         }
         Ok(AuthorizationHeaderOutcome::Challenge(challenge)) => {
-            let mut response = unauthenticated(request.headers());
+            let mut response = unauthenticated(request.headers(), request.uri().path());
             add_header(&mut response, "www-authenticate", &challenge);
             response
         }
@@ -132,7 +133,7 @@ async fn enter(
                 );
             }
             authenticator.verifier.delay_rejection(address.ip()).await;
-            authenticator.rejection(request.headers())
+            authenticator.rejection(request.headers(), request.uri().path())
         }
     }
 }
@@ -261,7 +262,7 @@ impl HttpAuthenticator {
     }
 
     /// The response to a failed login, which lists the accepted authentication schemes.
-    fn rejection(&self, headers: &HeaderMap) -> Response {
+    fn rejection(&self, headers: &HeaderMap, path: &str) -> Response {
         let settings = self.verifier.settings();
         // The user or its password may be newer than this broker's metadata.
         if headers.contains_key(header::AUTHORIZATION)
@@ -270,7 +271,7 @@ impl HttpAuthenticator {
         {
             return interrupt::rejection(headers, unverifiable_login(self.verifier.images()));
         }
-        let mut response = unauthenticated(headers);
+        let mut response = unauthenticated(headers, path);
         let names: Vec<&str> = settings.mechanisms.iter().map(|known| known.name()).collect();
         add_header(&mut response, MECHANISMS, &names.join(", "));
         if takes_passwords(&settings.mechanisms) {
@@ -295,10 +296,21 @@ impl HttpAuthenticator {
 }
 
 /// The response to an unauthenticated request: HTTP 401, or UNAUTHENTICATED if the request was a gRPC call.
-fn unauthenticated(request: &HeaderMap) -> Response {
+fn unauthenticated(request: &HeaderMap, path: &str) -> Response {
     const MESSAGE: &str = "authentication is required: send a valid Authorization header";
     if interrupt::is_grpc(request) {
         Status::unauthenticated(MESSAGE).into_http()
+    } else if path.starts_with("/iceberg/") {
+        // Engines show only an error in the format of Iceberg's REST specification, or of OAuth for a token.
+        let body = if path.ends_with("/oauth/tokens") {
+            let advice =
+                "This catalog issues no tokens: send a Basic login, or a token of your identity provider.";
+            json!({"error": "invalid_client", "error_description": advice})
+        } else {
+            json!({"error": {"message": MESSAGE, "type": "NotAuthorizedException", "code": 401}})
+        };
+        let media = [(header::CONTENT_TYPE, "application/json")];
+        (StatusCode::UNAUTHORIZED, media, body.to_string()).into_response()
     } else {
         (StatusCode::UNAUTHORIZED, format!("{MESSAGE}\n")).into_response()
     }
