@@ -5,10 +5,13 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use futures::future::try_join_all;
+use metadata::configs::TableSettings;
 use metadata::tiering::TablePointer;
 use protocol::TopicId;
+use protocol::features::CHANGE_DATA_TABLES;
 use protocol::grpc::v1::TableCommit;
 use protocol::grpc::v1::tiering_change::Change;
+use schemas::rows::Mapping;
 
 use crate::data::DataFile;
 use crate::format::{
@@ -16,9 +19,12 @@ use crate::format::{
     VERSION_HINT, read_manifest, read_manifest_list,
 };
 use crate::host::TableHost;
-use crate::version::{CommitContext, TableChange, TableVersion};
+use crate::memory::MAX_CONCATENATED_BYTES;
+use crate::plan::HistoryLimits;
+use crate::removal;
+use crate::version::{CommitContext, Layout, TableChange, TableVersion};
 
-/// The largest file that is read. No metadata file, manifest or small data file comes near it.
+/// The most that is read of a file other than a data file. None comes near it.
 const READ_BYTES: u64 = 64 << 20;
 
 /// Why a file cannot be used.
@@ -48,7 +54,11 @@ impl From<ReadError> for String {
 
 /// Reads the object `key`, which is the file `name` or its copy, and checks it against that name.
 async fn read_intact(host: &dyn TableHost, name: FileName, key: &str) -> Result<Bytes, ReadError> {
-    let contents = host.read_file(key, READ_BYTES).await.map_err(ReadError::Store)?;
+    let limit = match name.kind {
+        FileKind::Data(_) => READ_BYTES + MAX_CONCATENATED_BYTES as u64,
+        _ => READ_BYTES,
+    };
+    let contents = host.read_file(key, limit).await.map_err(ReadError::Store)?;
     let contents = contents.filter(|contents| name.matches(contents));
     contents.ok_or_else(|| ReadError::Lost(host.url(key)))
 }
@@ -118,12 +128,45 @@ impl TableDirectory<'_> {
         read_file(self.host, &self.pointer.directory, path).await
     }
 
+    /// Writes a file, and its copy if it has one.
+    async fn write(self, name: FileName, contents: Bytes) -> Result<(), String> {
+        let directory = &self.pointer.directory;
+        let mut keys = vec![name.within(directory)];
+        keys.extend(name.copy_within(directory));
+        let writes = try_join_all(keys.iter().map(|key| self.host.write_file(key, contents.clone())));
+        writes.await.map(drop)
+    }
+
+    fn settings(self) -> Result<TableSettings, String> {
+        let image = self.host.image();
+        let topic = image
+            .topics
+            .get(&self.topic)
+            .ok_or("the topic has been deleted")?;
+        Ok(TableSettings::resolve(&image, &topic.name))
+    }
+
+    /// Whether every broker knows partitions, delete files and the second mapping.
+    fn has_new_formats(self) -> bool {
+        self.host.image().metadata_version() >= CHANGE_DATA_TABLES
+    }
+
+    pub(crate) fn history_limits(self, settings: &TableSettings, layout: Layout) -> HistoryLimits {
+        // No engine streams position deletes, and a topic cannot shorten the lifetime below the level.
+        let serves_streams = layout != Layout::Latest && self.has_new_formats();
+        HistoryLimits::new(settings, serves_streams, self.host.expiry_ms())
+    }
+
     /// Restores the copy of a file, if it should have one. Nothing else reads a copy before it is needed.
     pub(crate) async fn check_copy(self, key: &str) -> Result<(), ReadError> {
         if let Some(name) = FileName::parse(key)
             && let Some(copy) = name.copy_within(&self.pointer.directory)
         {
             read_or_restore(self.host, name, &copy, key).await?;
+            // A sweep reads the other originals anyway.
+            if name.kind == FileKind::Deletes {
+                self.read(key).await?;
+            }
         }
         Ok(())
     }
@@ -162,13 +205,18 @@ impl TableDirectory<'_> {
             .last()
             .map_or("", |current| &current.manifest_list);
         let (mut sealed, mut open) = (self.manifest_list(current).await?, Vec::new());
+        let deletes = match sealed.pop_if(|last| last.has_deletes) {
+            Some(manifest) => self.manifest(&manifest.path).await?,
+            None => Vec::new(),
+        };
         let is_open = |last: &mut ManifestFile| {
             FileName::parse(&last.path).is_some_and(|name| name.kind == FileKind::OpenManifest)
         };
         if let Some(manifest) = sealed.pop_if(is_open) {
             open = self.manifest(&manifest.path).await?;
         }
-        TableVersion::new(metadata, sealed, open).ok_or_else(|| ReadError::Lost(metadata_file.to_owned()))
+        TableVersion::new(metadata, sealed, open, deletes)
+            .ok_or_else(|| ReadError::Lost(metadata_file.to_owned()))
     }
 
     /// Like [`Self::load`], but the store must also have every data file.
@@ -181,6 +229,7 @@ impl TableDirectory<'_> {
             missing.map_or(Ok(()), |entry| Err(ReadError::Lost(entry.file.path.clone())))
         };
         check(&version.open)?;
+        check(&version.deletes)?;
         for manifest in &version.sealed {
             check(&self.manifest(&manifest.path).await?)?;
         }
@@ -227,7 +276,14 @@ impl TableDirectory<'_> {
             let url = || self.host.url(&self.pointer.metadata_key().unwrap_or_default());
             return Err(ReadError::Lost(first_loss.unwrap_or_else(url)).into());
         }
-        Ok((TableVersion::empty(self.topic), sequence))
+        let settings = self.settings()?;
+        let mapping = Mapping::from_number(settings.mapping).unwrap_or(Mapping::V2);
+        let (layout, mapping) = match (self.has_new_formats(), settings.keeps_latest_rows) {
+            (false, _) => (Layout::Unpartitioned, Mapping::V1),
+            (true, false) => (Layout::Daily, mapping),
+            (true, true) => (Layout::Latest, mapping),
+        };
+        Ok((TableVersion::empty(self.topic, layout, mapping), sequence))
     }
 
     /// Uploads a data file for the commit that follows the pointer.
@@ -247,6 +303,19 @@ impl TableDirectory<'_> {
         })
     }
 
+    /// Like [`Self::upload`], for a file with the positions of `rows` deleted rows in the file with the URL `data_file`.
+    pub(crate) async fn upload_deletes(
+        self,
+        contents: Bytes,
+        rows: i64,
+        data_file: &str,
+    ) -> Result<DataFileInfo, String> {
+        let name = FileName::new(FileKind::Deletes, self.pointer.sequence + 1, &contents);
+        let (path, bytes) = (name.within(&self.location()), contents.len() as i64);
+        self.write(name, contents).await?;
+        Ok(DataFileInfo::of_deletes(path, rows, bytes, data_file))
+    }
+
     /// Publishes the version that follows `base` with `change`, unless the pointer has changed. It deletes nothing after a
     /// failure, because the controller may still apply the commit.
     pub(crate) async fn commit(
@@ -257,31 +326,26 @@ impl TableDirectory<'_> {
     ) -> Result<(TablePointer, TableVersion), String> {
         let (host, location) = (self.host, self.location());
         if base.metadata.location != location {
-            for manifest in &base.sealed {
-                change
-                    .rewritten
-                    .insert(manifest.path.clone(), self.manifest(&manifest.path).await?);
+            removal::relocate(self, base, &mut change).await?;
+        }
+        for manifest in &base.sealed {
+            if base.metadata.location != location || (change.forgets_history && manifest.has_removed_files())
+            {
+                let entries = self.manifest(&manifest.path).await?;
+                change.rewritten.insert(manifest.path.clone(), entries);
             }
         }
         let context = CommitContext {
             sequence,
             location: &location,
             now_ms: host.cluster_ms(),
-            expiry_ms: host.expiry_ms(),
+            history: self.history_limits(&self.settings()?, base.layout),
+            has_all_fields: self.has_new_formats(),
         };
         let ((version, files), mut pointer) = (base.next(change, context), self.pointer.clone());
         // The metadata file is last, so an engine that finds it by listing also finds its manifests.
         for (name, contents) in files {
-            let keys = [
-                Some(name.within(&pointer.directory)),
-                name.copy_within(&pointer.directory),
-            ];
-            try_join_all(
-                keys.iter()
-                    .flatten()
-                    .map(|key| host.write_file(key, contents.clone())),
-            )
-            .await?;
+            self.write(name, contents).await?;
             (pointer.sequence, pointer.metadata_file) = (sequence, name.to_string());
         }
         let commit = TableCommit {

@@ -21,7 +21,7 @@ pub fn concurrent_tables() -> usize {
     (Share::Tables.bytes() / scaled(WRITER_BYTES)).clamp(1, (cores / 2).max(2))
 }
 
-/// The largest data file, and the largest input of a merge. Both are held in memory.
+/// The largest file that is encoded, and the largest input for one. Both are held in memory.
 pub(crate) fn file_bytes() -> usize {
     scaled(FULL_FILE_BYTES)
 }
@@ -29,4 +29,22 @@ pub(crate) fn file_bytes() -> usize {
 /// The buffered values and levels at which a row group ends.
 pub(crate) fn row_group_bytes() -> usize {
     file_bytes() / 2
+}
+
+/// The most bytes that any broker concatenates into one file.
+pub(crate) const MAX_CONCATENATED_BYTES: usize = 128 << 20;
+
+/// The most bytes that this broker concatenates. Erasing a row holds such a file twice, and its footer grows with the columns.
+pub(crate) fn concatenated_bytes(columns: usize) -> usize {
+    (Share::Tables.bytes() / 3).min(MAX_CONCATENATED_BYTES) / (1 + columns / 250)
+}
+
+/// The number of tables whose turns a task needs in order to hold `bytes`.
+pub(crate) fn turns_for(bytes: usize) -> u32 {
+    bytes.div_ceil(scaled(WRITER_BYTES)).clamp(1, concurrent_tables()) as u32
+}
+
+/// The memory for the keys of all tables with the latest rows. It comes on top of the share, and only such tables use it.
+pub(crate) fn key_cache_bytes() -> usize {
+    (memory_budget::limit() / 32).min(2 << 30) as usize
 }

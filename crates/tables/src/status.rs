@@ -10,8 +10,10 @@ use protocol::TopicId;
 use tokio::time::Instant;
 
 use crate::directory::TableDirectory;
+use crate::erase::EraseRequest;
 use crate::host::TableHost;
 use crate::progress::Progress;
+use crate::publish::PublicationStatus;
 use crate::version::TableVersion;
 
 /// A committed version.
@@ -21,9 +23,19 @@ pub(crate) struct CommittedTable {
     pub(crate) version: TableVersion,
 }
 
+impl CommittedTable {
+    pub(crate) fn directory<'a>(&'a self, host: &'a dyn TableHost, topic: TopicId) -> TableDirectory<'a> {
+        let pointer = &self.pointer;
+        TableDirectory { host, topic, pointer }
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WriterStatus {
     pub(crate) table: Option<Arc<CommittedTable>>,
+    pub(crate) publication: Option<PublicationStatus>,
+    /// The erasure that the writer is asked for, until it ends.
+    pub(crate) erasure: Option<Arc<EraseRequest>>,
     pub(crate) lag_offsets: Option<u64>,
     /// When the writer first saw the oldest record that the table lacks.
     pub(crate) behind_since: Option<Instant>,

@@ -4,104 +4,175 @@
 //! one, no later version can name it. The rule therefore also holds on a deposed writer.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
+use protocol::TopicId;
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::directory::{ReadError, TableDirectory};
-use crate::format::{FileName, Snapshot};
-use crate::version::TableVersion;
+use crate::format::{FileKind, FileName, TableMetadata};
+use crate::host::TableHost;
+use crate::publish::pinned_manifest_lists;
+use crate::status::CommittedTable;
+use crate::writer::MAINTENANCE_RETRY_DELAY;
 
 /// The shortest interval between two sweeps.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of intervals between the sweeps of a table that has nothing to delete. They only find and restore lost files.
 const IDLE_INTERVALS: u32 = 8;
 
-/// A table's unused files. Their waits begin again on another broker, which only delays their deletion.
+/// When each file was first found unused, by its key.
+type UnusedFiles = BTreeMap<String, Instant>;
+
+/// Sweeps a table in a task of its own. The files' waits begin again on another broker, which only delays their deletion.
 #[derive(Debug, Default)]
 pub(crate) struct Sweeper {
-    /// When each file was first found unused, by its key.
-    unused_since: BTreeMap<String, Instant>,
+    unused: Arc<UnusedFiles>,
     /// When the last sweep began, and the table's sequence number then.
     last: Option<(Instant, u64)>,
+    running: Option<AbortOnDropHandle<Result<UnusedFiles, ReadError>>>,
+    /// Why the last sweep has failed.
+    pub(crate) error: Option<String>,
 }
 
-/// Adds the keys of a snapshot's files to `used`. A manifest that is already there is not read again.
+impl Sweeper {
+    /// Makes a running or failed sweep begin again, because another broker has changed or deleted the table.
+    pub(crate) fn interrupt(&mut self) {
+        if self.running.is_some() || self.error.is_some() {
+            (self.running, self.last, self.error) = (None, None, None);
+        }
+    }
+
+    /// Takes the result of a finished sweep, and starts the next one if it is due.
+    pub(crate) async fn advance(
+        &mut self,
+        host: Arc<dyn TableHost>,
+        topic: TopicId,
+        table: Arc<CommittedTable>,
+        delay: Duration,
+    ) -> Result<(), String> {
+        if let Some(task) = self.running.take_if(|task| task.is_finished()) {
+            match task.await {
+                Ok(Ok(unused)) => (self.unused, self.error) = (Arc::new(unused), None),
+                Ok(Err(error)) => self.error = Some(error.into()),
+                Err(error) => self.error = Some(format!("{error}. Report this as a bug")),
+            }
+        }
+        let interval = (delay / 2).max(MIN_INTERVAL);
+        let is_due = self.last.is_none_or(|(began, swept)| {
+            let is_idle = swept == table.pointer.sequence && self.unused.is_empty();
+            let intervals = if is_idle { IDLE_INTERVALS } else { 1 };
+            began.elapsed()
+                >= match self.error {
+                    Some(_) => interval.min(MAINTENANCE_RETRY_DELAY),
+                    None => interval.saturating_mul(intervals),
+                }
+        });
+        if is_due && self.running.is_none() {
+            // The task must not do this, because it could overwrite the hint of a later commit.
+            table.directory(&*host, topic).update_hint(false).await?;
+            self.last = Some((Instant::now(), table.pointer.sequence));
+            let known = Arc::clone(&self.unused);
+            self.running = Some(AbortOnDropHandle::new(tokio::spawn(async move {
+                let directory = table.directory(&*host, topic);
+                sweep(directory, &table.version.metadata, &known, delay).await
+            })));
+        }
+        Ok(())
+    }
+}
+
+/// Adds the keys of a manifest list's files to `used`. A manifest that is already there is not read again.
 async fn add_files(
     directory: TableDirectory<'_>,
-    snapshot: &Snapshot,
+    list: &str,
     used: &mut BTreeSet<String>,
 ) -> Result<(), ReadError> {
     let key = |path: &str| FileName::parse(path).map(|name| name.within(&directory.pointer.directory));
-    used.extend(key(&snapshot.manifest_list));
-    for manifest in directory.manifest_list(&snapshot.manifest_list).await? {
-        if key(&manifest.path).is_some_and(|key| used.insert(key)) {
+    used.extend(key(list));
+    for manifest in directory.manifest_list(list).await? {
+        if key(&manifest.path).is_some_and(|key| !used.contains(&key)) {
             let entries = directory.manifest(&manifest.path).await?;
             used.extend(entries.iter().filter_map(|entry| key(&entry.file.path)));
+            used.extend(key(&manifest.path));
         }
     }
     Ok(())
 }
 
-impl Sweeper {
-    /// Whether it is time for a sweep of a table at this sequence number.
-    pub(crate) fn is_due(&self, sequence: u64, delay: Duration) -> bool {
-        self.last.is_none_or(|(began, swept)| {
-            let is_idle = swept == sequence && self.unused_since.is_empty();
-            let intervals = if is_idle { IDLE_INTERVALS } else { 1 };
-            began.elapsed() >= (delay / 2).max(MIN_INTERVAL).saturating_mul(intervals)
-        })
+/// Finds the keys of the unused files. It fails while a file of the current snapshot is lost.
+///
+/// A snapshot has only its parent's files and those that were written for its own commit, which their names show. So the
+/// snapshots between the oldest and the current one need not be read.
+async fn find_unused(
+    directory: TableDirectory<'_>,
+    metadata: &TableMetadata,
+) -> Result<BTreeSet<String>, ReadError> {
+    let pointer = directory.pointer;
+    let key = |name: &FileName| name.within(&pointer.directory);
+    let mut names = directory.list().await.map_err(ReadError::Store)?;
+    names.retain(|name| name.sequence <= pointer.sequence);
+    directory.read(&pointer.metadata_file).await?;
+    let mut used: BTreeSet<_> = pointer.metadata_key().into_iter().collect();
+    let mut snapshots = metadata.snapshots.iter();
+    if let Some(current) = snapshots.next_back() {
+        add_files(directory, &current.manifest_list, &mut used).await?;
     }
+    for key in &used {
+        directory.check_copy(key).await?;
+    }
+    if let Some(missing) = used.difference(&names.iter().map(key).collect()).next() {
+        return Err(ReadError::Lost(directory.host.url(missing)));
+    }
+    for list in pinned_manifest_lists(directory, metadata).await? {
+        is_intact(add_files(directory, &list, &mut used).await)?;
+    }
+    for oldest in snapshots.by_ref() {
+        if is_intact(add_files(directory, &oldest.manifest_list, &mut used).await)? {
+            break;
+        }
+    }
+    let lists = snapshots.filter_map(|snapshot| FileName::parse(&snapshot.manifest_list));
+    let lists: BTreeMap<_, _> = lists.map(|list| (list.sequence, list)).collect();
+    names.retain(|name| match name.kind {
+        FileKind::Metadata | FileKind::ManifestList => lists.get(&name.sequence) != Some(name),
+        _ => !lists.contains_key(&name.sequence),
+    });
+    Ok(names.iter().map(key).filter(|key| !used.contains(key)).collect())
+}
 
-    /// Deletes the files that have been unused for `delay`. It deletes nothing while a file of the current snapshot is lost.
-    pub(crate) async fn run(
-        &mut self,
-        directory: TableDirectory<'_>,
-        version: &TableVersion,
-        delay: Duration,
-    ) -> Result<(), ReadError> {
-        let (pointer, began) = (directory.pointer, Instant::now());
-        let mut names = directory.list().await.map_err(ReadError::Store)?;
-        names.retain(|name| name.sequence <= pointer.sequence);
-        let stored: BTreeSet<_> = names
-            .into_iter()
-            .map(|name| name.within(&pointer.directory))
-            .collect();
-        directory.read(&pointer.metadata_file).await?;
-        let mut used: BTreeSet<_> = pointer.metadata_key().into_iter().collect();
-        let mut snapshots = version.metadata.snapshots.iter().rev();
-        if let Some(current) = snapshots.next() {
-            add_files(directory, current, &mut used).await?;
-        }
-        for key in &used {
-            directory.check_copy(key).await?;
-        }
-        if let Some(missing) = used.difference(&stored).next() {
-            return Err(ReadError::Lost(directory.host.url(missing)));
-        }
-        for earlier in snapshots {
-            match add_files(directory, earlier, &mut used).await {
-                // No engine can read that snapshot either.
-                Ok(()) | Err(ReadError::Lost(_)) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        let since = |key: &String| (key.clone(), self.unused_since.get(key).copied().unwrap_or(began));
-        self.unused_since = stored.difference(&used).map(since).collect();
-        let is_old = |since: &Instant| began.duration_since(*since) >= delay;
-        let old = self.unused_since.iter().filter(|(_, since)| is_old(since));
-        let copy = |key: &str| FileName::parse(key)?.copy_within(&pointer.directory);
-        let mut old: Vec<_> = old
-            .flat_map(|(key, _)| [Some(key.clone()), copy(key)])
-            .flatten()
-            .collect();
-        // Metadata files go before data files.
-        old.reverse();
-        directory.update_hint(false).await.map_err(ReadError::Store)?;
-        if !old.is_empty() && directory.host.delete_files(old).await.map_err(ReadError::Store)? {
-            self.unused_since.retain(|_, since| !is_old(since));
-        }
-        self.last = Some((began, pointer.sequence));
-        Ok(())
+/// An earlier snapshot whose files are lost is no error, because no engine can read it either.
+fn is_intact(read: Result<(), ReadError>) -> Result<bool, ReadError> {
+    match read {
+        Err(ReadError::Lost(_)) => Ok(false),
+        read => read.map(|()| true),
     }
+}
+
+/// Deletes the files that have been unused for `delay`, and returns the other unused ones.
+async fn sweep(
+    directory: TableDirectory<'_>,
+    metadata: &TableMetadata,
+    known: &UnusedFiles,
+    delay: Duration,
+) -> Result<UnusedFiles, ReadError> {
+    let began = Instant::now();
+    let found = find_unused(directory, metadata).await?;
+    let since = |key: &String| (key.clone(), known.get(key).copied().unwrap_or(began));
+    let mut unused: UnusedFiles = found.iter().map(since).collect();
+    let is_old = |since: &Instant| began.duration_since(*since) >= delay;
+    let old = unused.iter().filter(|(_, since)| is_old(since));
+    let copy = |key: &str| FileName::parse(key)?.copy_within(&directory.pointer.directory);
+    let mut old: Vec<_> = old
+        .flat_map(|(key, _)| [Some(key.clone()), copy(key)])
+        .flatten()
+        .collect();
+    // Metadata files go before data files.
+    old.reverse();
+    if !old.is_empty() && directory.host.delete_files(old).await.map_err(ReadError::Store)? {
+        unused.retain(|_, since| !is_old(since));
+    }
+    Ok(unused)
 }

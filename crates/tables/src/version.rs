@@ -1,51 +1,62 @@
 //! One version of a table, and the pure step from it to the next.
 //!
 //! Each snapshot rewrites one open manifest with the newest files. The older files are in sealed manifests, so a commit
-//! costs the same in a large table as in a small one, and manifests never need merging.
+//! costs the same in a large table as in a small one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use protocol::TopicId;
 use protocol::grpc::v1::TableContents;
-use serde_json::Value;
+use schemas::rows::Mapping;
 
 use crate::data::TableSchema;
+pub(crate) use crate::format::Layout;
 use crate::format::{
-    DataFileInfo, EntryStatus, FileKind, FileName, ManifestEntry, ManifestFile, Snapshot, TableMetadata,
-    write_manifest, write_manifest_list,
+    DataFileInfo, EntryStatus, FileKind, FileName, LAYOUT_PROPERTY, ManifestEntry, ManifestFile,
+    ManifestFormat, Snapshot, Summary, TableMetadata, write_manifest, write_manifest_list,
 };
+use crate::plan::HistoryLimits;
 use crate::progress::Progress;
+use crate::publish::ERASED_PROPERTY;
+use crate::sealing;
 
 const COLUMNS_PROPERTY: &str = "ottla.columns";
-/// The number of files in a new sealed manifest. The open one has at most twice as many.
-const SEALED_FILES: usize = 100;
-/// The age at which a snapshot expires, unless it is the current one.
-const SNAPSHOT_LIFETIME_MS: i64 = 3_600_000;
-/// The most snapshots. It bounds the metadata file of a table with a short target lag.
-const MAX_SNAPSHOTS: usize = 90;
+/// The sequence number of the last snapshot whose manifests have an earlier schema or lack fields.
+const OUTDATED_PROPERTY: &str = "ottla.outdated.manifests";
 
 /// A version of a table, without the contents of its sealed manifests.
 #[derive(Clone, Debug)]
 pub(crate) struct TableVersion {
     pub(crate) metadata: TableMetadata,
+    pub(crate) layout: Layout,
     pub(crate) schema: TableSchema,
     pub(crate) progress: Progress,
     pub(crate) sealed: Vec<ManifestFile>,
     /// The table's files in the open manifest, oldest rows first.
     pub(crate) open: Vec<ManifestEntry>,
+    /// The position delete files, at most one for each data file.
+    pub(crate) deletes: Vec<ManifestEntry>,
 }
 
 /// What a commit changes. Without any change, it only expires snapshots.
 #[derive(Debug, Default)]
 pub(crate) struct TableChange {
     pub(crate) added: Vec<DataFileInfo>,
-    /// The URLs of the files to remove. They are in the open manifest or in `rewritten`.
+    /// Position delete files. Each replaces the one that its data file has had.
+    pub(crate) added_deletes: Vec<DataFileInfo>,
+    /// The URLs of the files to remove. A data file is in the open manifest or in `rewritten`, and its delete file goes with it.
     pub(crate) removed: BTreeSet<String>,
     /// The entries of the sealed manifests to write again, by their URLs.
     pub(crate) rewritten: BTreeMap<String, Vec<ManifestEntry>>,
     pub(crate) schema: Option<TableSchema>,
     pub(crate) progress: Option<Progress>,
+    /// Whether it changes or removes single rows, as `added_deletes` do.
+    pub(crate) is_overwrite: bool,
+    /// Whether it leaves no earlier snapshot, and no entry of a removed file, whose bounds quote values.
+    pub(crate) forgets_history: bool,
+    /// Whether it arranges the manifests anew even if no file changes.
+    pub(crate) seals: bool,
 }
 
 /// The circumstances of a commit.
@@ -55,7 +66,9 @@ pub(crate) struct CommitContext<'a> {
     /// The URL of the table's directory. If it is new, all sealed manifests must be rewritten.
     pub(crate) location: &'a str,
     pub(crate) now_ms: i64,
-    pub(crate) expiry_ms: Option<i64>,
+    pub(crate) history: HistoryLimits,
+    /// Whether every broker can read manifests with all of Iceberg's fields.
+    pub(crate) has_all_fields: bool,
 }
 
 /// The files that a commit needs besides its data files. The last is the metadata file.
@@ -66,18 +79,9 @@ struct SnapshotBuilder<'a> {
     context: CommitContext<'a>,
     /// The snapshot's id and sequence number.
     snapshot: (i64, i64),
-    schema: Value,
+    schema_id: i32,
+    format: ManifestFormat,
     files: MetadataFiles,
-    /// The files, rows and bytes that the snapshot removes.
-    removed: [i64; 3],
-}
-
-fn sizes(file: &DataFileInfo) -> [i64; 3] {
-    [1, file.rows, file.bytes]
-}
-
-fn sum(a: [i64; 3], b: [i64; 3]) -> [i64; 3] {
-    [0, 1, 2].map(|index| a[index] + b[index])
 }
 
 impl SnapshotBuilder<'_> {
@@ -89,77 +93,85 @@ impl SnapshotBuilder<'_> {
     }
 
     fn add_manifest(&mut self, kind: FileKind, entries: &[ManifestEntry]) -> ManifestFile {
-        let contents = write_manifest(&self.schema, entries);
+        let contents = write_manifest(&self.format, entries);
         let bytes = contents.len();
-        ManifestFile::new(self.add_file(kind, contents), bytes, self.snapshot, entries)
+        ManifestFile::new(
+            self.add_file(kind, contents),
+            bytes,
+            self.snapshot,
+            &self.format,
+            entries,
+        )
     }
 
-    /// The entries of an earlier manifest as this snapshot lists them.
-    fn carry_over(
-        &mut self,
-        mut entries: Vec<ManifestEntry>,
-        removed: &BTreeSet<String>,
+    /// The entries of the `earlier` and the `added` files as this snapshot lists them.
+    fn entries(
+        &self,
+        mut earlier: Vec<ManifestEntry>,
+        added: Vec<DataFileInfo>,
+        is_removed: impl Fn(&DataFileInfo) -> bool,
     ) -> Vec<ManifestEntry> {
-        entries.retain(|entry| entry.status != EntryStatus::Deleted);
-        for entry in &mut entries {
+        let (snapshot_id, sequence) = self.snapshot;
+        for entry in &mut earlier {
             entry.status = EntryStatus::Existing;
-            if removed.contains(&entry.file.path) {
-                (entry.status, entry.snapshot_id) = (EntryStatus::Deleted, self.snapshot.0);
-                self.removed = sum(self.removed, sizes(&entry.file));
+            if is_removed(&entry.file) {
+                (entry.status, entry.snapshot_id) = (EntryStatus::Deleted, snapshot_id);
             }
             if let Some(name) = FileName::parse(&entry.file.path) {
                 entry.file.path = name.within(self.context.location);
+                // ClickHouse reads a file with the schema of this snapshot, and finds a struct's members only in the current one.
+                if matches!(name.kind, FileKind::Data(id) if id != self.schema_id) {
+                    entry.snapshot_id = snapshot_id;
+                }
             }
         }
-        entries
+        let added = added.into_iter().map(|file| ManifestEntry {
+            status: EntryStatus::Added,
+            snapshot_id,
+            sequence,
+            file,
+        });
+        // A merged file takes the place of its sources.
+        let place = earlier.iter().take_while(|entry| is_live(entry)).count();
+        earlier.splice(place..place, added);
+        earlier
     }
 }
 
-fn summary(parent: Option<&Snapshot>, added: [i64; 3], removed: [i64; 3]) -> BTreeMap<String, String> {
-    let operation = match (added[0], removed[0]) {
-        (_, 0) => "append",
-        (0, _) => "delete",
-        _ => "replace",
-    };
-    let mut counts = BTreeMap::from(
-        [
-            "total-delete-files",
-            "total-position-deletes",
-            "total-equality-deletes",
-        ]
-        .map(|name| (name, 0)),
-    );
-    let names = [
-        ["added-data-files", "deleted-data-files", "total-data-files"],
-        ["added-records", "deleted-records", "total-records"],
-        ["added-files-size", "removed-files-size", "total-files-size"],
-    ];
-    for (index, names) in names.into_iter().enumerate() {
-        let total = parent.map_or(0, |parent| parent.count(names[2])) + added[index] - removed[index];
-        counts.extend(names.into_iter().zip([added[index], removed[index], total]));
+fn is_live(entry: &ManifestEntry) -> bool {
+    entry.status != EntryStatus::Deleted
+}
+
+impl TableChange {
+    /// Iceberg's name for the change, unless it needs no snapshot.
+    fn operation(&self) -> Option<&'static str> {
+        match (!self.added.is_empty(), !self.removed.is_empty()) {
+            _ if self.is_overwrite => Some("overwrite"),
+            (true, false) => Some("append"),
+            (false, true) => Some("delete"),
+            (true, true) => Some("replace"),
+            (false, false) => (self.seals || self.forgets_history).then_some("replace"),
+        }
     }
-    let counts = counts
-        .into_iter()
-        .map(|(name, count)| (name.to_owned(), count.to_string()));
-    counts
-        .chain([("operation".to_owned(), operation.to_owned())])
-        .collect()
 }
 
 impl TableVersion {
     /// A table before its first commit.
-    pub(crate) fn empty(topic: TopicId) -> Self {
+    pub(crate) fn empty(topic: TopicId, layout: Layout, mapping: Mapping) -> Self {
         Self {
             metadata: TableMetadata {
                 table_uuid: uuid::Builder::from_random_bytes(rand::random())
                     .into_uuid()
                     .to_string(),
+                properties: [(LAYOUT_PROPERTY.to_owned(), layout.name().to_owned())].into(),
                 ..TableMetadata::default()
             },
-            schema: TableSchema::default(),
+            layout,
+            schema: TableSchema::new(mapping),
             progress: Progress::new(topic),
             sealed: Vec::new(),
             open: Vec::new(),
+            deletes: Vec::new(),
         }
     }
 
@@ -167,17 +179,19 @@ impl TableVersion {
     pub(crate) fn new(
         metadata: TableMetadata,
         sealed: Vec<ManifestFile>,
-        mut open: Vec<ManifestEntry>,
+        open: Vec<ManifestEntry>,
+        deletes: Vec<ManifestEntry>,
     ) -> Option<Self> {
         let origins = metadata.properties.get(COLUMNS_PROPERTY)?;
-        open.retain(|entry| entry.status != EntryStatus::Deleted);
         Some(Self {
+            layout: metadata.layout()?,
             schema: TableSchema::from_iceberg(metadata.schemas.last()?, metadata.last_column_id, origins)
                 .ok()?,
             progress: Progress::from_properties(&metadata.properties)?,
             metadata,
             sealed,
             open,
+            deletes,
         })
     }
 
@@ -192,6 +206,11 @@ impl TableVersion {
         metadata.last_column_id = next.schema.last_column_id();
         if metadata.schemas.is_empty() || next.schema.id() != self.schema.id() {
             metadata.schemas.push(next.schema.to_iceberg());
+            metadata.properties.remove(OUTDATED_PROPERTY);
+        }
+        if context.has_all_fields && !metadata.properties.contains_key(OUTDATED_PROPERTY) {
+            let last = metadata.last_sequence_number.to_string();
+            metadata.properties.insert(OUTDATED_PROPERTY.to_owned(), last);
         }
         metadata.properties.extend(next.progress.to_properties());
         metadata
@@ -204,15 +223,18 @@ impl TableVersion {
         // The earlier snapshots of a table that has moved name files at its old location.
         let has_moved = metadata.location != context.location;
         context.location.clone_into(&mut metadata.location);
-        let mut files = Vec::new();
-        if has_moved || !change.added.is_empty() || !change.removed.is_empty() {
-            files = next.add_snapshot(change, context);
+        let (mut files, keeps_history) = (Vec::new(), !has_moved && !change.forgets_history);
+        if change.forgets_history {
+            let sequence = context.sequence.to_string();
+            metadata.properties.insert(ERASED_PROPERTY.to_owned(), sequence);
         }
-        let older = next.metadata.snapshots.len().saturating_sub(1);
-        next.drop_snapshots(if has_moved {
-            older
+        if let Some(operation) = change.operation().or_else(|| has_moved.then_some("append")) {
+            files = next.add_snapshot(operation, change, context);
+        }
+        next.drop_snapshots(if keeps_history {
+            context.history.expired(&next.metadata.snapshots)
         } else {
-            next.expired_snapshots(context.expiry_ms)
+            next.metadata.snapshots.len() - 1
         });
         let json = next.metadata.to_json();
         files.push((
@@ -222,7 +244,12 @@ impl TableVersion {
         (next, files)
     }
 
-    fn add_snapshot(&mut self, mut change: TableChange, context: CommitContext<'_>) -> MetadataFiles {
+    fn add_snapshot(
+        &mut self,
+        operation: &str,
+        mut change: TableChange,
+        context: CommitContext<'_>,
+    ) -> MetadataFiles {
         self.metadata.last_sequence_number += 1;
         let (id, sequence) = (
             rand::random_range(1..i64::MAX),
@@ -231,72 +258,71 @@ impl TableVersion {
         let mut builder = SnapshotBuilder {
             context,
             snapshot: (id, sequence),
-            schema: self.schema.to_iceberg(),
+            schema_id: self.schema.id(),
+            format: ManifestFormat {
+                schema: self.schema.to_iceberg(),
+                layout: self.layout,
+                has_all_fields: context.has_all_fields || self.layout != Layout::Unpartitioned,
+            },
             files: Vec::new(),
-            removed: [0; 3],
         };
-        self.sealed.retain(ManifestFile::has_files);
-        for manifest in &mut self.sealed {
-            if let Some(entries) = change.rewritten.remove(&manifest.path) {
-                let entries = builder.carry_over(entries, &change.removed);
-                *manifest = builder.add_manifest(FileKind::SealedManifest, &entries);
+        // Spark's streaming source counts an append's files across its new manifests, and would skip those in a second one.
+        let may_seal = operation != "append" || change.added.is_empty();
+        let mut open = Vec::new();
+        self.sealed.retain(|manifest| {
+            let reopened = change.rewritten.remove(&manifest.path);
+            reopened.map(|entries| open.extend(entries)).is_none() && manifest.live_files() > 0
+        });
+        open.append(&mut self.open);
+        self.open = builder.entries(open, change.added, |file| change.removed.contains(&file.path));
+        let superseded = change
+            .added_deletes
+            .iter()
+            .filter_map(DataFileInfo::referenced_file);
+        let mut obsolete = change.removed;
+        obsolete.extend(superseded.map(str::to_owned));
+        self.deletes = builder.entries(std::mem::take(&mut self.deletes), change.added_deletes, |file| {
+            obsolete.contains(&file.path)
+                || file.referenced_file().is_some_and(|data| obsolete.contains(data))
+        });
+        let (parent, entries) = (
+            self.metadata.snapshots.last(),
+            self.open.iter().chain(&self.deletes),
+        );
+        let summary = Summary::new(operation, parent.map(|parent| &parent.summary), entries);
+        if may_seal {
+            for entries in sealing::take(&mut self.open, self.layout, context.now_ms) {
+                self.sealed
+                    .push(builder.add_manifest(FileKind::SealedManifest, &entries));
             }
         }
-        let mut open = builder.carry_over(std::mem::take(&mut self.open), &change.removed);
-        let added = change.added.iter().map(sizes).fold([0; 3], sum);
-        let entries = change.added.into_iter().map(|file| ManifestEntry {
-            status: EntryStatus::Added,
-            snapshot_id: id,
-            sequence,
-            file,
-        });
-        // A merged file takes the place of its sources.
-        let replaced = open.iter().position(|entry| entry.status == EntryStatus::Deleted);
-        let place = replaced.unwrap_or(open.len());
-        open.splice(place..place, entries);
-        while open.len() > 2 * SEALED_FILES {
-            let oldest: Vec<_> = open.drain(..SEALED_FILES).collect();
-            self.sealed
-                .push(builder.add_manifest(FileKind::SealedManifest, &oldest));
-        }
         let mut manifests = self.sealed.clone();
-        manifests.extend((!open.is_empty()).then(|| builder.add_manifest(FileKind::OpenManifest, &open)));
-        open.retain(|entry| entry.status != EntryStatus::Deleted);
-        self.open = open;
-        let parent = self.metadata.snapshots.last();
+        for (kind, entries) in [
+            (FileKind::OpenManifest, &mut self.open),
+            (FileKind::DeleteManifest, &mut self.deletes),
+        ] {
+            entries.retain(|entry| is_live(entry) || !change.forgets_history);
+            manifests.extend((!entries.is_empty()).then(|| builder.add_manifest(kind, entries)));
+            entries.retain(is_live);
+        }
+        let list = write_manifest_list(&manifests, builder.format.has_all_fields);
         let snapshot = Snapshot {
             id,
             parent_id: parent.map(|parent| parent.id),
             sequence_number: sequence,
             timestamp_ms: self.metadata.last_updated_ms,
-            manifest_list: builder.add_file(FileKind::ManifestList, write_manifest_list(&manifests)),
+            manifest_list: builder.add_file(FileKind::ManifestList, list),
             schema_id: self.schema.id(),
-            summary: summary(parent, added, builder.removed),
+            summary,
         };
         self.metadata.snapshots.push(snapshot);
         builder.files
     }
 
-    /// How many of the oldest snapshots have expired.
-    fn expired_snapshots(&self, expiry_ms: Option<i64>) -> usize {
-        let (snapshots, limit) = (
-            &self.metadata.snapshots,
-            expiry_ms.map(|now| now - SNAPSHOT_LIFETIME_MS),
-        );
-        let old = snapshots.partition_point(|snapshot| Some(snapshot.timestamp_ms) <= limit);
-        old.min(snapshots.len().saturating_sub(1))
-            .max(snapshots.len().saturating_sub(MAX_SNAPSHOTS))
-    }
-
-    /// Whether an idle table needs a last commit, because snapshots that have all expired keep removed files in the store.
-    pub(crate) fn keeps_removed_files(&self, expiry_ms: Option<i64>) -> bool {
-        let snapshots = &self.metadata.snapshots;
-        let limit = expiry_ms.map(|now| now - SNAPSHOT_LIFETIME_MS);
-        Some(self.metadata.last_updated_ms) <= limit
-            && snapshots
-                .iter()
-                .skip(1)
-                .any(|snapshot| snapshot.count("deleted-data-files") > 0)
+    /// Whether a manifest was written with an earlier schema, or without all of Iceberg's fields.
+    pub(crate) fn is_outdated(&self, manifest: &ManifestFile) -> bool {
+        let last = self.metadata.properties.get(OUTDATED_PROPERTY);
+        Some(manifest.sequence) <= last.and_then(|sequence| sequence.parse().ok())
     }
 
     /// Removes the `count` oldest snapshots, and the schemas that only they have used.
@@ -321,12 +347,14 @@ impl TableVersion {
                 .map_or(0, |current| current.count(name) as u64)
         };
         TableContents {
-            rows: count("total-records"),
+            mapping: self.schema.mapping().number().into(),
+            layout: self.layout.name().to_owned(),
+            rows: count("total-records").saturating_sub(count("total-position-deletes")),
             data_files: count("total-data-files"),
             data_bytes: count("total-files-size"),
             snapshots: self.metadata.snapshots.len() as u32,
             committed_ms: self.metadata.last_updated_ms,
-            ..self.progress.describe()
+            ..self.progress.describe(&self.schema)
         }
     }
 }

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::configs::{BrokerTierSettings, TableMode, TableSettings, TopicTierSettings};
+use metadata::configs::{BrokerTierSettings, TableMode, TableSettings, TopicSettings, TopicTierSettings};
 use metadata::tiering::TablePointer;
 use metadata::{ClusterImage, Topic};
 use parking_lot::Mutex;
@@ -15,12 +15,15 @@ use protocol::{Backoff, TopicId, TopicName};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
-use crate::directory::{ReadError, TableDirectory};
+use crate::directory::TableDirectory;
+use crate::erase::{EraseError, Erasure};
 use crate::host::TableHost;
-use crate::maintenance::{self, Retention};
+use crate::latest::{self, KeyBudget, KeyCache, PassFacts};
+use crate::maintenance::{self, Maintenance};
+use crate::progress::may_quote_a_record;
 use crate::status::{CommittedTable, WriterStatus, topic_offsets};
 use crate::sweep::Sweeper;
-use crate::version::{TableChange, TableVersion};
+use crate::version::{Layout, TableChange, TableVersion};
 use crate::{append, plan};
 
 /// The interval between two looks at the topic's offsets, for a new writer and for one that has run for a while.
@@ -28,7 +31,7 @@ const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(250), Duratio
 /// The first and the longest pause after a failure.
 const RETRY_DELAY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
 /// The longest pause after failed maintenance, which may read much before it fails.
-const MAINTENANCE_RETRY_DELAY: Duration = Duration::from_secs(60);
+pub(crate) const MAINTENANCE_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// How long steps fail before that is logged. They also fail briefly during an election or a restart.
 const WARNING_DELAY: Duration = Duration::from_secs(30);
 /// How far a table may exceed its target lag before the age of its waiting records counts as its lag.
@@ -43,10 +46,14 @@ pub(crate) struct TableWriter {
     status: Arc<Mutex<WriterStatus>>,
     /// When the last pass began that added records and reached the end of the topic.
     caught_up: Option<Instant>,
+    /// The table has all records that were visible at this time.
+    complete_at: Option<Instant>,
     /// The average size of a record in the last pass.
     record_bytes: u64,
-    retention: Retention,
+    maintenance: Maintenance,
     sweeper: Sweeper,
+    keys: KeyCache,
+    erasure: Option<Erasure>,
     /// Why maintenance has failed, and when it is tried again. Records are appended meanwhile.
     maintenance_failure: Option<(String, Instant)>,
 }
@@ -56,6 +63,7 @@ impl TableWriter {
         host: Arc<dyn TableHost>,
         topic: &Topic,
         turns: Arc<Semaphore>,
+        key_budget: KeyBudget,
         status: Arc<Mutex<WriterStatus>>,
     ) -> Self {
         Self {
@@ -65,9 +73,12 @@ impl TableWriter {
             turns,
             status,
             caught_up: None,
+            complete_at: None,
             record_bytes: 0,
-            retention: Retention::default(),
+            maintenance: Maintenance::default(),
             sweeper: Sweeper::default(),
+            keys: KeyCache::new(key_budget),
+            erasure: None,
             maintenance_failure: None,
         }
     }
@@ -122,6 +133,9 @@ impl TableWriter {
         };
         let Some(pointer) = image.tiering.tables.get(&self.topic) else {
             self.status.lock().forget_table();
+            self.keys.retain(&[]);
+            self.end_erasure();
+            self.sweeper.interrupt();
             if settings.mode == TableMode::Disabled {
                 return Ok((Duration::MAX, None));
             }
@@ -130,6 +144,12 @@ impl TableWriter {
             return Ok((Duration::ZERO, None));
         };
         self.load(&image, pointer).await?;
+        // These come first, so that erased values also leave a table that cannot get new rows.
+        let erase_error = self.erase(settings.mode).await;
+        let delete_delay = BrokerTierSettings::resolve(&image, host.node()).delete_delay;
+        let table = self.committed();
+        self.keys.retain(&table.version.open);
+        let swept = self.sweeper.advance(host, self.topic, table, delete_delay).await;
         let (mut pause, mut error) = (Duration::MAX, None);
         if settings.mode == TableMode::Disabled {
             let mut status = self.status.lock();
@@ -142,7 +162,6 @@ impl TableWriter {
             .as_ref()
             .is_none_or(|(_, retry_at)| Instant::now() >= *retry_at)
         {
-            let delete_delay = BrokerTierSettings::resolve(&image, host.node()).delete_delay;
             let failing = self
                 .status
                 .lock()
@@ -150,10 +169,20 @@ impl TableWriter {
                 .as_ref()
                 .map(|(_, since)| since.elapsed());
             let delay = failing.unwrap_or_default().min(MAINTENANCE_RETRY_DELAY);
-            let result = self.maintain(settings, delete_delay).await;
-            self.maintenance_failure = result.err().map(|error| (error.into(), Instant::now() + delay));
+            let before = self.committed().pointer.sequence;
+            let result = self.maintain(settings).await;
+            if self.committed().pointer.sequence > before {
+                pause = Duration::ZERO;
+            }
+            self.maintenance_failure = result.err().map(|error| (error, Instant::now() + delay));
         }
-        Ok((pause, error.or_else(|| Some(self.maintenance_failure.clone()?.0))))
+        if erase_error.is_none() && error.is_none() && self.status.lock().erasure.is_some() {
+            pause = Duration::ZERO;
+        }
+        let error = erase_error.or(error).or_else(|| swept.err());
+        let error = error.or_else(|| Some(self.maintenance_failure.clone()?.0));
+        let error = error.or_else(|| self.maintenance.loss.clone());
+        Ok((pause, error.or_else(|| self.sweeper.error.clone())))
     }
 
     fn committed(&self) -> Arc<CommittedTable> {
@@ -191,8 +220,10 @@ impl TableWriter {
         {
             return Ok(());
         }
-        self.maintenance_failure = None;
+        (self.maintenance_failure, self.maintenance.loss) = (None, None);
+        self.sweeper.interrupt();
         let directory = self.directory(&host, &pointer);
+        self.complete_at = None;
         let (version, sequence) = if is_current && pointer.sequence > 0 {
             let version = directory.load(&pointer.metadata_file).await?;
             if version.metadata.location == directory.location() {
@@ -256,6 +287,44 @@ impl TableWriter {
             .await
     }
 
+    /// Takes the next step of a requested erasure. Returns why that has failed, if it is tried again.
+    async fn erase(&mut self, mode: TableMode) -> Option<String> {
+        let (request, table) = (self.status.lock().erasure.clone()?, self.committed());
+        if table.version.layout == Layout::Latest
+            && mode != TableMode::Disabled
+            && self.complete_at < Some(request.received)
+        {
+            // The caller expects the rows that earlier records replace to be erased too.
+            self.caught_up = None;
+            return None;
+        }
+        if self.erasure.is_none() && self.sweeper.error.is_some() {
+            // The replaced files would not be deleted.
+            return self.sweeper.error.clone();
+        }
+        let erasure = self.erasure.get_or_insert_with(|| Erasure::new(request));
+        let directory = table.directory(&*self.host, self.topic);
+        let committed = match erasure.prepare(directory, &table.version, &self.turns).await {
+            Ok(None) => Ok(()),
+            Ok(Some(change)) => self.change(&table, change).await.map_err(EraseError::Unavailable),
+            Err(error) => Err(error),
+        };
+        if !self
+            .erasure
+            .as_mut()?
+            .end_step(table.pointer.sequence, committed.clone())
+        {
+            self.end_erasure();
+        } else if let Err(EraseError::Unavailable(why)) = committed {
+            return Some(why);
+        }
+        None
+    }
+
+    fn end_erasure(&mut self) {
+        (self.erasure, self.status.lock().erasure) = (None, None);
+    }
+
     /// Adds the waiting records if it is time. Returns the pause until it may be, and why a partition cannot be read.
     async fn append(
         &mut self,
@@ -281,6 +350,7 @@ impl TableWriter {
             progress.has_seen(*partition) && progress.position(*partition, log.start).next == log.end
         };
         if logs.iter().all(is_unchanged) {
+            self.complete_at = error.is_none().then_some(began).or(self.complete_at);
             return Ok((interval, error));
         }
         let wait = self
@@ -295,15 +365,54 @@ impl TableWriter {
             host.alter(Change::CreateTable(self.topic.to_vec().into()))
                 .await?;
         }
-        let values = append::value_format(&*host, topic, settings.mode, &logs).await?;
-        let pass = {
-            let _turn = self.turns.acquire().await;
-            let directory = self.directory(&host, &table.pointer);
-            append::run(directory, values, &table.version, &mut logs).await?
+        let options = append::options(&*host, topic, &settings, &table.version, &logs).await?;
+        let (directory, base) = (table.directory(&*host, self.topic), &table.version);
+        let keyed_turn = match base.layout {
+            Layout::Latest => Arc::clone(&self.keys.budget.passes).acquire_owned().await.ok(),
+            Layout::Unpartitioned | Layout::Daily => None,
         };
+        let mut pass = {
+            let _turn = self.turns.acquire().await;
+            append::run(directory, options, base, &mut logs).await?
+        };
+        let is_complete = error.is_none() && pass.error.is_none() && !pass.has_more;
+        let complete_at = is_complete.then_some(began).or(self.complete_at);
+        if let Some((mut keys, mut progress)) = pass.keys.zip(pass.change.progress.clone()) {
+            latest::remove_replaced_rows(
+                directory,
+                base,
+                &mut keys,
+                &mut self.keys,
+                &self.turns,
+                &mut pass.change,
+            )
+            .await?;
+            let ms = |at: Instant| host.cluster_ms() - at.elapsed().as_millis() as i64;
+            let facts = PassFacts {
+                began_ms: ms(began),
+                complete_ms: self.complete_at.map(ms),
+                has_new_differences: !progress.has_same_differences(&base.progress),
+                now_ms: host.cluster_ms(),
+                was_empty: table.version.open.is_empty(),
+                is_complete,
+                partitions: topic.partitions.len(),
+                delete_retention_ms: TopicSettings::resolve(image, &topic.name, host.node())
+                    .delete_retention
+                    .as_millis() as i64,
+                uncached_rows: self.keys.lacking_rows(&table.version.open),
+                cache_rows: self.keys.budget.rows,
+            };
+            latest::report(&mut progress, keys, facts);
+            pass.change.progress = Some(progress);
+        }
+        drop(keyed_turn);
+        if let Some(erasure) = &mut self.erasure {
+            erasure.skip(&pass.change.added);
+        }
         if pass.change.progress.is_some() {
             self.change(&table, pass.change).await?;
         }
+        self.complete_at = complete_at;
         if let Some(record_bytes) = pass.bytes.checked_div(pass.offsets) {
             (self.record_bytes, self.caught_up) = (record_bytes, (!pass.has_more).then_some(began));
         }
@@ -312,35 +421,47 @@ impl TableWriter {
         Ok((pause, error.or(pass.error)))
     }
 
-    async fn maintain(&mut self, settings: TableSettings, delete_delay: Duration) -> Result<(), ReadError> {
-        let host = Arc::clone(&self.host);
-        let limit_ms = host
-            .expiry_ms()
-            .zip(settings.retention_ms)
-            .map(|(now, ms)| now.saturating_sub(ms));
-        if let Some(limit_ms) = limit_ms {
-            let table = self.committed();
-            let directory = self.directory(&host, &table.pointer);
-            if let Some(change) = self.retention.expire(directory, &table.version, limit_ms).await? {
-                self.change(&table, change).await.map_err(ReadError::Store)?;
-            }
+    async fn maintain(&mut self, settings: TableSettings) -> Result<(), String> {
+        let (host, topic) = (Arc::clone(&self.host), self.topic);
+        let table = self.committed();
+        if table.version.layout != Layout::Latest {
+            self.maintain_appended(&settings).await?;
+        } else if let Some(change) =
+            latest::compact(table.directory(&*host, topic), &table.version, &self.turns).await?
+        {
+            self.change(&table, change).await?;
         }
         let table = self.committed();
-        if let Some((schema_id, files)) = plan::merge(&table.version.open, settings.retention_ms) {
-            let change = {
-                let _turn = self.turns.acquire().await;
-                maintenance::merge(self.directory(&host, &table.pointer), schema_id, &files).await?
-            };
-            self.change(&table, change).await.map_err(ReadError::Store)?;
-        } else if table.version.keeps_removed_files(host.expiry_ms()) {
-            self.change(&table, TableChange::default())
-                .await
-                .map_err(ReadError::Store)?;
+        let metadata = &table.version.metadata;
+        let history = table
+            .directory(&*host, topic)
+            .history_limits(&settings, table.version.layout);
+        if history.needs_commit(&metadata.snapshots) || may_quote_a_record(&metadata.properties) {
+            self.change(&table, TableChange::default()).await?;
         }
-        let table = self.committed();
-        if self.sweeper.is_due(table.pointer.sequence, delete_delay) {
-            let directory = self.directory(&host, &table.pointer);
-            self.sweeper.run(directory, &table.version, delete_delay).await?;
+        Ok(())
+    }
+
+    /// Seals, expires and merges, each in a commit of its own. A lost data file stops only the last of these.
+    async fn maintain_appended(&mut self, settings: &TableSettings) -> Result<(), String> {
+        let (host, topic, mut table) = (&*self.host, self.topic, self.committed());
+        if let Some(change) = maintenance::seal(table.directory(host, topic), &table.version).await? {
+            self.change(&table, change).await?;
+            table = self.committed();
+        }
+        let directory = table.directory(host, topic);
+        if let Some(change) = self
+            .maintenance
+            .expire(directory, &table.version, settings)
+            .await?
+        {
+            self.change(&table, change).await?;
+            table = self.committed();
+        }
+        let (directory, version) = (table.directory(host, topic), &table.version);
+        let merged = self.maintenance.merge(directory, version, settings, &self.turns);
+        if let Some(change) = merged.await? {
+            self.change(&table, change).await?;
         }
         Ok(())
     }

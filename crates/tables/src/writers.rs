@@ -3,9 +3,10 @@
 //! The leadership only spreads the work. Two writers of one table do no harm, because only one of their commits succeeds.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::future::{FutureExt, join};
 use metadata::configs::{NodeDefaults, TableMode, TableSettings, TopicTierSettings};
 use metadata::{ClusterImage, ConfigResource, Topic};
 use parking_lot::Mutex;
@@ -15,8 +16,12 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::erase::{self, EraseError, ErasedRows};
 use crate::host::TableHost;
+use crate::latest::KeyBudget;
 use crate::memory::concurrent_tables;
+use crate::publish::{CONCURRENT_PUBLICATIONS, drop_deleted_tables, publish_table};
+use crate::rebuild;
 use crate::status::{WriterStatus, topic_offsets};
 use crate::writer::TableWriter;
 
@@ -27,10 +32,12 @@ const RESTART_DELAY: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub struct TableWriters {
     statuses: Mutex<BTreeMap<TopicId, Arc<Mutex<WriterStatus>>>>,
+    key_budget: KeyBudget,
+    turns: OnceLock<Arc<Semaphore>>,
 }
 
 /// The broker that writes the topic's table.
-fn writer_of(topic: &Topic) -> Option<BrokerId> {
+pub fn writer_of(topic: &Topic) -> Option<BrokerId> {
     topic.partitions.get(&PartitionIndex(0))?.leader
 }
 
@@ -51,6 +58,20 @@ fn enabled_topics(image: &ClusterImage) -> Vec<TopicId> {
 }
 
 impl TableWriters {
+    /// Limits the tasks that hold data files in memory.
+    pub(crate) fn turns(&self) -> &Arc<Semaphore> {
+        self.turns
+            .get_or_init(|| Arc::new(Semaphore::new(concurrent_tables())))
+    }
+
+    /// Creates writers that cache the keys of this many rows. By default, that follows the broker's memory.
+    pub fn with_key_cache(rows: usize) -> Self {
+        Self {
+            key_budget: KeyBudget::new(rows),
+            ..Self::default()
+        }
+    }
+
     /// Starts and stops writers as the metadata changes. Dropping the future stops them all.
     pub async fn run(
         &self,
@@ -58,7 +79,9 @@ impl TableWriters {
         me: BrokerId,
         mut images: watch::Receiver<Arc<ClusterImage>>,
     ) {
-        let turns = Arc::new(Semaphore::new(concurrent_tables()));
+        let turns = Arc::clone(self.turns());
+        let publications = Arc::new(Semaphore::new(CONCURRENT_PUBLICATIONS));
+        let _drops = AbortOnDropHandle::new(tokio::spawn(drop_deleted_tables(Arc::clone(&host), me)));
         let mut tasks = BTreeMap::<TopicId, AbortOnDropHandle<()>>::new();
         let (mut configs, mut enabled) = (ClusterImage::default().configs, Vec::new());
         loop {
@@ -83,9 +106,16 @@ impl TableWriters {
             for id in wanted {
                 tasks.entry(*id).or_insert_with(|| {
                     let status = Arc::clone(self.statuses.lock().entry(*id).or_default());
-                    let writer =
-                        TableWriter::new(Arc::clone(&host), &image.topics[id], Arc::clone(&turns), status);
-                    AbortOnDropHandle::new(tokio::spawn(writer.run()))
+                    let (name, limit) = (image.topics[id].name.clone(), Arc::clone(&publications));
+                    let publisher = publish_table(Arc::clone(&host), name, limit, Arc::clone(&status));
+                    let writer = TableWriter::new(
+                        Arc::clone(&host),
+                        &image.topics[id],
+                        Arc::clone(&turns),
+                        self.key_budget.clone(),
+                        status,
+                    );
+                    AbortOnDropHandle::new(tokio::spawn(join(writer.run(), publisher).map(drop)))
                 });
             }
             drop(image);
@@ -98,6 +128,22 @@ impl TableWriters {
     /// The topics whose tables this broker writes.
     pub fn topics(&self) -> Vec<TopicId> {
         self.statuses.lock().keys().copied().collect()
+    }
+
+    /// Erases the rows at these partitions and offsets, and all position-deleted rows, from a table that this broker writes.
+    ///
+    /// It returns after `wait` at the latest, while the writer goes on. Repeat the call at once until the result is complete.
+    pub async fn erase(
+        &self,
+        topic: TopicId,
+        rows: BTreeSet<(i32, i64)>,
+        wait: Duration,
+    ) -> Result<ErasedRows, EraseError> {
+        let status = self.statuses.lock().get(&topic).cloned();
+        let status = status.ok_or_else(|| {
+            EraseError::Unavailable("the table has no writer on this broker; try again".to_owned())
+        })?;
+        erase::request(&status, rows, wait).await
     }
 
     /// Updates the lag of a table that this broker writes. The writer itself looks only every few seconds.
@@ -147,13 +193,20 @@ impl TableWriters {
             metadata_location: pointer
                 .and_then(|pointer| Some(url(&pointer.metadata_key()?)))
                 .unwrap_or_default(),
-            contents: status.table.as_ref().map(|table| table.version.describe()),
+            contents: status
+                .table
+                .as_ref()
+                .map(|table| rebuild::describe(&table.version, image, topic)),
             lag_offsets: status.lag_offsets,
             lag_ms: status.lag().as_millis() as u64,
             target_lag_ms: settings.target_lag.as_millis() as u64,
             topic_retention_ms: retention.ms.map(i64::unsigned_abs),
             error,
             error_ms,
+            publication: status
+                .publication
+                .as_ref()
+                .map(|copy| copy.describe(pointer.map(|pointer| &pointer.metadata_file))),
             outlives_topic: settings.outlives_topic,
         }
     }

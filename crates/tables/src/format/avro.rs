@@ -27,6 +27,14 @@ impl AvroWriter {
         self.long(1)
     }
 
+    /// Writes a union of null and bytes or a string.
+    pub(super) fn optional(&mut self, bytes: Option<impl AsRef<[u8]>>) -> &mut Self {
+        match bytes {
+            Some(bytes) => self.present().bytes(bytes),
+            None => self.long(0),
+        }
+    }
+
     /// Writes an array or a map.
     pub(super) fn items<T>(&mut self, items: &[T], write: impl Fn(&mut Self, &T)) {
         if !items.is_empty() {
@@ -94,6 +102,13 @@ impl<'a> AvroReader<'a> {
         let items = (0..count).map(|_| read(self)).collect::<Option<_>>()?;
         (count == 0 || self.long()? == 0).then_some(items)
     }
+}
+
+/// Whether a file's header has this key with this value.
+pub(super) fn has_header(bytes: &[u8], (key, value): (&str, &str)) -> bool {
+    let mut file = AvroReader(bytes.strip_prefix(MAGIC).unwrap_or_default());
+    let header = file.items(|file| file.bytes().zip(file.bytes()));
+    header.is_some_and(|header| header.contains(&(key.as_bytes(), value.as_bytes())))
 }
 
 /// Reads the records of a file that [`write_file`] has written.

@@ -1,4 +1,4 @@
-//! Iceberg's format version 2, as far as an append-only table without partitions needs it.
+//! Iceberg's format version 2, as far as daily partitions and position deletes need it.
 //!
 //! The readers here accept only what the writers here produce. No other program writes to these tables.
 
@@ -6,10 +6,13 @@ mod avro;
 mod manifest;
 mod metadata;
 mod names;
+mod summary;
 
+pub(crate) use manifest::{DAY_MS, ManifestFormat, write_manifest, write_manifest_list};
 pub use manifest::{
     DataFileInfo, EntryStatus, ManifestEntry, ManifestFile, read_manifest, read_manifest_list,
 };
-pub(crate) use manifest::{write_manifest, write_manifest_list};
+pub(crate) use metadata::{LAYOUT_PROPERTY, Layout};
 pub use metadata::{Snapshot, TableMetadata};
 pub(crate) use names::{COPY_ENDING, FileKind, FileName, VERSION_HINT};
+pub(crate) use summary::Summary;

@@ -18,17 +18,23 @@ pub(crate) enum FileKind {
     ManifestList,
     /// The manifest of the newest files, which every snapshot replaces.
     OpenManifest,
-    /// A manifest that is replaced only when retention drops one of its files.
+    /// A manifest of older files, which appends leave as it is.
     SealedManifest,
+    /// The manifest of all delete files.
+    DeleteManifest,
+    /// A Parquet file with the positions of one data file's deleted rows.
+    Deletes,
     /// A Parquet file with the columns of this schema id.
     Data(i32),
 }
 
-const METADATA_ENDINGS: [(FileKind, &str); 4] = [
+const ENDINGS: [(FileKind, &str); 6] = [
     (FileKind::Metadata, "metadata.json"),
     (FileKind::ManifestList, "list.avro"),
     (FileKind::OpenManifest, "open.avro"),
     (FileKind::SealedManifest, "sealed.avro"),
+    (FileKind::DeleteManifest, "deletes.avro"),
+    (FileKind::Deletes, "deletes.parquet"),
 ];
 
 /// The name of a file, which also determines its path below the table's directory.
@@ -54,7 +60,7 @@ impl FileName {
     pub(crate) fn parse(path: &str) -> Option<Self> {
         let last = path.rsplit('/').next()?;
         let (stem, ending) = last.split_once('.')?;
-        let known = METADATA_ENDINGS.iter().find(|(_, known)| *known == ending);
+        let known = ENDINGS.iter().find(|(_, known)| *known == ending);
         let kind = match known {
             Some((kind, _)) => *kind,
             None => FileKind::Data(ending.strip_prefix('s')?.strip_suffix(".parquet")?.parse().ok()?),
@@ -72,7 +78,7 @@ impl FileName {
     /// The file's key or URL, given that of the table's directory.
     pub(crate) fn within(self, directory: &str) -> String {
         match self.kind {
-            FileKind::Data(_) => format!("{directory}/data/{self}"),
+            FileKind::Data(_) | FileKind::Deletes => format!("{directory}/data/{self}"),
             _ => format!("{directory}/metadata/{self}"),
         }
     }
@@ -99,7 +105,7 @@ impl std::fmt::Display for FileName {
         if let FileKind::Data(schema_id) = self.kind {
             return write!(f, "s{schema_id}.parquet");
         }
-        let known = METADATA_ENDINGS.iter().find(|(kind, _)| *kind == self.kind);
+        let known = ENDINGS.iter().find(|(kind, _)| *kind == self.kind);
         f.write_str(known.map_or("", |(_, ending)| ending))
     }
 }

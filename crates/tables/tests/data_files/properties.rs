@@ -41,11 +41,28 @@ fn assert_stable(schemas: &Schemas, values: &[Vec<u8>], field_counts: &[usize]) 
     }
 }
 
+fn assert_concatenation_equals_merge(files: &[DataFile]) {
+    let (contents, stats): (Vec<_>, Vec<_>) = files
+        .iter()
+        .map(|file| (file.bytes.clone(), file.columns.clone()))
+        .unzip();
+    let (joined, merged) = (
+        tables::data::concatenate(contents, &stats, 0).expect("equal schemas"),
+        merged(files),
+    );
+    assert_eq!((joined.rows, read(&joined)), (merged.rows, read(&merged)));
+    assert_eq!(joined.columns.len(), merged.columns.len());
+    for (mut joined, merged) in joined.columns.into_iter().zip(merged.columns) {
+        joined.bytes = merged.bytes;
+        assert_eq!(joined, merged);
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, rng_seed: proptest::test_runner::RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn nested_rows_survive_shredding_and_merging(parts in vec(vec(nested_value(), 1..5), 1..4)) {
+    fn nested_rows_survive_shredding_and_merging(parts in vec(vec(nested_value(), 1..5), 1..4), removed in vec(any::<bool>(), 12)) {
         let optional = |kind| json!(["null", kind]);
         let numbers = optional(array(optional(json!("long"))));
         let map = optional(json!({"type": "map", "values": numbers}));
@@ -54,12 +71,19 @@ proptest! {
         let schemas = Schemas::avro(&[avro_record("R", &fields)]);
         let encode = |values: &[Value]| values.iter().map(|value| schemas.encode(1, value.clone())).collect::<Vec<_>>();
         let files: Vec<_> = parts.iter().flat_map(|values| schemas.convert(&encode(values)).files).collect();
+        assert_concatenation_equals_merge(&files);
         let file = merged(&files);
         let rows = read(&file);
         prop_assert_eq!(&rows, &files.iter().flat_map(read).collect::<Vec<_>>());
         prop_assert_eq!(reader(&file).num_row_groups(), 1);
         let values: Vec<_> = rows.iter().map(|row| json!({"items": row["items"], "grid": row["grid"]})).collect();
         prop_assert_eq!(values, parts.concat());
+
+        let (contents, stats): (Vec<_>, Vec<_>) = files.into_iter().map(|file| (file.bytes, file.columns)).unzip();
+        let row_groups = tables::data::concatenate(contents, &stats, 0).unwrap();
+        let reduced = tables::data::merge_without(&[row_groups.bytes], &[removed[..rows.len()].to_vec()], 0).unwrap();
+        let kept: Vec<_> = rows.into_iter().zip(removed).filter_map(|(row, is_removed)| (!is_removed).then_some(row)).collect();
+        prop_assert_eq!((reduced.rows as usize, read(&reduced)), (kept.len(), kept));
     }
 
     #[test]
@@ -74,7 +98,9 @@ proptest! {
             let parts = [avro_bytes(s.as_bytes()), avro_bytes(b), f.to_le_bytes().to_vec(), avro_bytes(&d.to_be_bytes())];
             framed(1, &parts.concat())
         });
-        let table = Schemas::avro(&[avro_record("R", &fields)]).convert(&values.collect::<Vec<_>>());
+        let (schemas, values) = (Schemas::avro(&[avro_record("R", &fields)]), values.collect::<Vec<_>>());
+        let table = schemas.convert(&values);
+        assert_concatenation_equals_merge(&values.chunks(1).flat_map(|value| schemas.convert(value).files).collect::<Vec<_>>());
         prop_assert_eq!(&merged(&table.files).columns, &table.files[0].columns);
         let [.., text, binary, float, number] = &table.files[0].columns[..] else { unreachable!() };
         let double = |bound: &[u8]| f64::from_le_bytes(bound.try_into().unwrap());

@@ -1,5 +1,10 @@
 //! The writers of tables in simulated time. `sleep` only advances that time.
 
+mod erasing;
+mod latest;
+mod layout;
+mod publishing;
+mod rebuild;
 mod world;
 
 use std::sync::Arc;
@@ -10,6 +15,8 @@ use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{TableDifferenceKind, TierPurgeState};
 use tables::TableHost;
 use world::{Broker, World};
+
+const LIFETIME: &str = "ottla.iceberg.snapshot.lifetime.ms";
 
 async fn advance(seconds: u64) {
     tokio::time::sleep(Duration::from_secs(seconds)).await;
@@ -25,6 +32,7 @@ fn quick_world(seed: u64, partitions: i32, delay_ms: &str) -> World {
         Some(delay_ms),
     )]);
     world.configure("ottla.iceberg.target.lag.ms", "1000");
+    world.configure(LIFETIME, "60000");
     world
 }
 
@@ -56,6 +64,8 @@ async fn a_day_of_one_record_per_second_leaves_few_files() {
 
 async fn one_record_per_second(hours: u64) {
     let world = World::new(1, 3);
+    world.upgrade();
+    world.configure(LIFETIME, "3600000");
     let broker = world.start_broker();
     let (mut most_files, mut most_snapshots) = (0, 0);
     for second in 0..hours * 3600 {
@@ -88,14 +98,14 @@ async fn one_record_per_second(hours: u64) {
     assert!(most_files < 100 && most_snapshots < 100);
 
     advance(3 * 3600).await;
-    let (writes, objects) = {
-        let state = world.state.lock();
-        (state.writes, state.files.len())
-    };
+    let objects = world.state.lock().files.len();
     println!("three idle hours later: {objects} objects in the store");
     // The data files, the hint, and two copies each of a manifest, its list and the metadata file.
     assert_eq!(objects as u64, contents.data_files + 7);
+    // The finished day is merged once more.
     advance(86_400).await;
+    let writes = world.state.lock().writes;
+    advance(4 * 3600).await;
     assert_eq!(world.state.lock().writes, writes);
 }
 
@@ -103,6 +113,9 @@ async fn one_record_per_second(hours: u64) {
 async fn rival_writers_crashes_and_late_requests_add_each_record_once() {
     for seed in 0..2 {
         let world = quick_world(seed, 2, "4000");
+        if seed > 0 {
+            world.upgrade();
+        }
         world.state.lock().failure_rate = 0.05;
         let mut brokers = [world.start_broker(), world.start_broker()];
         for round in 0..300 {
@@ -498,4 +511,43 @@ async fn a_disabled_table_stays_and_a_deleted_one_is_built_again_elsewhere() {
     assert_ne!(world.pointer().directory, first);
     assert_eq!(world.image().tiering.purges[&first], TierPurgeState::Scheduled);
     assert_eq!(world.rows(), world.records());
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_past_the_retention_get_no_rows() {
+    let world = quick_world(1, 1, "0");
+    world.configure("ottla.iceberg.retention.ms", "3600000");
+    for lead_ms in [-4_000_000, 0, -4_000_000] {
+        world.state.lock().timestamp_lead_ms = lead_ms;
+        world.produce(0, false);
+    }
+    let broker = world.start_broker();
+    advance(5).await;
+    commit_records(&world, 1).await;
+    assert_eq!(world.rows(), world.records()[1..2]);
+    assert_eq!(
+        (broker.status().lag_offsets, differences(&broker)),
+        (Some(0), vec![])
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn notices_and_the_position_of_an_error_outlast_the_writer() {
+    let world = quick_world(1, 1, "0");
+    world.upgrade();
+    world.configure("ottla.iceberg.mode", "json");
+    world.state.lock().padding_bytes = 20;
+    world.state.lock().timestamp_lead_ms = 1 << 50;
+    let broker = world.start_broker();
+    commit_records(&world, 2).await;
+    drop(broker);
+    let broker = world.start_broker();
+    advance(1).await;
+    let contents = broker.status().contents.unwrap();
+    assert_eq!(
+        contents.last_row_error,
+        "see kafka_error at partition 0, offset 1"
+    );
+    let columns: Vec<_> = contents.notices.iter().map(|notice| &notice.column).collect();
+    assert_eq!(columns, ["kafka_timestamp"]);
 }

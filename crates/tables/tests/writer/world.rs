@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use parquet::record::RowAccessor;
 use protocol::batch::{BatchBuilder, BatchHeader};
-use protocol::features::{ICEBERG_TABLES, METADATA_VERSION};
+use protocol::features::{CHANGE_DATA_TABLES, ICEBERG_TABLES, METADATA_VERSION};
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{FeatureRecord, MetadataRecord, TableStatus};
@@ -27,7 +27,7 @@ use rand::{RngExt, SeedableRng};
 use schemas::tasks::InProcessRunner;
 use tables::data::SchemaLookup;
 use tables::format::{EntryStatus, TableMetadata, read_manifest, read_manifest_list};
-use tables::{Computation, HostFuture, PartitionRead, ReadBatch, TableHost, TableWriters};
+use tables::{Computation, ExternalCatalog, HostFuture, PartitionRead, ReadBatch, TableHost, TableWriters};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
@@ -55,6 +55,11 @@ pub(crate) struct State {
     /// Whether the store rejects writes.
     pub(crate) is_full: bool,
     pub(crate) url: String,
+    /// Whether listings never end.
+    pub(crate) listing_hangs: bool,
+    /// The number of random bytes that are added to each value.
+    pub(crate) padding_bytes: usize,
+    pub(crate) reads: usize,
     pub(crate) writes: usize,
     pub(crate) written_data_bytes: usize,
     /// The share of the requests to the store and the controller that fail. Half of those take effect later.
@@ -69,13 +74,14 @@ pub(crate) struct World {
     pub(crate) state: Arc<Mutex<State>>,
     pub(crate) topic: TopicId,
     pub(crate) images: Arc<watch::Sender<Arc<ClusterImage>>>,
+    pub(crate) catalog: Option<Arc<dyn ExternalCatalog>>,
     node: NodeDefaults,
     began: Instant,
 }
 
 /// A broker that believes that it leads the topic. Dropping it is a crash.
 pub(crate) struct Broker(
-    Arc<TableWriters>,
+    pub(crate) Arc<TableWriters>,
     World,
     #[expect(dead_code, reason = "a guard")] AbortOnDropHandle<()>,
 );
@@ -98,6 +104,9 @@ impl World {
             unreadable: None,
             is_full: false,
             url: "s3://bucket".to_owned(),
+            listing_hangs: false,
+            padding_bytes: 0,
+            reads: 0,
             writes: 0,
             written_data_bytes: 0,
             failure_rate: 0.0,
@@ -108,6 +117,7 @@ impl World {
             state: Arc::new(Mutex::new(state)),
             topic: TopicId::random(),
             images: Arc::new(watch::Sender::default()),
+            catalog: None,
             node: NodeDefaults::default(),
             began: Instant::now(),
         };
@@ -142,13 +152,25 @@ impl World {
             .send_modify(|image| *image = Arc::new(image.speculate(made).unwrap()));
     }
 
+    /// Raises `metadata.version` to the level of partitions and delete files.
+    pub(crate) fn upgrade(&self) {
+        self.apply(&[records::record(Record::Feature(FeatureRecord {
+            name: METADATA_VERSION.to_owned(),
+            level: CHANGE_DATA_TABLES.into(),
+        }))]);
+    }
+
     pub(crate) fn configure(&self, key: &str, value: &str) {
         let resource = ConfigResource::Topic(TopicName::new("orders").unwrap());
         self.apply(&[records::config_record(&resource, key, Some(value))]);
     }
 
     pub(crate) fn start_broker(&self) -> Broker {
-        let writers = Arc::new(TableWriters::default());
+        self.start_writers(TableWriters::default())
+    }
+
+    pub(crate) fn start_writers(&self, writers: TableWriters) -> Broker {
+        let writers = Arc::new(writers);
         let (running, host, images) = (
             Arc::clone(&writers),
             Arc::new(self.clone()),
@@ -163,7 +185,9 @@ impl World {
     }
 
     pub(crate) fn produce(&self, partition: u64, is_aborted: bool) {
-        let value = format!("{:016x}", self.random(u64::MAX)).into_bytes();
+        let mut value = format!("{:016x}", self.random(u64::MAX)).into_bytes();
+        value.resize(16 + self.state.lock().padding_bytes, 0);
+        self.state.lock().random.fill(&mut value[16..]);
         let timestamp = self.cluster_ms() + self.state.lock().timestamp_lead_ms;
         let log = &mut self.state.lock().logs[partition as usize];
         let builder = BatchBuilder {
@@ -202,7 +226,7 @@ impl World {
             .unwrap_or_default()
     }
 
-    fn file(&self, url: &str) -> Bytes {
+    pub(crate) fn file(&self, url: &str) -> Bytes {
         let state = self.state.lock();
         let key = url.strip_prefix(&format!("{}/", state.url));
         key.and_then(|key| state.files.get(key))
@@ -225,10 +249,11 @@ impl World {
             let manifests = read_manifest_list(&self.file(&snapshot.manifest_list)).unwrap();
             let entries = manifests
                 .iter()
+                .filter(|manifest| !manifest.has_deletes)
                 .flat_map(|manifest| read_manifest(&self.file(&manifest.path)).unwrap());
             let live = entries.filter(|entry| entry.status != EntryStatus::Deleted);
             current = live.map(|entry| self.file(&entry.file.path)).collect();
-            assert_eq!(snapshot.summary["total-data-files"], current.len().to_string());
+            assert_eq!(snapshot.count("total-data-files"), current.len() as i64);
         }
         current
     }
@@ -289,6 +314,10 @@ impl TableHost for World {
 
     fn node(&self) -> &NodeDefaults {
         &self.node
+    }
+
+    fn catalog(&self) -> Option<&dyn ExternalCatalog> {
+        self.catalog.as_deref()
     }
 
     fn cluster_ms(&self) -> i64 {
@@ -385,7 +414,8 @@ impl TableHost for World {
     fn read_file<'a>(&'a self, key: &'a str, _: u64) -> HostFuture<'a, Option<Bytes>> {
         let key = key.to_owned();
         Box::pin(self.request(move |world| {
-            let state = world.state.lock();
+            let mut state = world.state.lock();
+            state.reads += 1;
             if state.unreadable.as_ref() == Some(&key) {
                 return Err("input/output error".to_owned());
             }
@@ -394,6 +424,9 @@ impl TableHost for World {
     }
 
     fn list_files<'a>(&'a self, directory: &'a str) -> HostFuture<'a, Vec<String>> {
+        if self.state.lock().listing_hangs {
+            return Box::pin(std::future::pending());
+        }
         let prefix = format!("{directory}/");
         Box::pin(self.request(move |world| {
             Ok(world
