@@ -24,6 +24,7 @@ use crate::grpc::v1::SupportedFeature;
 /// | 12 | Iceberg tables |
 /// | 13 | the retention of a shortened delivery delay; the packed progress of redrives; topics' Protobuf schemas |
 /// | 14 | journals on a separate volume; journal groups of up to 2 MiB |
+/// | 15 | tables with partitions, delete files, the second mapping of types, or the mode `json` |
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The level of `metadata.version` from which the active controller's log entries have sequence numbers, and the
@@ -98,8 +99,12 @@ pub const TOPIC_SCHEMAS: i16 = 13;
 /// of up to 2 MiB. After a crash, an older broker would replay neither, and would lose acknowledged records.
 pub const JOURNAL_VOLUME: i16 = 14;
 
+/// The level of `metadata.version` from which a table may have partitions, delete files and the second mapping of types. An
+/// older broker would drop the first two from its manifests, and would convert records with the first mapping.
+pub const CHANGE_DATA_TABLES: i16 = 15;
+
 /// The level of `metadata.version` that new clusters start with.
-pub const NEWEST_METADATA_VERSION: i16 = JOURNAL_VOLUME;
+pub const NEWEST_METADATA_VERSION: i16 = CHANGE_DATA_TABLES;
 
 /// The level of `metadata.version` from which an ACL's host may be a name. An older node cannot apply such a record.
 pub const ACL_HOST_NAMES: i16 = 10;

@@ -39,6 +39,8 @@ pub enum ValidValues {
     DefaultOr(i64, i64),
     /// One of these strings. For a list, a non-empty selection without duplicates.
     OneOf(&'static [&'static str]),
+    /// The mode of an Iceberg table, which may have an option.
+    TableMode,
     /// For a list, any selection of these strings without duplicates, including the empty one.
     AnyOf(&'static [&'static str]),
     /// Only the listed values are accepted, because they leave a feature off that Ottla does not support. The second
@@ -258,6 +260,7 @@ impl ConfigDef {
 
     fn check_text(&self, text: &str) -> Result<(), String> {
         match self.valid {
+            ValidValues::TableMode => super::table_settings::check_mode(text),
             ValidValues::OneOf(allowed) if !allowed.contains(&text) => {
                 Err(format!("must be one of {}", allowed.join(", ")))
             }

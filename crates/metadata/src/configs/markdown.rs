@@ -103,6 +103,7 @@ fn takes(valid: ValidValues) -> String {
         ValidValues::Between(least, limit) => format!("{least} to {limit}"),
         ValidValues::Ratio => "0 to 1".to_owned(),
         ValidValues::DefaultOr(least, limit) => format!("-1, {least} to {limit}"),
+        ValidValues::TableMode => super::table_settings::MODES.join(", "),
         ValidValues::OneOf(allowed) | ValidValues::OneOfAnyCase(allowed) => allowed.join(", "),
         ValidValues::AnyOf(allowed) => format!("{}, or empty", allowed.join(", ")),
         ValidValues::Only(["", others @ ..], _) => {

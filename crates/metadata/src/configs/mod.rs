@@ -95,7 +95,7 @@ pub use share_settings::{
 };
 pub use streams_settings::{StreamsBrokerSettings, StreamsGroupSettings};
 pub(crate) use table_settings::keeps_table;
-pub use table_settings::{TableMode, TableSettings, is_table_key, stored_topic_key};
+pub use table_settings::{TableMode, TableSettings, is_table_key, stored_topic_key, table_protobuf_name};
 pub use tier_settings::{
     BrokerTierSettings, RetentionLimits, TIERING_KEY, TopicCompaction, TopicTierSettings, UploadPolicy,
     followers_skip_tiered_records, is_tiering_key, remote_fetch_wait_ms, tier_url,

@@ -74,7 +74,7 @@ pub fn protobuf_schemas(image: &ClusterImage, topic: &TopicName) -> [Option<Topi
     })
 }
 
-fn check_level(image: &ClusterImage, key: &str, level: i16) -> Result<(), ConfigError> {
+pub(super) fn check_level(image: &ClusterImage, key: &str, level: i16) -> Result<(), ConfigError> {
     if image.metadata_version() >= level {
         return Ok(());
     }

@@ -2,10 +2,9 @@
 //! says otherwise.
 
 use crate::configs::UpdateMode::ClusterWide;
-use crate::configs::ValidValues::{AtLeast, Between, OneOf, Replicas};
+use crate::configs::ValidValues::{AtLeast, Between, OneOf, Replicas, TableMode};
 use crate::configs::key::{NEVER, NoDefault, TopicKey, config_keys};
 use crate::configs::schema_settings::{DEFAULT_STRATEGY, STRATEGIES};
-use crate::configs::table_settings::MODES;
 use crate::configs::{BrokerSynonym, node_keys};
 
 config_keys! {
@@ -143,15 +142,29 @@ config_keys! {
     /// Whether the files of the topic's Iceberg table are deleted when the topic is purged.
     OTTLA_ICEBERG_DELETE: bool = boolean("ottla.iceberg.delete").default("true");
 
+    /// The version of the mapping from fields to columns that a new or rebuilt Iceberg table gets. 1 is that of Ottla 0.4.0.
+    OTTLA_ICEBERG_MAPPING: i64 = int("ottla.iceberg.mapping").default("2").valid(Between(1, 2));
+
     /// Whether the topic's records are also written to an Iceberg table in `ottla.tier.url`. `key_value` keeps the values
     /// as bytes. `value_schema_id_prefix` converts each value to columns with the schema that it names, and
-    /// `value_schema_latest` with the latest schema of the topic's subject. `disabled` keeps an existing table.
-    OTTLA_ICEBERG_MODE: String = string("ottla.iceberg.mode").default("disabled").valid(OneOf(MODES));
+    /// `value_schema_latest` with the latest schema of the topic's subject; append `:protobuf_name=NAME` to select a message.
+    /// `json` reads JSON without a registry. `disabled` keeps an existing table.
+    OTTLA_ICEBERG_MODE: String = string("ottla.iceberg.mode").default("disabled").valid(TableMode);
 
-    /// How long a file of the topic's Iceberg table is kept after the timestamp of its newest row. -1 means no limit.
+    /// How long a file of the topic's Iceberg table is kept after the timestamp of its newest row. Records that are
+    /// already older get no row. -1 means no limit.
     OTTLA_ICEBERG_RETENTION_MS: i64 = long("ottla.iceberg.retention.ms").default("-1").valid(AtLeast(-1));
 
-    /// The interval between the commits to the topic's Iceberg table. It is shorter if 128 MiB of records are waiting, or
+    /// Which records a new or rebuilt Iceberg table keeps: `all`, or the `latest` of each key, like a fully compacted topic.
+    /// The table also needs `ottla.iceberg.mode`.
+    OTTLA_ICEBERG_ROWS: String = string("ottla.iceberg.rows").default("all").valid(OneOf(&["all", "latest"]));
+
+    /// How long a snapshot of the topic's Iceberg table is kept after the next one has replaced it. At most 6,000 are kept.
+    /// Unless this is set, a table with the latest rows, a shorter retention or a target lag below 30 seconds keeps fewer.
+    OTTLA_ICEBERG_SNAPSHOT_LIFETIME_MS: i64 =
+        long("ottla.iceberg.snapshot.lifetime.ms").default("93600000").valid(AtLeast(0));
+
+    /// The interval between the commits to the topic's Iceberg table. It is shorter if 512 MiB of records are waiting, or
     /// if the topic's retention would otherwise delete them.
     OTTLA_ICEBERG_TARGET_LAG_MS: i64 =
         long("ottla.iceberg.target.lag.ms").default("60000").valid(Between(10, 31_536_000_000));

@@ -102,7 +102,7 @@ fn check_topic_entry(
         ("ottla.iceberg.mode" | "redpanda.iceberg.mode", mode) if mode != "disabled" => {
             let problem =
                 "These topics have Iceberg tables. A link copies neither the tables nor their settings.";
-            let next_step = "Set ottla.iceberg.mode on the mirrors to build new tables from their records.";
+            let next_step = "Set ottla.iceberg.mode and the other ottla.iceberg keys on the mirrors to build new tables from their records.";
             findings.add(Note, "topic-config", topics, problem, next_step);
             return;
         }
