@@ -1,10 +1,10 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-3RBYJMRR.js",
+        path: "console/app-7IF4U4TV.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-3RBYJMRR.js"),
+        content: include_bytes!("app-7IF4U4TV.js"),
     },
     ConsoleFile {
         path: "console/chunk-DTZQ3N7F.js",

@@ -293,6 +293,14 @@ export interface TableStatus {
   error: string;
   errorMs: string;
   outlivesTopic: boolean;
+  publication?: TablePublication;
+}
+
+export interface TablePublication {
+  name: string;
+  isCurrent: boolean;
+  error: string;
+  errorMs: string;
 }
 
 export interface TableContents {
@@ -305,7 +313,19 @@ export interface TableContents {
   lastRowError: string;
   lastRowErrorMs: string;
   differences: TableDifference[];
+  mapping: number;
+  layout: string;
+  notices: TableNotice[];
 }
+
+export interface TableNotice {
+  kind: TableNoticeKind;
+  column: string;
+  reason: string;
+  foundMs: string;
+}
+
+export type TableNoticeKind = "TABLE_NOTICE_KIND_UNSPECIFIED" | "TABLE_NOTICE_KIND_NULL_COLUMN" | "TABLE_NOTICE_KIND_OLD_MAPPING" | "TABLE_NOTICE_KIND_NEEDS_REBUILD" | "TABLE_NOTICE_KIND_MISSED_TOMBSTONES" | "TABLE_NOTICE_KIND_KEY_SCHEMA_CHANGED" | "TABLE_NOTICE_KIND_PARTITIONS_ADDED" | "TABLE_NOTICE_KIND_KEY_LIMIT" | "TABLE_NOTICE_KIND_RECORDS_WITHOUT_KEY";
 
 export interface TableDifference {
   kind: TableDifferenceKind;
@@ -326,6 +346,33 @@ export interface DeleteTableResponse {
   location: string;
   lostFiles: string;
   lostRows: string;
+}
+
+export interface CountTableLossRequest {
+  topic: string;
+}
+
+export interface CountTableLossResponse {
+  lostRows: string;
+  uncertainRows: string;
+}
+
+export interface EraseTableRowsRequest {
+  topic: string;
+  rows: TableRowPosition[];
+}
+
+export interface TableRowPosition {
+  partition: number;
+  offset: string;
+}
+
+export interface EraseTableRowsResponse {
+  erasedRows: string;
+  rewrittenFiles: string;
+  filesDeletedMs: string;
+  positionsInTopic?: string;
+  isComplete: boolean;
 }
 
 export interface AdminMethods {
@@ -385,6 +432,8 @@ export interface AdminMethods {
   ClaimTierStore: { request: ClaimTierStoreRequest; response: ClaimTierStoreResponse; kind: "single" };
   DescribeTables: { request: DescribeTablesRequest; response: DescribeTablesResponse; kind: "single" };
   DeleteTable: { request: DeleteTableRequest; response: DeleteTableResponse; kind: "single" };
+  CountTableLoss: { request: CountTableLossRequest; response: CountTableLossResponse; kind: "single" };
+  EraseTableRows: { request: EraseTableRowsRequest; response: EraseTableRowsResponse; kind: "single" };
   ListGroups: { request: ListGroupsRequest; response: ListGroupsResponse; kind: "single" };
   DescribeGroup: { request: DescribeGroupRequest; response: DescribeGroupResponse; kind: "single" };
   DescribeGroupLag: { request: DescribeGroupLagRequest; response: DescribeGroupLagResponse; kind: "single" };

@@ -6,6 +6,9 @@ import { bytes, counted, duration, time } from "../lib/format.ts";
 import { State, type Tone } from "../parts/state.tsx";
 import { Text } from "../parts/text.tsx";
 
+const SHOWN_NOTICES = 5;
+const LAYOUTS: Record<string, string> = { daily: "partitioned by day", latest: "latest row per key" };
+
 function conditionOf({ mode, error, writer, lagOffsets, lagMs, topicRetentionMs }: TableStatus): [Tone, string] {
   if (mode === "disabled") return ["none", "disabled"];
   if (error) return ["bad", "failing"];
@@ -24,8 +27,9 @@ function describe({ kind, partition, startOffset, endOffset, foundMs }: TableDif
   return `Offsets ${startOffset} to ${BigInt(endOffset) - 1n} of partition ${partition} ${what} (${time(foundMs)}).`;
 }
 
-function problemsOf({ error, contents }: TableStatus): string[] {
+function problemsOf({ error, contents, publication }: TableStatus): string[] {
   const problems = error ? [error] : [];
+  if (publication?.error) problems.push(`The external catalog is behind: ${publication.error}`);
   if (!contents) return problems;
   if (contents.errorRows !== "0") {
     const rows = counted(contents.errorRows, "record");
@@ -36,6 +40,12 @@ function problemsOf({ error, contents }: TableStatus): string[] {
   const [last, ...earlier] = [...contents.differences].reverse();
   const more = earlier.length > 0 ? ` The command line lists ${earlier.length} more.` : "";
   if (last) problems.push(describe(last) + more);
+  // Notices about the whole table come first.
+  const notices = [...contents.notices].sort((a, b) => a.column.localeCompare(b.column));
+  for (const { column, reason } of notices.slice(0, SHOWN_NOTICES)) {
+    problems.push(`${column ? `Column ${column}` : "Notice"}: ${reason}.`);
+  }
+  if (notices.length > SHOWN_NOTICES) problems.push(`The command line lists all ${notices.length} notices.`);
   return problems;
 }
 
@@ -45,7 +55,7 @@ export function IcebergTable({ topic }: { topic: string }) {
   const table = known.data?.tables.find((each) => each.topic === topic);
   if (!table) return null;
   const [tone, words] = conditionOf(table);
-  const { contents } = table;
+  const { contents, publication } = table;
   return (
     <>
       <p class="buttons">
@@ -53,6 +63,8 @@ export function IcebergTable({ topic }: { topic: string }) {
         {contents && (
           <span class="soft">
             · {counted(contents.rows, "row")}, {bytes(contents.dataBytes)}
+            {` · ${LAYOUTS[contents.layout] ?? "unpartitioned"}, mapping ${contents.mapping || 1}`}
+            {publication && ` · ${publication.isCurrent ? "published" : "to be published"} as ${publication.name}`}
           </span>
         )}
       </p>

@@ -33,5 +33,8 @@ pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "
 /// The duration of a write or sync from which `NodeProcess.disk_problem` reports its disk as stalled.
 pub const DISK_STALL_TIME: std::time::Duration = std::time::Duration::from_secs(3);
 
+/// The most rows in an `EraseTableRowsRequest`.
+pub const MAX_ERASED_ROWS: usize = 100_000;
+
 /// Precedes `NodeProcess.disk_problem` in the error of `DescribeProcess`. Brokers of 665a7520 relay errors, but not that field.
 pub const DISK_PROBLEM_PREFIX: &str = "the node has a disk problem: it ";

@@ -57,7 +57,10 @@ class TestTables:
             assert body["code"] == response.status_code
             return body["code"], body["type"], body["message"]
 
-        assert lake.catalog("config", user=None).status_code == 401
+        assert error("config", user=None)[:2] == (401, "NotAuthorizedException")
+        assert "issues no tokens" in lake.catalog("oauth/tokens", None, "POST").json()["error_description"]
+        whole, current = (lake.catalog(f"{table}?snapshots={which}").json()["metadata"] for which in ("all", "refs"))
+        assert whole != current == whole | {"snapshots": whole["snapshots"][-1:]}
         assert lake.catalog(tables, "guest").json() == {"identifiers": []}
         hidden, missing = error(table, "guest"), error(f"{tables}/missing", "guest")
         assert hidden == (404, "NoSuchTableException", missing[2].replace("missing", "private"))
@@ -70,6 +73,10 @@ class TestTables:
         guest.write_text(lake.login.read_text().replace("admin", "guest"))
         assert [row["topic"] for row in json.loads(lake.run_as(guest, "tables", "list", "--json").stdout)] == ["private"]
         assert lake.run_as(guest, "tables", "delete", "private", "--yes").returncode == 1
+        rows = lake.root / "private.csv"
+        rows.write_text("0,0\n")
+        assert "delete" in lake.run_as(guest, "tables", "erase", "private", "--rows", str(rows), "--yes").stderr.lower()
+        assert lake.table("private")["rows"] == 6
 
         assert error(table, method="DELETE")[:2] == error(tables, method="POST", json={"name": "new"})[:2] == (405, "UnsupportedOperationException")
         assert error("namespaces/other/tables")[:2] == (404, "NoSuchNamespaceException")
@@ -100,10 +107,12 @@ class TestTables:
         assert "could not be converted, 2 so far" in reported("notes")[0]
 
         assert "pass --yes" in lake.fails("tables", "delete", "gaps")
-        lake.ottla("tables", "delete", "gaps", "--yes")
+        lake.alter("gaps", "ottla.iceberg.mapping=1")
+        wait_for("the notice", lambda: "needs_rebuild" in [notice["kind"] for notice in lake.table("gaps")["notices"]])
+        assert "with its 10 rows. 2 rows will be lost" in lake.ottla("tables", "delete", "gaps", "--yes").stdout
         wait_for("a new table", lambda: lake.table("gaps").get("location") not in (None, first["location"]))
         rebuilt = lake.wait_for_table("gaps", 8)
-        assert (rebuilt["rows"], rebuilt["differences"]) == (8, [])
+        assert (rebuilt["rows"], rebuilt["differences"], first["mapping"], rebuilt["mapping"]) == (8, [], 2, 1)
 
     def test_no_client_deletes_a_topic_whose_kept_table_is_incomplete(self, lake):
         # The table waits for a schema, so it stays behind.

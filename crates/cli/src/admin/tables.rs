@@ -1,12 +1,14 @@
-//! `ottla tables`: shows and deletes the Iceberg tables of topics.
+//! `ottla tables`: shows and deletes the Iceberg tables of topics, and erases their rows.
+
+mod erase;
 
 use std::io::Write;
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use protocol::grpc::v1::{
-    DeleteTableRequest, DescribeListenerRequest, DescribeTablesRequest, DescribeTablesResponse,
-    TableDifference, TableDifferenceKind, TableStatus,
+    CountTableLossRequest, DeleteTableRequest, DescribeListenerRequest, DescribeTablesRequest,
+    DescribeTablesResponse, TableContents, TableDifference, TableDifferenceKind, TableNotice, TableStatus,
 };
 use serde_json::{Value, json};
 
@@ -46,6 +48,7 @@ enum TablesCommand {
     /// Delete a table and its files. The topic keeps its records.
     ///
     /// Unless the topic's ottla.iceberg.mode is disabled, a new table is built from the records that the topic still has.
+    /// The command first counts the rows that would be lost.
     #[command(after_help = "Example:\n  ottla tables delete orders")]
     Delete {
         /// The table's topic.
@@ -57,6 +60,11 @@ enum TablesCommand {
         #[arg(long)]
         yes: bool,
     },
+    /// Remove rows from a table and from all its files. The topic keeps its records.
+    ///
+    /// All earlier snapshots expire, so incremental readers must restart. Repeating the command is harmless.
+    #[command(after_help = "Example:\n  ottla tables erase orders --rows rows.csv")]
+    Erase(erase::EraseArgs),
 }
 
 impl TablesArgs {
@@ -76,6 +84,7 @@ impl TablesArgs {
                 yes,
             } => drop_lost_files(&mut client, topic, yes, format).await,
             TablesCommand::Delete { topic, yes, .. } => delete(&mut client, topic, yes, format).await,
+            TablesCommand::Erase(args) => args.run(&mut client, format).await,
         })
     }
 }
@@ -211,6 +220,19 @@ fn difference(found: &TableDifference) -> String {
     )
 }
 
+fn notice(found: &TableNotice) -> String {
+    let column = (!found.column.is_empty()).then(|| format!("column {}: ", found.column));
+    let time = (found.found_ms > 0).then(|| format!(" (found {})", timestamp::format(found.found_ms)));
+    column.unwrap_or_default() + &found.reason + &time.unwrap_or_default()
+}
+
+fn layout(contents: &TableContents) -> &str {
+    match contents.layout.as_str() {
+        "" => "unpartitioned",
+        layout => layout,
+    }
+}
+
 /// The labelled lines of `ottla tables describe`.
 fn lines(table: &TableStatus, catalog: Option<&str>) -> Vec<(&'static str, String)> {
     let writer = table.writer.map(|id| format!("broker {id}"));
@@ -253,12 +275,15 @@ fn lines(table: &TableStatus, catalog: Option<&str>) -> Vec<(&'static str, Strin
             ),
         };
         lines.extend([
+            ("Layout", layout(contents).to_owned()),
+            ("Mapping", contents.mapping.max(1).to_string()),
             ("Rows", units::count(contents.rows)),
             ("Size", files),
             ("Error rows", errors),
         ]);
         let differences = contents.differences.iter();
         lines.extend(differences.map(|found| ("Difference", difference(found))));
+        lines.extend(contents.notices.iter().map(|found| ("Notice", notice(found))));
         lines.extend(
             (contents.committed_ms > 0).then(|| ("Committed", timestamp::format(contents.committed_ms))),
         );
@@ -268,6 +293,14 @@ fn lines(table: &TableStatus, catalog: Option<&str>) -> Vec<(&'static str, Strin
         ("Metadata", table.metadata_location.clone()),
     ]);
     lines.extend(catalog.map(|url| ("Catalog", format!("{url}, table ottla.{}", table.topic))));
+    if let Some(copy) = &table.publication {
+        let state = match copy.error.as_str() {
+            "" if copy.is_current => "up to date".to_owned(),
+            "" => "behind".to_owned(),
+            error => format!("failing for {}: {error}", duration(copy.error_ms)),
+        };
+        lines.push(("Published", format!("as {}, {state}", copy.name)));
+    }
     lines.extend(duckdb_query(table).map(|query| ("DuckDB", query)));
     lines.retain(|(_, text)| !text.is_empty());
     lines
@@ -286,6 +319,17 @@ fn to_json(table: &TableStatus, catalog: Option<&str>) -> Value {
             "found_ms": found.found_ms,
         })
     });
+    let notices = contents.iter().flat_map(|known| &known.notices).map(|found| {
+        json!({
+            "kind": found.kind().as_str_name().trim_start_matches("TABLE_NOTICE_KIND_").to_ascii_lowercase(),
+            "column": or_none(found.column.clone()),
+            "reason": found.reason,
+            "found_ms": (found.found_ms > 0).then_some(found.found_ms),
+        })
+    });
+    let publication = table.publication.as_ref().map(|copy| {
+        json!({"name": copy.name, "is_current": copy.is_current, "problem": or_none(copy.error.clone())})
+    });
     json!({
         "topic": table.topic,
         "mode": table.mode,
@@ -303,11 +347,20 @@ fn to_json(table: &TableStatus, catalog: Option<&str>) -> Value {
         "last_row_error": errors.map(|known| &known.last_row_error),
         "last_row_error_ms": errors.map(|known| known.last_row_error_ms),
         "differences": differences.collect::<Value>(),
+        "layout": contents.map(layout),
+        "mapping": contents.map(|known| known.mapping.max(1)),
+        "notices": notices.collect::<Value>(),
+        "publication": publication,
         "location": or_none(table.location.clone()),
         "metadata_location": or_none(table.metadata_location.clone()),
         "catalog": catalog,
         "duckdb": duckdb_query(table),
     })
+}
+
+fn print_json(value: &Value) {
+    // A broken pipe, as with `| head`, is not a failure.
+    let _ = writeln!(std::io::stdout(), "{}", printable_json(value));
 }
 
 async fn describe(
@@ -318,15 +371,33 @@ async fn describe(
     let (table, unavailable) = look_up(client, topic).await?;
     let catalog = catalog_url(client).await;
     if format == OutputFormat::Json {
-        let text = printable_json(&to_json(&table, catalog.as_deref()));
-        // A broken pipe, as with `| head`, is not a failure.
-        let _ = writeln!(std::io::stdout(), "{text}");
+        print_json(&to_json(&table, catalog.as_deref()));
     } else {
         for (label, text) in lines(&table, catalog.as_deref()) {
             print_line!(" {label:<11} {text}");
         }
     }
     Ok(incomplete(&unavailable))
+}
+
+/// Says how many rows a rebuild would lose. A failure is no error, because a damaged table must remain deletable.
+async fn loss(client: &mut AuthenticatedAdminClient, topic: String) -> String {
+    match response_of(client.count_table_loss(CountTableLossRequest { topic }).await) {
+        Ok(count) if count.uncertain_rows > 0 => format!(
+            "At least {} will be lost. Another {} may be, because the topic is compacted, was truncated, or is too large to \
+             check.",
+            counted(count.lost_rows, "row"),
+            units::count(count.uncertain_rows)
+        ),
+        Ok(count) if count.lost_rows == 0 => "The topic still has the records of all rows.".to_owned(),
+        Ok(count) => format!(
+            "{} will be lost, whose records the topic no longer has.",
+            counted(count.lost_rows, "row")
+        ),
+        Err(error) => {
+            format!("Rows whose records the topic no longer has are lost, and cannot be counted ({error}).")
+        }
+    }
 }
 
 async fn delete(
@@ -338,17 +409,27 @@ async fn delete(
     let (table, _) = look_up(client, &topic).await?;
     let rows = table
         .contents
+        .as_ref()
         .map(|known| format!(" with its {}", counted(known.rows, "row")));
     let afterwards = if table.mode == DISABLED {
         "No new table is built, because the topic's ottla.iceberg.mode is disabled."
     } else {
-        "A new table is built from the topic. To prevent that, set its ottla.iceberg.mode to disabled."
+        "A new table is built from the topic, also from the records of erased rows. To prevent that, set its ottla.iceberg.mode to disabled."
     };
-    if !yes {
-        format.print_progress(format_args!(
-            "This deletes the table of topic {topic}{}. Rows whose records the topic no longer has are lost. {afterwards}",
-            rows.unwrap_or_default()
-        ));
+    let loss = loss(client, topic.clone()).await;
+    format.print_progress(format_args!(
+        "This deletes the table of topic {topic}{}. {loss} {afterwards}",
+        rows.unwrap_or_default()
+    ));
+    if table.mode != DISABLED && table.contents.as_ref().is_some_and(|known| known.mapping <= 1) {
+        format.print_progress(
+            "From metadata.version 15, some columns may get other types, unless ottla.iceberg.mapping is 1.",
+        );
+    }
+    let mut notices = table.contents.iter().flat_map(|known| &known.notices);
+    if notices.any(|found| found.reason.starts_with("ottla.iceberg.rows=latest ")) {
+        format
+            .print_progress("The new table keeps only the latest row of each key, and no row without a key.");
     }
     confirm(yes)?;
     let request = DeleteTableRequest {

@@ -149,7 +149,7 @@ pub(crate) enum Command {
     /// Show the state of tiered storage, and restore topics or a whole cluster from the object store.
     #[command(after_help = "Example:\n  ottla tier status")]
     Tier(admin::TierArgs),
-    /// Show and delete the Iceberg tables of topics.
+    /// Show and delete the Iceberg tables of topics, or erase rows.
     #[command(after_help = "Example:\n  ottla tables list")]
     Tables(admin::TablesArgs),
     /// Write lines from standard input to a topic.

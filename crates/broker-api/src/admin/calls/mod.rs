@@ -107,6 +107,8 @@ route! {
 
     tables::describe_tables(DescribeTablesRequest).await -> DescribeTablesResponse;
     tables::delete_table(DeleteTableRequest).await -> DeleteTableResponse;
+    tables::count_table_loss(CountTableLossRequest).await -> CountTableLossResponse;
+    tables::erase_table_rows(EraseTableRowsRequest).await -> EraseTableRowsResponse;
 
     tiering::describe_tiering(DescribeTieringRequest).await -> DescribeTieringResponse;
     tiering::list_tier_backups(ListTierBackupsRequest).await -> ListTierBackupsResponse;

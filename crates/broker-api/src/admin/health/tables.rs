@@ -1,12 +1,17 @@
 //! The health of Iceberg tables.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
 use protocol::grpc::v1::{
-    DescribeTieringResponse, HealthLevel, HealthProblem, TableContents, TableDifferenceKind, TableStatus,
+    DescribeTieringResponse, HealthLevel, HealthProblem, TableContents, TableDifferenceKind, TableNotice,
+    TableNoticeKind, TableStatus,
 };
 
 use super::tiering::fact_and_remedy;
-use super::{argument, list, problem};
+use super::{argument, list, named, problem};
 
+const KIND: &str = "iceberg-table";
 /// For how long a writer may fail before that is a problem. Its attempts also fail during an election or a restart.
 const FAILING_MS: u64 = 60_000;
 /// For how long error rows and differences are reported. Nothing removes them, and `ottla tables describe` keeps showing them.
@@ -15,7 +20,7 @@ const RECENT_MS: i64 = 24 * 3_600_000;
 /// A level, a sentence and advice.
 type Found = (HealthLevel, String, String);
 
-/// Warnings for tables that are stuck, late or incomplete, and notes about error rows.
+/// Warnings for tables that are stuck, late or incomplete, and notes about their rows, columns and settings.
 pub(super) fn problems(
     tables: &[TableStatus],
     tiering: &DescribeTieringResponse,
@@ -24,6 +29,8 @@ pub(super) fn problems(
     tables
         .iter()
         .flat_map(|table| of_table(table, tiering, now_ms))
+        .chain(unpublished(tables))
+        .chain(without_catalog(tables))
         .collect()
 }
 
@@ -41,10 +48,14 @@ fn of_table(table: &TableStatus, tiering: &DescribeTieringResponse, now_ms: i64)
             found.extend(differences(&table.topic, contents, kind, since_ms));
         }
         found.extend(error_rows(&table.topic, contents, since_ms));
+        let mut all: Vec<_> = contents.notices.iter().collect();
+        all.sort_by_key(|notice| (notice.kind, Reverse(notice.found_ms)));
+        let kinds = all.chunk_by(|a, b| a.kind == b.kind);
+        found.extend(kinds.filter_map(|same| notices(&table.topic, same, since_ms)));
     }
     let found = found.into_iter().map(|(level, sentence, advice)| HealthProblem {
         topic: table.topic.clone(),
-        ..problem(level, "iceberg-table", sentence, advice)
+        ..problem(level, KIND, sentence, advice)
     });
     found.collect()
 }
@@ -149,15 +160,89 @@ fn error_rows(name: &str, contents: &TableContents, since_ms: i64) -> Option<Fou
     (contents.error_rows > 0 && contents.last_row_error_ms >= since_ms).then(|| {
         (
             HealthLevel::Ok,
-            format!("The table of topic {name} has records that could not be converted, {} so far.", contents.error_rows),
-            format!("Run `ottla tables describe {}` for the last reason, or query the rows in which `kafka_error` is not null.", argument(name)),
+            format!(
+                "The table of topic {name} has records that could not be converted, {} so far.",
+                contents.error_rows
+            ),
+            "For the reasons, query the rows in which `kafka_error` is not null.".to_owned(),
         )
+    })
+}
+
+/// One finding for notices of the same kind, of which the newest is first. What any producer can cause is a note for a day.
+/// Rows that may be wrong, and too many keys, are a warning for a day, and then a note.
+fn notices(name: &str, same: &[&TableNotice], since_ms: i64) -> Option<Found> {
+    use TableNoticeKind as Kind;
+
+    let is_recent = |notice: &TableNotice| notice.found_ms == 0 || notice.found_ms >= since_ms;
+    let rebuild = format!(
+        "rebuild the table with `ottla tables delete {}`, which first counts the rows that would be lost.",
+        argument(name)
+    );
+    let (is_warning, advice) = match same[0].kind() {
+        Kind::NullColumn | Kind::RecordsWithoutKey if !is_recent(same[0]) => return None,
+        Kind::NullColumn => (false, "Check the queries that use these columns. This note ends a day after the last such row.".to_owned()),
+        Kind::RecordsWithoutKey => (false, "Give every record a key.".to_owned()),
+        Kind::OldMapping => (false, format!(
+            "The table keeps the types of mapping 1. To correct them, finalize the upgrade, leave `ottla.iceberg.mapping` at 2, and {rebuild}"
+        )),
+        Kind::NeedsRebuild => (false, format!("Undo the setting, or {rebuild}")),
+        Kind::MissedTombstones => (true, format!("Raise the topic's `delete.retention.ms`, and {rebuild}")),
+        Kind::KeySchemaChanged | Kind::PartitionsAdded => (true,
+            "The compacted topic has the same duplicates. Write tombstones for the old keys to their old partitions. \
+             A note remains until a rebuild.".to_owned()),
+        Kind::KeyLimit => (true, "Give the brokers more memory, or raise `ottla.iceberg.target.lag.ms`.".to_owned()),
+        Kind::Unspecified => (false, format!("Run `ottla tables describe {}`.", argument(name))),
+    };
+    let level = if is_warning && is_recent(same[0]) {
+        HealthLevel::Warning
+    } else {
+        HealthLevel::Ok
+    };
+    let shown = same
+        .iter()
+        .filter(|notice| notice.kind() != Kind::NullColumn || is_recent(notice));
+    let reasons = list(shown.map(|notice| match notice.column.as_str() {
+        "" => notice.reason.clone(),
+        column => format!("column {column} ({})", notice.reason),
+    }));
+    Some((level, format!("The table of topic {name}: {reasons}."), advice))
+}
+
+/// One warning for all tables, because they share the external catalog.
+fn unpublished(tables: &[TableStatus]) -> Option<HealthProblem> {
+    let copies = tables
+        .iter()
+        .filter_map(|table| Some((&table.topic, table.publication.as_ref()?)));
+    let failing: Vec<_> = copies.filter(|(_, copy)| copy.error_ms >= FAILING_MS).collect();
+    let (fact, remedy) = fact_and_remedy(
+        failing.first()?.1.error.trim_end_matches('.'),
+        "Check that catalog",
+    );
+    let topics = named("topic", failing.iter().map(|&(topic, _)| topic));
+    let sentence = format!("Publishing to the external catalog fails for {topics}: {fact}.");
+    Some(problem(HealthLevel::Warning, KIND, sentence, remedy))
+}
+
+/// Only a note, because the brokers also differ during the rolling restart that adds the catalog.
+fn without_catalog(tables: &[TableStatus]) -> Option<HealthProblem> {
+    let omitted = tables
+        .iter()
+        .filter(|table| table.contents.is_some() && table.publication.is_none());
+    let brokers: BTreeSet<_> = omitted.filter_map(|table| table.writer).collect();
+    (!brokers.is_empty() && tables.iter().any(|table| table.publication.is_some())).then(|| {
+        let sentence = format!(
+            "The tables on {} are not published to the external catalog.",
+            named("broker", brokers)
+        );
+        let advice = "Give every broker the same `ottla.iceberg.catalog` keys.";
+        problem(HealthLevel::Ok, KIND, sentence, advice.to_owned())
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use protocol::grpc::v1::{TableDifference, TieringBroker};
+    use protocol::grpc::v1::{TableDifference, TablePublication, TieringBroker};
 
     use super::*;
 
@@ -209,6 +294,39 @@ mod tests {
     #[test]
     fn a_writer_without_a_store_is_reported_at_once() {
         assert!(sentences(|table| table.writer = Some(2))[0].contains("broker 2 has no object store"));
+    }
+
+    #[test]
+    fn rows_that_may_be_wrong_are_a_warning_and_columns_are_notes() {
+        let levels = |kind: TableNoticeKind| {
+            [NOW_MS, 1].map(|found_ms| {
+                let notice = TableNotice {
+                    kind: kind.into(),
+                    found_ms,
+                    ..TableNotice::default()
+                };
+                notices("orders", &[&notice], NOW_MS - RECENT_MS).map(|found| found.0)
+            })
+        };
+        let (note, warning) = (Some(HealthLevel::Ok), Some(HealthLevel::Warning));
+        assert_eq!(levels(TableNoticeKind::NullColumn), [note, None]);
+        assert_eq!(levels(TableNoticeKind::OldMapping), [note, note]);
+        assert_eq!(levels(TableNoticeKind::MissedTombstones), [warning, note]);
+    }
+
+    #[test]
+    fn an_outage_of_the_external_catalog_is_reported_only_when_it_lasts() {
+        let failing_for = |error_ms| {
+            sentences(|table| {
+                table.publication = Some(TablePublication {
+                    error: "it does not respond".to_owned(),
+                    error_ms,
+                    ..TablePublication::default()
+                });
+            })
+        };
+        assert!(failing_for(5_000).is_empty());
+        assert!(failing_for(120_000)[0].ends_with("topic orders: it does not respond."));
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! Iceberg tables: describing them, loading them for the catalog, and deleting them.
 
+mod catalog;
 mod host;
+mod rows;
 mod schemas;
 mod threads;
 
@@ -84,6 +86,16 @@ fn no_table(topic: &str) -> ServiceError {
     ServiceError::NotFound(format!(
         "topic {topic:.255} has no Iceberg table; set ottla.iceberg.mode to give it one"
     ))
+}
+
+/// A table may have the last copy of its rows, so it shares its topic's protection.
+fn check_unprotected(image: &ClusterImage, topic: &TopicName) -> ServiceResult<()> {
+    if is_protected_from_deletion(image, topic) {
+        return Err(ServiceError::FailedPrecondition(format!(
+            "topic {topic} has ottla.deletion.protection=true, which also protects its table; set it to false first"
+        )));
+    }
+    Ok(())
 }
 
 /// Looks up a topic on which the caller may perform `operation`.
@@ -201,6 +213,8 @@ impl CallerScopedBrokerService {
                 && !view.may_with_topic(&table.topic, Operation::Read)
             {
                 contents.last_row_error.clear();
+                // The columns' names can come from records.
+                contents.notices.retain(|notice| notice.column.is_empty());
             }
         }
         Ok(described)
@@ -229,11 +243,8 @@ impl CallerScopedBrokerService {
             let failed =
                 |why| ServiceError::Unavailable(format!("cannot remove the lost files; try again: {why}"));
             (response.lost_files, response.lost_rows) = dropped.map_err(failed)?;
-        } else if is_protected_from_deletion(image, &found.name) {
-            return Err(ServiceError::FailedPrecondition(format!(
-                "topic {topic} has ottla.deletion.protection=true, which also protects its table; set it to false first"
-            )));
         } else {
+            check_unprotected(image, &found.name)?;
             self.audit_change("DeleteTable", [topic]);
             broker
                 .tiering
