@@ -83,6 +83,7 @@ has() {
     libsasl2-modules-gssapi-mit)
       compgen -G '/usr/lib*/sasl2/libgssapiv2.so*' >/dev/null || compgen -G '/usr/lib/*/sasl2/libgssapiv2.so*' >/dev/null
       ;;
+    postgresql) compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || has initdb ;;
     cargo) version_at_least "$rust_needed" cargo --version ;;
     rust-arm64) has_arm64_std rustc || has_arm64_std "$conda_tools/rust-arm64/bin/rustc" ;;
     llvm-tools) [ -x "$(llvm_profdata)" ] ;;

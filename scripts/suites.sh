@@ -215,7 +215,7 @@ build_ahead() {
 # These test the release build. Two at a time would take as long on two cores, and their clients would time out.
 stage=long
 
-suite tables full "weed curl java javac mvn $python_tools" "Iceberg tables in four engines, on a folder and on SeaweedFS, also after kills"
+suite tables full "weed curl java javac mvn postgresql $python_tools" "Iceberg tables in five engines, also on SeaweedFS, after kills and from Debezium"
 suite_tables() {
   cargo test --locked -p tables --test integration writer -- --ignored --nocapture
   slow_tests tables

@@ -13,8 +13,9 @@ from support import java
 from support.paths import ROOT, TARGET
 
 HERE = Path(__file__).parent
-VENV = TARGET / "test-engines"
+VENV, OLD_VENV = TARGET / "test-engines", TARGET / "test-engines-old"
 FAST, ALL = ("duckdb", "pyiceberg"), ("duckdb", "pyiceberg", "chdb", "spark")
+OLD = "old-polars"
 # On S3, Spark needs the second for the catalog, and the others to read by path. Hadoop's version is the one in pyspark.
 SPARK_JARS = (
     "org.apache.iceberg:iceberg-spark-runtime-4.1_2.13:1.12.0",
@@ -33,21 +34,22 @@ def environment():
 
 
 @functools.cache
-def install(name="requirements.txt"):
+def install(name="requirements.txt", venv=VENV):
     """The lock keeps pytest's workers from installing the same packages."""
-    wanted, installed = (HERE / name).read_text(), VENV / name
-    VENV.mkdir(parents=True, exist_ok=True)
-    with open(VENV / "install.lock", "w") as lock:
+    wanted, installed = (HERE / name).read_text(), venv / name
+    venv.mkdir(parents=True, exist_ok=True)
+    with open(venv / "install.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if installed.exists() and installed.read_text() == wanted:
             return
-        subprocess.run([sys.executable, "-m", "venv", "--without-pip", VENV], check=True)
-        pip = [sys.executable, "-m", "pip", "--python", VENV, "install"]
+        subprocess.run([sys.executable, "-m", "venv", "--without-pip", venv], check=True)
+        pip = [sys.executable, "-m", "pip", "--python", venv, "install"]
         pip += ["--quiet", "--disable-pip-version-check", "--no-compile", "--requirement", HERE / name]
         subprocess.run(["bash", "-ec", '. scripts/requirements.sh; again "$@"', "-", *pip], cwd=ROOT, check=True)
-        extensions = "from duckdb_extensions import import_extension as add; add('httpfs'); add('avro'); add('iceberg')"
-        subprocess.run([VENV / "bin/python", "-c", extensions], env=environment(), check=True)
-        (VENV / ".duckdbrc").write_text("SET autoinstall_known_extensions = false;\n")
+        if venv == VENV:
+            extensions = "from duckdb_extensions import import_extension as add; add('httpfs'); add('avro'); add('iceberg')"
+            subprocess.run([VENV / "bin/python", "-c", extensions], env=environment(), check=True)
+            (VENV / ".duckdbrc").write_text("SET autoinstall_known_extensions = false;\n")
         installed.write_text(wanted)
 
 
@@ -71,13 +73,15 @@ class Engine:
     def __init__(self, name):
         self.name = name
         install()
-        if name not in FAST:
+        if name == OLD:
+            install("requirements-old.txt", OLD_VENV)
+        elif name not in FAST:
             install("requirements-slow.txt")
 
     def __enter__(self):
         self._folder = tempfile.TemporaryDirectory(prefix="ottla-engine-")
         variables = environment() | ({"SPARK_JARS": spark_class_path()} if self.name == "spark" else {})
-        command = [VENV / "bin/python", HERE / "reader.py", self.name]
+        command = [(OLD_VENV if self.name == OLD else VENV) / "bin/python", HERE / "reader.py", self.name]
         # ClickHouse opens local files only below its working directory, and the clusters' stores are temporary folders.
         folder = tempfile.gettempdir() if self.name == "chdb" else self._folder.name
         self._process = subprocess.Popen(command, cwd=folder, env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)

@@ -11,7 +11,7 @@ from confluent_kafka import KafkaException, Producer
 from confluent_kafka.schema_registry import SchemaRegistryClient
 
 from support.waiting import TIMEOUT, wait_for
-from tables.engines import EngineError
+from tables.engines import OLD, EngineError
 from tables.orders import Orders
 from tables.reader import plain
 from tiering.tiered import TieredCluster
@@ -40,8 +40,8 @@ EPOCH = datetime.datetime.fromtimestamp(0, datetime.UTC)
 class Lake(TieredCluster):
     """Three brokers. `s3` has the endpoint, bucket and credentials of a server. Without it, the store is a folder."""
 
-    def __init__(self, s3=None):
-        super().__init__(settings=SETTINGS)
+    def __init__(self, s3=None, settings=None, binary=None):
+        super().__init__(settings=SETTINGS | (settings or {}), binary=binary)
         self.s3 = s3
         self.settings["ottla.tier.url"] = f"s3://{s3['bucket']}/{self.root.name}" if s3 else self.root / "store"
         if s3:
@@ -65,9 +65,15 @@ class Lake(TieredCluster):
         return super().client | ADMIN
 
     def create_orders(self, topic, format_name, *settings):
+        self.create_topic(topic, *settings)
+        return Orders(self.registry(), topic, format_name)
+
+    def create_topic(self, topic, *settings):
         self.ottla("topics", "create", topic, "-p", PARTITIONS, *(f"--config={setting}" for setting in settings))
+
+    def registry(self):
         urls = ",".join(f"http://{address}" for address in self.bootstrap.split(","))
-        return Orders(SchemaRegistryClient({"url": urls, "basic.auth.user.info": f"admin:{PASSWORD}"}), topic, format_name)
+        return SchemaRegistryClient({"url": urls, "basic.auth.user.info": f"admin:{PASSWORD}"})
 
     def transactional(self, name):
         producer = Producer(self.client | {"transactional.id": name, "linger.ms": 20, "reconnect.backoff.max.ms": 500})
@@ -88,7 +94,13 @@ class Lake(TieredCluster):
     def table(self, topic):
         return json.loads(self.ottla("tables", "describe", topic, "--json", check=False).stdout or "{}")
 
-    def consumed_rows(self, orders):
+    def column_types(self, topic):
+        """The type of each top-level column. A nested one is only `struct`, `list` or `map`."""
+        metadata = self.catalog(f"namespaces/ottla/tables/{topic}").json()["metadata"]
+        (schema,) = (each for each in metadata["schemas"] if each["schema-id"] == metadata["current-schema-id"])
+        return {field["name"]: field["type"] if isinstance(field["type"], str) else field["type"]["type"] for field in schema["fields"]}
+
+    def consumed_rows(self, orders, mapping=2):
         """The rows that the table must have: those of a `read_committed` consumer."""
         rows = []
         for record in self.committed_records(orders.topic, PARTITIONS):
@@ -98,6 +110,7 @@ class Lake(TieredCluster):
                 "kafka_offset": record.offset(),
                 "kafka_timestamp": EPOCH + datetime.timedelta(milliseconds=record.timestamp()[1]),
                 "kafka_key": record.key(),
+                "kafka_key_text": record.key() if mapping == 2 else None,
                 "kafka_headers": [{"key": key, "value": text} for key, text in record.headers() or []],
             }
             if value is not None:
@@ -117,29 +130,47 @@ class Lake(TieredCluster):
 
         return wait_for(f"{rows} rows in the table of {topic}", caught_up)
 
-    def compare(self, orders, engines, title, has_filters=True):
-        """Reads the table with each engine in both ways, and prints a line for each."""
-        expected = self.consumed_rows(orders)
+    def wait_for_ends(self, topic, partitions=PARTITIONS):
+        """Waits until the table has processed the topic's last records, which need not add rows."""
+        last = {str(record.partition()): record.offset() for record in self.committed_records(topic, partitions)}
+
+        def has_passed():
+            offsets = json.loads(self.catalog(f"namespaces/ottla/tables/{topic}").json()["metadata"]["properties"]["ottla.offsets"])
+            return all(offsets["partitions"][partition]["next"] > offset for partition, offset in last.items())
+
+        wait_for(f"the offsets {last} in the table of {topic}", has_passed, retry=(KeyError,))
+        return self.wait_for_table(topic, 0)
+
+    def query(self, table, way="catalog"):
+        return {"table": table, "way": way, "login": ["analyst", PASSWORD], "s3": self.s3}
+
+    def compare(self, orders, engines, title, has_filters=True, mapping=2):
+        """Checks that the table has a row for each record."""
+        expected = self.consumed_rows(orders, mapping)
         table = self.wait_for_table(orders.topic, len(expected))
         assert (table["rows"], table["error_rows"]) == (len(expected), sum("kafka_error" in row for row in expected))
         assert (table["problem"], table["differences"]) == (None, [])
-        filters, failures = filters_for(expected) if has_filters else [], []
+        self.assert_rows(table, expected, engines, title, filters_for(expected) if has_filters else [])
+        return table
+
+    def assert_rows(self, table, expected, engines, title, filters=()):
+        """Reads the table with each engine in both ways, and prints a line for each."""
+        failures = []
 
         def check(engine):
             problems = {}
             for way in ("path", "catalog"):
-                query = {"table": table, "way": way, "login": ["analyst", PASSWORD], "s3": self.s3}
+                query = self.query(table, way)
                 problems[way] = list(filter(None, (difference(engine, query, each, expected) for each in [None, *filters])))
             return problems
 
-        passed = f"{len(expected)} rows" + f" and {len(filters)} filtered queries" * has_filters + " equal the consumer's"
+        passed = f"{len(expected)} rows" + f" and {len(filters)} filtered queries" * bool(filters) + " equal the consumer's"
         with ThreadPoolExecutor() as pool:
             for engine, ways in zip(engines, pool.map(check, engines), strict=True):
                 for way, problems in ways.items():
-                    print(f"{title:<17} {engine.name:<9} {'SeaweedFS' if self.s3 else 'folder':<9} {way:<7} {'FAILED' if problems else passed}")
+                    print(f"{title:<17} {engine.name:<10} {'SeaweedFS' if self.s3 else 'folder':<9} {way:<7} {'FAILED' if problems else passed}")
                     failures += [f"{engine.name}, {way}, {problem}" for problem in problems[:3]]
         assert not failures, "\n".join(failures)
-        return table
 
 
 def transact(producer, write, commits=True):
@@ -153,6 +184,12 @@ def transact(producer, write, commits=True):
             producer.commit_transaction(TIMEOUT)
             return
     producer.abort_transaction(TIMEOUT)
+
+
+def latest_of(rows):
+    """The rows of the fully compacted topic, from those of all its orders."""
+    last = {(row["kafka_partition"], row["kafka_key"]): row for row in rows}
+    return [row for row in last.values() if "id" in row or "kafka_value" in row]
 
 
 def filters_for(rows):
@@ -189,6 +226,13 @@ def without_empty(value):
     return [without_empty(item) for item in value] if isinstance(value, list) else value
 
 
+def with_maps_as_lists(expected, found):
+    """Polars has no maps, and returns lists of entries."""
+    if isinstance(expected, dict) and isinstance(found, list):
+        return [{"key": key, "value": value} for key, value in expected.items()]
+    return expected
+
+
 def difference(engine, query, condition, expected):
     """Describes the first difference between an engine's rows and the expected ones, or returns None."""
     try:
@@ -203,7 +247,12 @@ def difference(engine, query, condition, expected):
         # It returns a null list of structs as an empty one.
         found, expected = ([{"items": []} | row for row in rows] for rows in (found, expected))
     found, expected = (sorted(rows, key=operator.itemgetter("kafka_partition", "kafka_offset")) for rows in (found, expected))
+    if engine.name == OLD and len(found) == len(expected):
+        pairs = zip(expected, found, strict=True)
+        expected = [{name: with_maps_as_lists(value, other.get(name)) for name, value in row.items()} for row, other in pairs]
     if found == expected:
         return None
-    first = next(((one, other) for one, other in zip(found, expected, strict=False) if one != other), ("", ""))
+    first = next(((one, other) for one, other in zip(found, expected, strict=False) if one != other), ({}, {}))
+    names = [name for name in first[0] | first[1] if first[0].get(name) != first[1].get(name) or name == "kafka_offset"]
+    first = [{name: row.get(name) for name in names} for row in first]
     return f"filter {condition}: {len(found)} rows for {len(expected)} records\n  row:    {first[0]}\n  record: {first[1]}"

@@ -160,13 +160,16 @@ class Orders:
         self.count = 0
         self._encoders = {version: FORMATS[format_name](registry, version) for version in (1, 2)}
 
-    def write(self, producer, version, count):
-        """Every tenth record is a tombstone. Of twenty, one is cut off, one has an unknown schema id, and one has no id."""
+    def write(self, producer, version, count, keys=None):
+        """Every tenth record is a tombstone. Of twenty, one is cut off, one has an unknown schema id, and one has no id.
+
+        With `keys`, a number, the keys repeat, and each record has one.
+        """
         for number in range(self.count, self.count + count):
             self.count += 1
             value, columns = self._encoders[version](number, SerializationContext(self.topic, MessageField.VALUE))
             self.columns[value] = columns
             bad = {3: value[:-1], 6: b"\0\0\1\0\0" + value[5:], 13: b"\xffnot an order", 9: None, 19: None}
             headers = [("source", b"web"), ("trace", None), ("source", b"\xfe")][: number % 4]
-            key = f"order {number}".encode() if number % 5 else None
+            key = f"order {number % keys if keys else number}".encode() if keys or number % 5 else None
             producer.produce(self.topic, bad.get(number % 20, value), key, partition=number % 3, headers=headers)

@@ -3,6 +3,9 @@
 Each line of its input is a query as JSON, and each line of its output has the rows or an error. A query has the `table`'s
 description from `ottla tables describe`, the `way` (path or catalog), a `login`, the `s3` settings if the store is a server, and
 optionally a `filter` as [column, operator, value].
+
+Spark also takes `select`, a list of expressions. With `stream`, a folder, it continues a stream up to the table's end, and returns all
+rows that the stream has ever read. With `entries`, pyiceberg returns the statuses of the manifests' entries.
 """
 
 import base64
@@ -26,10 +29,10 @@ def plain(value):
             return value.decode("utf-8", "backslashreplace")
         case datetime.datetime() if value.tzinfo:
             return value.astimezone(datetime.UTC).replace(tzinfo=None).isoformat()
-        case datetime.date():
+        case datetime.date() | datetime.time():
             return value.isoformat()
         case decimal.Decimal():
-            return f"{value.normalize():f}"
+            return f"{value.normalize(decimal.Context(prec=100)):f}"
     return value
 
 
@@ -51,7 +54,7 @@ def rows_of(arrow_table):
     return arrow_table.to_pylist(maps_as_pydicts="strict")
 
 
-def pyiceberg():
+def pyiceberg(scan=None, path="location"):
     from pyiceberg.catalog.rest import RestCatalog
     from pyiceberg.table import StaticTable
 
@@ -60,15 +63,24 @@ def pyiceberg():
         if s3:
             store = {"s3.endpoint": s3["endpoint"], "s3.access-key-id": s3["key"], "s3.secret-access-key": s3["secret"], "s3.region": s3["region"]}
         if query["way"] == "path":
-            opened = StaticTable.from_metadata(table["location"], store)
+            opened = StaticTable.from_metadata(table[path], store)
         else:
             login = {"type": "basic", "basic": dict(zip(("username", "password"), query["login"], strict=True))}
             catalog = RestCatalog("lake", uri=table["catalog"], auth=login, **store)
             assert ("ottla", table["topic"]) in catalog.list_tables("ottla")
             opened = catalog.load_table(("ottla", table["topic"]))
-        return rows_of(opened.scan(where(query, "'{}+00:00'")).to_arrow())
+        if query.get("entries"):
+            return opened.inspect.entries()["status"].to_pylist()
+        return rows_of(scan(opened) if scan else opened.scan(where(query, "'{}+00:00'")).to_arrow())
 
     return read
+
+
+def old_polars():
+    """Takes no filter. Without the override, Polars may leave the data files to pyiceberg, whose old version cannot open a directory."""
+    import polars
+
+    return pyiceberg(lambda table: polars.scan_iceberg(table, reader_override="native").collect().to_arrow(), "metadata_location")
 
 
 def duckdb():
@@ -149,6 +161,11 @@ def spark():
     db = SparkSession.builder.master("local[1]").config(map=settings).getOrCreate()
     catalogs = {}
 
+    def stream(source, folder):
+        sink = db.readStream.table(source).writeStream.trigger(availableNow=True)
+        sink.start(f"{folder}/rows", "parquet", checkpointLocation=f"{folder}/checkpoint").awaitTermination()
+        return db.read.parquet(f"{folder}/rows")
+
     def read(query):
         table, s3 = query["table"], query["s3"]
         if query["way"] == "path":
@@ -170,8 +187,10 @@ def spark():
             db.conf.set(f"spark.sql.catalog.{name}", "org.apache.iceberg.spark.SparkCatalog")
             for key, value in lake.items():
                 db.conf.set(f"spark.sql.catalog.{name}.{key}", value)
-            frame = db.table(f"{name}.ottla.`{table['topic']}`")
-        return [row.asDict(recursive=True) for row in frame.where(where(query, "TIMESTAMP '{}'")).collect()]
+            source = f"{name}.ottla.`{table['topic']}`"
+            frame = stream(source, query["stream"]) if "stream" in query else db.table(source)
+        frame = frame.where(where(query, "TIMESTAMP '{}'")).selectExpr(*query.get("select", ["*"]))
+        return [row.asDict(recursive=True) for row in frame.collect()]
 
     return read
 
@@ -180,7 +199,7 @@ def main():
     # The engines print to standard output themselves.
     with os.fdopen(os.dup(1), "w") as responses:
         os.dup2(2, 1)
-        read = {"pyiceberg": pyiceberg, "duckdb": duckdb, "chdb": chdb, "spark": spark}[sys.argv[1]]()
+        read = {"pyiceberg": pyiceberg, "duckdb": duckdb, "chdb": chdb, "spark": spark, "old-polars": old_polars}[sys.argv[1]]()
         for line in sys.stdin:
             try:
                 response = {"rows": plain(read(json.loads(line)))}

@@ -1,0 +1,31 @@
+"""Prints the files that contain a text, as they are or decompressed: `search_files.py FOLDER TEXT`. It needs the engines' environment."""
+
+import contextlib
+import sys
+from pathlib import Path
+
+from pyarrow import BufferReader, parquet
+from pyiceberg.avro.file import AvroFile
+from pyiceberg.io.pyarrow import PyArrowFileIO
+
+
+def contents(path):
+    stored = path.read_bytes()
+    yield stored.decode("latin-1")
+    if stored.startswith(b"PAR1"):
+        yield repr(parquet.ParquetFile(BufferReader(stored)).read().to_pylist())
+    elif stored.startswith(b"Obj\1"):
+        with AvroFile(PyArrowFileIO().new_input(str(path))) as entries:
+            yield repr(list(entries))
+
+
+def main(folder, text):
+    for path in filter(Path.is_file, Path(folder).rglob("*")):
+        # The writer may delete a file meanwhile.
+        with contextlib.suppress(FileNotFoundError):
+            if any(text in part for part in contents(path)):
+                print(path)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
