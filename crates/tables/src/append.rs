@@ -8,23 +8,28 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use metadata::Topic;
-use metadata::configs::TableMode;
+use metadata::configs::{TableMode, TableSettings, protobuf_schemas, table_protobuf_name};
 use protocol::batch::{BatchHeader, HEADER_LEN, TimestampType};
+use protocol::grpc::v1::TableNoticeKind;
 use protocol::records::{DecompressionLimits, RecordIterator, RequiredOffsetDeltaOrder, open};
 use protocol::{ErrorCode, Offset, PartitionIndex, TopicPartition};
 use schemas::SchemaSource;
-use schemas::payload::SchemaIdentifier;
+use schemas::payload::{RecordPart, SchemaIdentifier};
+use schemas::rows::Mapping;
 use schemas::tasks::TaskRunner;
 use tokio::time::Instant;
 
-use crate::data::{DataFile, FileBuilder, MAX_HEADERS, SchemaLookup, SourceRecord, ValueFormat};
+use crate::data::{
+    DataError, DataFile, FileBuilder, FileSplit, MAX_HEADERS, SchemaLookup, SourceRecord, ValueFormat,
+};
 use crate::directory::TableDirectory;
 use crate::host::{PartitionRead, ReadBatch, TableHost, compute};
+use crate::latest::PassKeys;
 use crate::plan::COMMIT_BYTES;
 use crate::progress::{Position, Progress};
-use crate::version::{TableChange, TableVersion};
+use crate::version::{Layout, TableChange, TableVersion};
 
 /// The most records, and about the most bytes, that are converted together.
 const GROUP: (usize, u64) = (4096, 1 << 20);
@@ -32,6 +37,8 @@ const GROUP: (usize, u64) = (4096, 1 << 20);
 const READ_BYTES: u64 = 16 << 20;
 /// The time after which a pass commits what it has, so that other tables get their turn.
 const PASS_TIME: Duration = Duration::from_secs(20);
+/// The size of the allocations that the copies of small records share.
+const COPY_BYTES: usize = 64 << 10;
 /// What a record counts as besides its contents.
 const RECORD_OVERHEAD_BYTES: u64 = 16;
 
@@ -39,6 +46,8 @@ const RECORD_OVERHEAD_BYTES: u64 = 16;
 #[derive(Debug, Default)]
 pub(crate) struct Pass {
     pub(crate) change: TableChange,
+    /// For a table of the latest rows.
+    pub(crate) keys: Option<PassKeys>,
     /// The size of the records that were read.
     pub(crate) bytes: u64,
     /// The number of offsets that were read.
@@ -49,11 +58,19 @@ pub(crate) struct Pass {
     pub(crate) error: Option<String>,
 }
 
-struct NoSchemas;
+/// Stands in for the registry, with the reason if that is unavailable. Only a key that seems to name a schema waits for it.
+struct NoSchemas(Option<String>);
 
 impl SchemaLookup for NoSchemas {
-    fn source(&self, _: Option<SchemaIdentifier>) -> Result<(i32, SchemaSource), String> {
+    fn source(&self, _: RecordPart, _: Option<SchemaIdentifier>) -> Result<(i32, SchemaSource), String> {
         Err("the table's mode uses no schemas".to_owned())
+    }
+
+    fn is_key_schema(&self, id: SchemaIdentifier) -> Result<bool, DataError> {
+        match &self.0 {
+            Some(reason) if id != SchemaIdentifier::Id(0) => Err(DataError(reason.clone())),
+            _ => Ok(false),
+        }
     }
 
     fn other_avro_ids(&self) -> Vec<i32> {
@@ -64,8 +81,14 @@ impl SchemaLookup for NoSchemas {
 /// Turns batches into rows. It moves to the host's thread for each read.
 struct BatchConverter {
     builder: FileBuilder,
+    keys: Option<PassKeys>,
     format: ValueFormat,
     schemas: Arc<dyn SchemaLookup + Send + Sync>,
+    /// Older records are past the table's retention, and get no row.
+    expired_before_ms: i64,
+    /// Whether one of them has a timestamp in 1970, as when its producer sends seconds.
+    has_skipped_1970: bool,
+    copies: BytesMut,
     group: Vec<SourceRecord>,
     group_bytes: u64,
     /// The size of all records so far.
@@ -91,6 +114,9 @@ impl BatchConverter {
                 && !self.convert_batch(partition, &header, &batch, &mut next, runner)?
             {
                 self.unreadable.push(next..header.next_offset().get());
+            }
+            if let Some(keys) = &mut self.keys {
+                keys.add_batch(position.next, &header);
             }
             position = position.after(&header);
             if self.bytes >= limit {
@@ -130,11 +156,20 @@ impl BatchConverter {
                 continue;
             }
             *next = offset + 1;
-            let record = Bytes::copy_from_slice(records.record());
             let timestamp = match header.timestamp_type() {
                 TimestampType::CreateTime => view.timestamp,
                 TimestampType::LogAppendTime => header.max_timestamp,
             };
+            let timestamp_ms = Some(timestamp).filter(|&ms| ms != -1);
+            let bytes =
+                records.record().len() as u64 + RECORD_OVERHEAD_BYTES * (1 + view.header_count() as u64);
+            self.bytes += bytes;
+            if timestamp_ms.is_some_and(|ms| ms < self.expired_before_ms) {
+                self.has_skipped_1970 |= (0..365 * 86_400_000).contains(&timestamp);
+                continue;
+            }
+            self.copies.extend_from_slice(records.record());
+            let record = self.copies.split().freeze();
             let part = |bytes: &[u8]| record.slice_ref(bytes);
             let has_too_many_headers = view.header_count() > MAX_HEADERS;
             let headers = (!has_too_many_headers)
@@ -144,14 +179,13 @@ impl BatchConverter {
             self.group.push(SourceRecord {
                 partition,
                 offset,
-                timestamp_ms: Some(timestamp).filter(|&ms| ms != -1),
+                timestamp_ms,
                 key: view.key.map(|key| part(key.of(&record))),
                 value: view.value.map(|value| part(value.of(&record))),
                 headers: headers.map(|(key, value)| (part(key), value.map(part))).collect(),
                 has_too_many_headers,
             });
-            let bytes = record.len() as u64 + RECORD_OVERHEAD_BYTES * (1 + view.header_count() as u64);
-            (self.bytes, self.group_bytes) = (self.bytes + bytes, self.group_bytes + bytes);
+            self.group_bytes += bytes;
             if self.group.len() >= GROUP.0 || self.group_bytes >= GROUP.1 {
                 self.flush(runner)?;
             }
@@ -159,6 +193,10 @@ impl BatchConverter {
     }
 
     fn flush(&mut self, runner: &dyn TaskRunner) -> Result<(), String> {
+        if let Some(keys) = &mut self.keys {
+            keys.add_records(&mut self.group, &*self.schemas)
+                .map_err(|error| error.0)?;
+        }
         if !self.group.is_empty() {
             let finished = self
                 .builder
@@ -206,37 +244,86 @@ async fn read(
     Ok(Vec::new())
 }
 
-/// How a pass reads values, and with which schemas.
-type Values = (ValueFormat, Arc<dyn SchemaLookup + Send + Sync>);
+/// How a pass turns records into rows.
+pub(crate) struct PassOptions {
+    format: ValueFormat,
+    schemas: Arc<dyn SchemaLookup + Send + Sync>,
+    /// The message of Protobuf values without a schema id.
+    message: Option<String>,
+    /// The timestamps within the table's retention, up to now.
+    retained_ms: Option<Range<i64>>,
+}
 
-/// Returns how to read the values of the records in `logs`.
-pub(crate) async fn value_format(
+/// Returns how to convert the records in `logs`.
+pub(crate) async fn options(
     host: &dyn TableHost,
     topic: &Topic,
-    mode: TableMode,
+    settings: &TableSettings,
+    base: &TableVersion,
     logs: &[(i32, Range<i64>)],
-) -> Result<Values, String> {
-    Ok(match mode {
+) -> Result<PassOptions, String> {
+    let is_corrected = base.schema.mapping() >= Mapping::V2;
+    let format = match settings.mode {
+        TableMode::ValueSchemaIdPrefix => ValueFormat::SchemaId,
+        TableMode::ValueSchemaLatest => ValueFormat::LatestSchema,
+        TableMode::Json => ValueFormat::Json,
+        TableMode::KeyValue | TableMode::Disabled => ValueFormat::Raw,
+    };
+    let schemas: Arc<dyn SchemaLookup + Send + Sync> = match format {
         // An empty topic may get its schema later.
-        _ if logs.iter().all(|(_, log)| log.is_empty()) => (ValueFormat::Raw, Arc::new(NoSchemas) as _),
-        TableMode::ValueSchemaIdPrefix => (ValueFormat::SchemaId, host.schemas(&topic.name, false).await?),
-        TableMode::ValueSchemaLatest => (ValueFormat::LatestSchema, host.schemas(&topic.name, true).await?),
-        TableMode::KeyValue | TableMode::Disabled => (ValueFormat::Raw, Arc::new(NoSchemas) as _),
+        _ if logs.iter().all(|(_, log)| log.is_empty()) => Arc::new(NoSchemas(None)),
+        ValueFormat::SchemaId => host.schemas(&topic.name, false).await?,
+        ValueFormat::LatestSchema => host.schemas(&topic.name, true).await?,
+        _ if is_corrected => match host.schemas(&topic.name, false).await {
+            Ok(schemas) => schemas,
+            Err(reason) => Arc::new(NoSchemas(Some(reason))),
+        },
+        _ => Arc::new(NoSchemas(None)),
+    };
+    // A table of mapping 1 has always ignored this key, and must keep its message.
+    let [_, named] = protobuf_schemas(&host.image(), &topic.name);
+    let named =
+        named.filter(|named| is_corrected && named.subject == RecordPart::Value.subject(topic.name.as_str()));
+    let retention_ms = settings.retention_ms.filter(|_| base.layout != Layout::Latest);
+    Ok(PassOptions {
+        format,
+        schemas,
+        message: table_protobuf_name(&host.image(), &topic.name).or_else(|| named?.message_name),
+        retained_ms: host
+            .expiry_ms()
+            .zip(retention_ms)
+            .map(|(now, ms)| now.saturating_sub(ms)..now),
     })
 }
 
 /// Reads the partitions in turns, up to the ends in `logs`. It lowers an end if the records before it are not visible yet.
 pub(crate) async fn run(
     directory: TableDirectory<'_>,
-    (format, schemas): Values,
+    PassOptions {
+        format,
+        schemas,
+        message,
+        retained_ms,
+    }: PassOptions,
     base: &TableVersion,
     logs: &mut [(i32, Range<i64>)],
 ) -> Result<Pass, String> {
     let (host, began, mut progress) = (directory.host, Instant::now(), base.progress.clone());
+    let expired_before_ms = retained_ms.as_ref().map_or(i64::MIN, |retained| retained.start);
+    let split = match base.layout {
+        Layout::Daily => FileSplit::ByDay { retained_ms },
+        Layout::Unpartitioned | Layout::Latest => FileSplit::None,
+    };
     let mut converter = BatchConverter {
-        builder: FileBuilder::new(base.schema.clone()),
+        builder: FileBuilder::new(base.schema.clone())
+            .with_split(split)
+            .with_message(message),
         format,
         schemas,
+        expired_before_ms,
+        has_skipped_1970: false,
+        copies: BytesMut::with_capacity(COPY_BYTES),
+        keys: (base.layout == Layout::Latest).then(PassKeys::default),
         group: Vec::new(),
         group_bytes: 0,
         bytes: 0,
@@ -256,7 +343,9 @@ pub(crate) async fn run(
         if position.next == log.end {
             continue;
         }
-        pass.has_more = converter.bytes >= COMMIT_BYTES || began.elapsed() >= PASS_TIME;
+        pass.has_more = converter.bytes >= COMMIT_BYTES
+            || began.elapsed() >= PASS_TIME
+            || converter.keys.as_ref().is_some_and(PassKeys::is_full);
         if pass.has_more {
             break;
         }
@@ -289,15 +378,28 @@ pub(crate) async fn run(
         }
         waiting.push_back(turn);
     }
-    if let (rows, Some(error)) = converter.builder.error_rows() {
-        progress.add_error_rows(rows, error, host.cluster_ms());
+    if let (rows, Some(last)) = converter.builder.error_rows() {
+        progress.add_error_rows(rows, last, host.cluster_ms());
     }
-    pass.bytes = converter.bytes;
+    if converter.has_skipped_1970 {
+        let reason =
+            "records with a timestamp in 1970, perhaps in seconds, are past the retention and get no rows";
+        progress.add_notice(
+            TableNoticeKind::NullColumn,
+            "kafka_timestamp",
+            reason,
+            host.cluster_ms(),
+        );
+    }
+    for notice in converter.builder.notices() {
+        progress.add_notice(notice.kind, &notice.column, &notice.reason, host.cluster_ms());
+    }
+    (pass.bytes, pass.keys) = (converter.bytes, converter.keys);
     if pass.bytes > 0 {
         let builder = converter.builder;
         let (schema, last) = compute(host, move |_| builder.finish().map_err(|error| error.0)).await?;
         pass.change.schema = Some(schema);
-        if let Some(file) = last {
+        for file in last {
             pass.change.added.push(directory.upload(file).await?);
         }
     }

@@ -5,14 +5,21 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use protocol::batch::BatchHeader;
-use protocol::grpc::v1::{TableContents, TableDifference, TableDifferenceKind};
+use protocol::grpc::v1::{TableContents, TableDifference, TableDifferenceKind, TableNotice, TableNoticeKind};
 use protocol::{LeaderEpoch, Offset, TopicId};
 use serde::{Deserialize, Serialize};
+
+use crate::data::TableSchema;
+use crate::latest::KeyHistory;
 
 const OFFSETS_PROPERTY: &str = "ottla.offsets";
 const PROBLEMS_PROPERTY: &str = "ottla.problems";
 /// The number of differences that are remembered.
 const DIFFERENCES: usize = 20;
+/// The number of notices of each kind that are remembered.
+const NOTICES: usize = 100;
+/// How the description of the last error row begins. The error itself may quote the record, and metadata outlasts rows.
+const SEE_ERROR_ROW: &str = "see kafka_error";
 
 /// Where the reading of a partition continues.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +55,8 @@ impl Position {
 struct StoredOffsets {
     topic_id: String,
     partitions: BTreeMap<i32, Position>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    keys: Option<KeyHistory>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,12 +67,42 @@ struct Difference {
     found_ms: i64,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Notice {
+    /// The number of a [`TableNoticeKind`].
+    kind: i32,
+    column: String,
+    reason: String,
+    found_ms: i64,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct StoredProblems {
+    /// The one that was found last is at the end.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    notices: Vec<Notice>,
     differences: Vec<Difference>,
     error_rows: u64,
     last_row_error: String,
     last_row_error_ms: i64,
+}
+
+impl StoredProblems {
+    /// Also returns whether it has left out an error's text, which Ottla 0.4.0 stored.
+    fn parse(properties: &BTreeMap<String, String>) -> Option<(Self, bool)> {
+        let mut problems: Self = serde_json::from_str(properties.get(PROBLEMS_PROPERTY)?).ok()?;
+        let error = &mut problems.last_row_error;
+        let has_text = !error.is_empty() && !error.starts_with(SEE_ERROR_ROW);
+        if has_text {
+            SEE_ERROR_ROW.clone_into(error);
+        }
+        Some((problems, has_text))
+    }
+}
+
+/// Whether a table's properties may quote a record. Any commit removes the quote.
+pub(crate) fn may_quote_a_record(properties: &BTreeMap<String, String>) -> bool {
+    StoredProblems::parse(properties).is_some_and(|(_, has_text)| has_text)
 }
 
 /// The writer's state in a table's properties.
@@ -83,7 +122,7 @@ impl Progress {
     pub(crate) fn from_properties(properties: &BTreeMap<String, String>) -> Option<Self> {
         Some(Self {
             offsets: serde_json::from_str(properties.get(OFFSETS_PROPERTY)?).ok()?,
-            problems: serde_json::from_str(properties.get(PROBLEMS_PROPERTY)?).ok()?,
+            problems: StoredProblems::parse(properties)?.0,
         })
     }
 
@@ -123,6 +162,21 @@ impl Progress {
         self.offsets.partitions.contains_key(&partition)
     }
 
+    /// Whether the table has read up to this record, possibly before the log was truncated.
+    pub(crate) fn has_reached(&self, partition: i32, offset: i64) -> bool {
+        let mut differences = self.problems.differences.iter();
+        offset < self.position(partition, 0).next
+            || differences.any(|found| found.partition == partition && found.offsets.contains(&offset))
+    }
+
+    pub(crate) fn has_same_differences(&self, other: &Self) -> bool {
+        self.problems.differences == other.problems.differences
+    }
+
+    pub(crate) fn key_history(&mut self) -> &mut KeyHistory {
+        self.offsets.keys.get_or_insert_default()
+    }
+
     pub(crate) fn advance(&mut self, partition: i32, position: Position) {
         self.offsets.partitions.insert(partition, position);
     }
@@ -153,14 +207,57 @@ impl Progress {
         });
     }
 
-    pub(crate) fn add_error_rows(&mut self, rows: u64, last_error: &str, now_ms: i64) {
+    /// Counts error rows, and remembers the position of the last.
+    pub(crate) fn add_error_rows(&mut self, rows: u64, (partition, offset): (i32, i64), now_ms: i64) {
         self.problems.error_rows += rows;
-        last_error.clone_into(&mut self.problems.last_row_error);
+        self.problems.last_row_error = format!("{SEE_ERROR_ROW} at partition {partition}, offset {offset}");
         self.problems.last_row_error_ms = now_ms;
     }
 
+    /// Records a notice, whose `reason` must not quote a record. One without a column replaces that of its kind.
+    pub(crate) fn add_notice(&mut self, kind: TableNoticeKind, column: &str, reason: &str, now_ms: i64) {
+        let (kind, column, reason) = (
+            i32::from(kind),
+            format!("{column:.500}"),
+            format!("{reason:.500}"),
+        );
+        let notices = &mut self.problems.notices;
+        notices.retain(|old| {
+            !(old.kind == kind && old.column == column && (column.is_empty() || old.reason == reason))
+        });
+        let mut of_kind = (0..notices.len()).filter(|&index| notices[index].kind == kind);
+        if let Some(oldest) = of_kind.nth_back(NOTICES - 1) {
+            notices.remove(oldest);
+        }
+        notices.push(Notice {
+            kind,
+            column,
+            reason,
+            found_ms: now_ms,
+        });
+    }
+
+    pub(crate) fn remove_notices(&mut self, kind: TableNoticeKind) {
+        self.problems
+            .notices
+            .retain(|notice| notice.kind != i32::from(kind));
+    }
+
     /// The problems as users see them.
-    pub(crate) fn describe(&self) -> TableContents {
+    pub(crate) fn describe(&self, schema: &TableSchema) -> TableContents {
+        let mut all = Self {
+            problems: self.problems.clone(),
+            ..Self::default()
+        };
+        for notice in schema.notices() {
+            all.add_notice(notice.kind, &notice.column, &notice.reason, 0);
+        }
+        let notices = all.problems.notices.into_iter().map(|notice| TableNotice {
+            kind: notice.kind,
+            column: notice.column,
+            reason: notice.reason,
+            found_ms: notice.found_ms,
+        });
         let describe = |difference: &Difference| TableDifference {
             kind: if difference.is_truncation {
                 TableDifferenceKind::Truncated.into()
@@ -177,6 +274,7 @@ impl Progress {
             last_row_error: self.problems.last_row_error.clone(),
             last_row_error_ms: self.problems.last_row_error_ms,
             differences: self.problems.differences.iter().map(describe).collect(),
+            notices: notices.collect(),
             ..TableContents::default()
         }
     }

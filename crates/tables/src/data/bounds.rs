@@ -1,6 +1,7 @@
 //! The counts and bounds of a column. Engines skip files by them, so a bound is true or absent.
 
 use parquet::basic::{LogicalType, Type as PhysicalType};
+use parquet::file::metadata::ColumnChunkMetaData;
 use parquet::schema::types::ColumnDescriptor;
 
 use super::ColumnStats;
@@ -23,16 +24,35 @@ enum Range {
 /// Collects the statistics of a column outside lists and maps, one row group at a time.
 #[derive(Debug, Default)]
 pub(super) struct Bounds {
+    bytes: i64,
     present: i64,
     nans: i64,
     range: Range,
 }
 
 impl Bounds {
-    pub(super) fn add(&mut self, leaf: &Leaf) {
-        for value in leaf.values() {
-            self.present += 1;
-            match leaf.physical_type {
+    /// Adds a row group before it is written. Parquet's statistics then cover all types but floats.
+    pub(super) fn add_rows(&mut self, leaf: &Leaf) {
+        if matches!(leaf.physical_type, PhysicalType::FLOAT | PhysicalType::DOUBLE) {
+            self.present += leaf.values().count() as i64;
+            self.add_values(leaf.physical_type, leaf.values());
+        }
+    }
+
+    /// Adds the same row group after it is written.
+    pub(super) fn add_chunk(&mut self, chunk: &ColumnChunkMetaData) {
+        self.bytes += chunk.compressed_size();
+        if let Some(statistics) = chunk.statistics() {
+            let nulls = statistics.null_count_opt().expect("the library counts nulls");
+            self.present += chunk.num_values() - nulls as i64;
+            let extremes = [statistics.min_bytes_opt(), statistics.max_bytes_opt()];
+            self.add_values(chunk.column_type(), extremes.into_iter().flatten());
+        }
+    }
+
+    fn add_values<'a>(&mut self, physical_type: PhysicalType, values: impl Iterator<Item = &'a [u8]>) {
+        for value in values {
+            match physical_type {
                 PhysicalType::INT32 => self.add_integer(i32::from_le_bytes(array(value)).into()),
                 PhysicalType::INT64 => self.add_integer(i64::from_le_bytes(array(value)).into()),
                 PhysicalType::FLOAT => self.add_float(f32::from_le_bytes(array(value)).into()),
@@ -61,7 +81,9 @@ impl Bounds {
     fn add_float(&mut self, number: f64) {
         self.nans += i64::from(number.is_nan());
         match &mut self.range {
-            Range::Floats(min, max) => (*min, *max) = (number.min(*min), number.max(*max)),
+            Range::Floats(min, max) => {
+                (*min, *max) = (std::cmp::min_by(number, *min, f64::total_cmp), number.max(*max));
+            }
             range => *range = Range::Floats(number, number),
         }
     }
@@ -85,16 +107,16 @@ impl Bounds {
         let (lower, upper) = match self.range {
             Range::Integers(min, max) => (Some(integer(min, column)), Some(integer(max, column))),
             // Most engines order NaN above all numbers, but skip files without looking at its count. Iceberg orders -0 before
-            // +0, and SQL finds them equal, so a bound of zero covers both.
-            Range::Floats(min, max) if self.nans == 0 => (
-                Some(float(if min == 0.0 { -0.0 } else { min })),
-                Some(float(if max == 0.0 { 0.0 } else { max })),
-            ),
+            // +0, and SQL finds them equal, so an upper bound of zero covers both. Spark returns the lower one as the minimum.
+            Range::Floats(min, max) if self.nans == 0 => {
+                (Some(float(min)), Some(float(if max == 0.0 { 0.0 } else { max })))
+            }
             Range::Prefixes(min, max) => (Some(shorten(&min, is_text).to_vec()), upper_bound(max, is_text)),
             Range::Floats(..) | Range::Empty => (None, None),
         };
         ColumnStats {
             id: column.get_basic_info().id(),
+            bytes: Some(self.bytes),
             values: rows,
             nulls: rows - self.present,
             nans: matches!(physical_type, PhysicalType::FLOAT | PhysicalType::DOUBLE).then_some(self.nans),

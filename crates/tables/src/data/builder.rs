@@ -1,44 +1,57 @@
-//! Turns each record into exactly one row, and decides where a file ends.
+//! Turns each record into exactly one row.
 
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
-use schemas::rows::{Row, RowField, max_row_bytes};
+use schemas::payload::RecordPart;
+use schemas::rows::{Mapping, Row, RowField, RowOptions, max_row_bytes, without_envelope};
 use schemas::tasks::TaskRunner;
 
-use super::conversion::misfit;
-use super::file::FileWriter;
-use super::leaf::Levels;
-use super::parquet_schema::parquet_schema;
+use super::conversion::{Conversion, Decoder, Payload};
+use super::evolution::Placement;
+use super::leaf::{LeafMark, Levels};
+use super::notices::Notices;
+use super::open_files::OpenFiles;
 use super::readings::{History, Readings};
-use super::schema::KAFKA_LEAVES;
 use super::shred::{KafkaColumns, Plan};
-use super::{DataError, DataFile, MAX_HEADERS, SchemaLookup, SourceRecord, TableSchema, ValueFormat};
-use crate::memory::{file_bytes, row_group_bytes};
+use super::{
+    ColumnNotice, DataError, DataFile, FileSplit, MAX_HEADERS, SchemaLookup, SourceRecord, TableSchema,
+    ValueFormat,
+};
 
-/// A file ends when it has less room than this for another row group.
-const MIN_ROW_GROUP_BYTES: usize = 4 << 20;
 /// The most source types whose plans are kept.
 const MAX_PLANS: usize = 64;
+/// The years 1 to 9999. Some engines fail on a column that has any other.
+const READABLE_TIMESTAMPS_MS: Range<i64> = -62_135_596_800_000..253_402_300_800_000;
+const PARTIAL_ROW: &str =
+    "only it has the undeclared fields, repeated JSON keys or exact numbers of some records";
+const UNREADABLE_KEY: &str =
+    "a key does not fit the schema that it names, or the ACLs do not let the table use that schema";
 
 /// The plan for a source type under the table's current schema, or why it has none.
 #[derive(Debug)]
 struct KnownPlan {
     source_id: i32,
     fields: Arc<Vec<RowField>>,
-    plan: Result<Plan, String>,
+    plan: Result<(Plan, Vec<Placement>), String>,
 }
 
 /// Writes records into data files, and evolves the table's schema as they need it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct FileBuilder {
     schema: TableSchema,
-    file: Option<FileWriter>,
+    split: FileSplit,
+    message: Option<String>,
+    files: Option<OpenFiles>,
     finished: Vec<DataFile>,
     plans: Vec<KnownPlan>,
+    marks: Vec<LeafMark>,
     /// The subject's versions, once values without a schema id have needed them.
     history: Option<Arc<History>>,
     error_rows: u64,
-    last_error: Option<String>,
+    last_error_row: Option<(i32, i64)>,
+    notices: Notices,
 }
 
 /// The result of writing a value to its columns: whether they lack some of its data, or the text for `kafka_error`.
@@ -49,13 +62,18 @@ impl FileBuilder {
     pub fn new(schema: TableSchema) -> Self {
         Self {
             schema,
-            file: None,
-            finished: Vec::new(),
-            plans: Vec::new(),
-            history: None,
-            error_rows: 0,
-            last_error: None,
+            ..Self::default()
         }
+    }
+
+    /// Sets which rows may be in one file.
+    pub fn with_split(self, split: FileSplit) -> Self {
+        Self { split, ..self }
+    }
+
+    /// Names the message of the Protobuf values that have no schema id.
+    pub fn with_message(self, message: Option<String>) -> Self {
+        Self { message, ..self }
     }
 
     /// Appends one row per record, in order. Returns the files that were finished: at about 32 MiB, and before the schema
@@ -73,29 +91,54 @@ impl FileBuilder {
         if format == ValueFormat::LatestSchema && self.history.is_none() {
             self.history = Some(Arc::new(History::load(schemas, runner)?));
         }
-        let history = self.history.clone().unwrap_or_default();
-        let mut readings = Readings::new(records, format, &history, schemas, runner);
+        let (history, options) = (self.history.clone().unwrap_or_default(), &self.row_options());
+        let decoder = |part| Decoder {
+            part,
+            format,
+            options,
+            schemas,
+            runner,
+        };
+        let (values, is_corrected) = (decoder(RecordPart::Value), options.mapping >= Mapping::V2);
+        let mut readings = Readings::new(records, &history, values);
+        let mut keys = is_corrected
+            .then(|| framed_keys(records, decoder(RecordPart::Key)))
+            .transpose()?;
         for (index, record) in records.iter().enumerate() {
-            let timestamp_micros = record.timestamp_ms.and_then(|millis| millis.checked_mul(1000));
-            let written = match (record.timestamp_ms, &record.value) {
+            let mut timestamp_ms = record.timestamp_ms;
+            if is_corrected
+                && timestamp_ms
+                    .take_if(|ms| !READABLE_TIMESTAMPS_MS.contains(ms))
+                    .is_some()
+            {
+                self.notices
+                    .add_null("kafka_timestamp", "a timestamp is outside the years 1 to 9999");
+            }
+            let overflowing = timestamp_ms.take_if(|ms| ms.checked_mul(1000).is_none());
+            let written = match (overflowing, &record.value) {
                 _ if record.has_too_many_headers => {
                     Some(Err(format!("the record has more than {MAX_HEADERS} headers")))
                 }
-                (Some(millis), _) if timestamp_micros.is_none() => {
-                    Some(Err(format!("the record's timestamp {millis} is out of range")))
-                }
+                (Some(millis), _) => Some(Err(format!("the record's timestamp {millis} is out of range"))),
                 (_, Some(value)) if format != ValueFormat::Raw => {
                     let written = readings.with_row(index, |schema, source_id, row| {
-                        let written = self.write_row(source_id, row, value.len())?;
-                        Ok(written.map_err(|reason| misfit(schema, &reason)))
+                        let written = self.write_row(source_id, row, value.len(), timestamp_ms)?;
+                        Ok(written.map_err(|reason| values.misfit(schema, &reason)))
                     });
                     Some(written?)
                 }
                 _ => None,
             };
-            let leaves = &mut open(&mut self.file, &self.schema)?.buffered.leaves;
+            let key_text = match (&mut keys, &record.key) {
+                (Some(keys), Some(key)) => self.key_text(keys, index, key)?,
+                _ => None,
+            };
+            let files = open(&mut self.files, &self.schema, &self.split)?;
+            let (kafka_leaves, value_leaves) = files
+                .leaves(timestamp_ms)
+                .split_at_mut(self.schema.kafka_leaves());
             if !matches!(written, Some(Ok(_))) {
-                for leaf in &mut leaves[KAFKA_LEAVES..] {
+                for leaf in value_leaves {
                     leaf.push_null(Levels::default());
                 }
             }
@@ -103,31 +146,74 @@ impl FileBuilder {
             let error = written.and_then(Result::err);
             let columns = KafkaColumns {
                 record,
-                timestamp_micros,
+                timestamp_micros: timestamp_ms.map(|ms| ms * 1000),
                 value,
                 error: error.as_deref(),
+                key_text,
             };
-            columns.shred(leaves);
+            columns.shred(kafka_leaves);
             if error.is_some() {
-                (self.error_rows, self.last_error) = (self.error_rows + 1, error);
+                self.error_rows += 1;
+                self.last_error_row = Some((record.partition, record.offset));
             }
-            self.end_row()?;
+            files.end_row(&mut self.finished)?;
         }
         Ok(std::mem::take(&mut self.finished))
     }
 
-    /// The number of rows with a `kafka_error`, and the last one.
-    pub fn error_rows(&self) -> (u64, Option<&str>) {
-        (self.error_rows, self.last_error.as_deref())
+    /// The number of rows with a `kafka_error`, and the partition and offset of the last one.
+    pub fn error_rows(&self) -> (u64, Option<(i32, i64)>) {
+        (self.error_rows, self.last_error_row)
     }
 
-    /// The table's schema, and the last file unless it would be empty.
-    pub fn finish(mut self) -> Result<(TableSchema, Option<DataFile>), DataError> {
-        self.end_file()?;
-        Ok((self.schema, self.finished.pop()))
+    /// The columns that do not show what a consumer sees in the records so far.
+    pub fn notices(&self) -> &BTreeSet<ColumnNotice> {
+        &self.notices.0
     }
 
-    fn write_row(&mut self, source_id: i32, row: Row<'_>, size: usize) -> Result<Written, DataError> {
+    /// The table's schema, and the remaining files.
+    pub fn finish(mut self) -> Result<(TableSchema, Vec<DataFile>), DataError> {
+        self.end_files()?;
+        Ok((self.schema, self.finished))
+    }
+
+    fn row_options(&self) -> RowOptions {
+        let mut tags = self.schema.columns.iter().flat_map(|column| &column.origin.tags);
+        RowOptions {
+            mapping: self.schema.mapping(),
+            message: self.message.clone(),
+            known_message: tags
+                .find(|tag| tag.number.is_some())
+                .map(|tag| tag.message.clone()),
+            ..RowOptions::default()
+        }
+    }
+
+    fn key_text<'a>(
+        &mut self,
+        keys: &'a mut Conversion<'_>,
+        index: usize,
+        key: &'a [u8],
+    ) -> Result<Option<&'a str>, DataError> {
+        let Some((_, converted)) = keys.row(index)? else {
+            // A small binary number is valid UTF-8 too.
+            let text = str::from_utf8(key).ok().filter(|_| !key.starts_with(&[0]));
+            return Ok(text.map(without_envelope));
+        };
+        let json = converted.ok().and_then(|(_, row)| row.json());
+        if json.is_none() {
+            self.notices.add_null("kafka_key_text", UNREADABLE_KEY);
+        }
+        Ok(json)
+    }
+
+    fn write_row(
+        &mut self,
+        source_id: i32,
+        row: Row<'_>,
+        size: usize,
+        timestamp_ms: Option<i64>,
+    ) -> Result<Written, DataError> {
         let known = self
             .plans
             .iter()
@@ -135,33 +221,57 @@ impl FileBuilder {
         let index = known.map_or_else(|| self.add_plan(source_id, row.fields), Ok)?;
         let known = &mut self.plans[index];
         // The batch's other rows then compare by address.
-        known.fields = Arc::clone(row.fields);
-        let plan = match &known.plan {
+        if !Arc::ptr_eq(&known.fields, row.fields) {
+            known.fields = Arc::clone(row.fields);
+        }
+        let (plan, placements) = match &known.plan {
             Ok(plan) => plan,
             Err(reason) => return Ok(Err(reason.clone())),
         };
-        let (file, max_entries) = (open(&mut self.file, &self.schema)?, max_row_bytes(size) / 4);
-        Ok(if plan.shred(row.bytes, &mut file.buffered.leaves, max_entries) {
-            Ok(row.is_partial)
-        } else {
-            Err(format!("its row has more than {max_entries} values and nulls"))
-        })
+        let leaves = open(&mut self.files, &self.schema, &self.split)?.leaves(timestamp_ms);
+        let max_entries = max_row_bytes(size) / 4;
+        if !plan.shred(row.bytes, leaves, max_entries, &mut self.marks) {
+            return Ok(Err(format!(
+                "its row has more than {max_entries} values and nulls"
+            )));
+        }
+        let unfit = row.unfit_fields();
+        if row.is_partial && unfit.is_empty() {
+            self.notices.add_null("kafka_value", PARTIAL_ROW);
+        }
+        for (field, reason) in unfit {
+            self.notices
+                .add_null(&self.schema.path(placements, &field), &reason.to_string());
+        }
+        Ok(Ok(row.is_partial))
     }
 
     /// Evolves the schema for a source type, and returns the index of its plan.
     fn add_plan(&mut self, source_id: i32, fields: &Arc<Vec<RowField>>) -> Result<usize, DataError> {
         let plan = match self.schema.evolve(fields, source_id) {
             Ok((evolved, placements)) => {
+                self.notices.check_type(
+                    "",
+                    &evolved.columns,
+                    fields,
+                    &placements,
+                    source_id,
+                    self.schema.last_column_id,
+                );
                 if evolved.id != self.schema.id {
-                    self.end_file()?;
+                    self.end_files()?;
                 }
                 if evolved != self.schema {
                     self.plans.clear();
                     self.schema = evolved;
                 }
-                Ok(Plan::new(&self.schema.columns, fields, &placements))
+                Ok((Plan::new(&self.schema, fields, &placements), placements))
             }
-            Err(reason) => Err(reason),
+            Err(reason) => {
+                self.notices
+                    .add_null("", &format!("records become error rows, because {reason}"));
+                Err(reason)
+            }
         };
         self.plans.truncate(MAX_PLANS - 1);
         self.plans.push(KnownPlan {
@@ -172,30 +282,40 @@ impl FileBuilder {
         Ok(self.plans.len() - 1)
     }
 
-    fn end_row(&mut self) -> Result<(), DataError> {
-        let file = open(&mut self.file, &self.schema)?;
-        file.buffered.rows += 1;
-        if file.buffered.bytes() >= row_group_bytes().min(file_bytes().saturating_sub(file.written_bytes())) {
-            file.end_row_group()?;
-            if file.written_bytes() + MIN_ROW_GROUP_BYTES > file_bytes() {
-                self.end_file()?;
-            }
-        }
-        Ok(())
-    }
-
-    fn end_file(&mut self) -> Result<(), DataError> {
-        if let Some(file) = self.file.take() {
-            self.finished.push(file.finish(self.schema.id)?);
+    fn end_files(&mut self) -> Result<(), DataError> {
+        if let Some(files) = self.files.take() {
+            self.finished.extend(files.finish()?);
         }
         Ok(())
     }
 }
 
-/// The current file. It is begun with its first row, so none is empty.
-fn open<'a>(file: &'a mut Option<FileWriter>, schema: &TableSchema) -> Result<&'a mut FileWriter, DataError> {
-    Ok(match file {
-        Some(file) => file,
-        None => file.insert(FileWriter::new(parquet_schema(schema)?)?),
+/// The conversion of the keys that name a schema.
+fn framed_keys<'a>(records: &'a [SourceRecord], decoder: Decoder<'a>) -> Result<Conversion<'a>, DataError> {
+    let (mut payloads, mut last_id, mut is_schema) = (Vec::with_capacity(records.len()), None, false);
+    for record in records {
+        let framed = record
+            .key
+            .as_deref()
+            .and_then(|key| record.framed(RecordPart::Key, key));
+        if let Some(id) = framed.as_ref().map(|framed| framed.identifier)
+            && last_id.replace(id) != Some(id)
+        {
+            is_schema = decoder.schemas.is_key_schema(id)?;
+        }
+        payloads.push(framed.filter(|_| is_schema).map(Payload::from));
+    }
+    Ok(Conversion::new(payloads.into_iter(), decoder))
+}
+
+/// The files of the current schema.
+fn open<'a>(
+    files: &'a mut Option<OpenFiles>,
+    schema: &TableSchema,
+    split: &FileSplit,
+) -> Result<&'a mut OpenFiles, DataError> {
+    Ok(match files {
+        Some(files) => files,
+        None => files.insert(OpenFiles::new(schema, split.clone())?),
     })
 }

@@ -1,4 +1,4 @@
-//! Has a schema worker convert values, in one group per schema, and hands out the rows in the records' order.
+//! Has a schema worker convert keys or values, in one group per schema, and hands out the rows in the records' order.
 //!
 //! A group is converted only when its next row is needed, and only as far as its share of the memory allows. So tiny values
 //! with large rows cannot fill the broker.
@@ -8,11 +8,11 @@ use std::collections::HashMap;
 
 use schemas::SchemaSource;
 use schemas::limits::PAYLOAD_BYTES;
-use schemas::payload::SchemaIdentifier;
-use schemas::rows::{Row, RowBatch};
+use schemas::payload::{FramedPayload, RecordPart, SchemaIdentifier};
+use schemas::rows::{Row, RowBatch, RowOptions};
 use schemas::tasks::TaskRunner;
 
-use super::{DataError, SchemaLookup};
+use super::{DataError, SchemaLookup, ValueFormat};
 
 /// The total size of the rows that wait for their turn.
 const WAITING_BYTES: usize = 8 << 20;
@@ -25,6 +25,43 @@ pub(super) struct Payload<'a> {
     /// `None` for the subject's latest schema.
     pub(super) schema: Option<SchemaIdentifier>,
     pub(super) body: Cow<'a, [u8]>,
+}
+
+impl<'a> From<FramedPayload<'a>> for Payload<'a> {
+    fn from(FramedPayload { identifier, body }: FramedPayload<'a>) -> Self {
+        Self {
+            schema: Some(identifier),
+            body,
+        }
+    }
+}
+
+/// How one part of the records is converted. A key's row is its JSON.
+#[derive(Clone, Copy)]
+pub(super) struct Decoder<'a> {
+    pub(super) part: RecordPart,
+    pub(super) format: ValueFormat,
+    pub(super) options: &'a RowOptions,
+    pub(super) schemas: &'a dyn SchemaLookup,
+    pub(super) runner: &'a dyn TaskRunner,
+}
+
+impl Decoder<'_> {
+    fn source(self, schema: Option<SchemaIdentifier>) -> Result<(i32, SchemaSource), String> {
+        match (schema, self.format) {
+            (None, ValueFormat::Json) => Ok((0, SchemaSource::embedded_json())),
+            _ => self.schemas.source(self.part, schema),
+        }
+    }
+
+    /// Words a reason for `kafka_error`.
+    pub(super) fn misfit(self, schema: Option<SchemaIdentifier>, reason: &str) -> String {
+        match (schema, self.format) {
+            (Some(id), _) => format!("cannot convert the value with schema {id}: {reason:.500}"),
+            (None, ValueFormat::Json) => format!("cannot convert the value as JSON: {reason:.500}"),
+            (None, _) => format!("cannot convert the value with the latest schema: {reason:.500}"),
+        }
+    }
 }
 
 /// A row with the id of its schema, or the text for `kafka_error`.
@@ -49,8 +86,7 @@ struct Group<'a> {
 
 /// The conversion of the values of one call.
 pub(super) struct Conversion<'a> {
-    schemas: &'a dyn SchemaLookup,
-    runner: &'a dyn TaskRunner,
+    decoder: Decoder<'a>,
     groups: Vec<Group<'a>>,
     /// The group of each record that has a payload, and its position there.
     places: Vec<Option<(usize, usize)>>,
@@ -59,28 +95,26 @@ pub(super) struct Conversion<'a> {
 }
 
 impl<'a> Conversion<'a> {
-    pub(super) fn new(
-        payloads: impl Iterator<Item = Option<Payload<'a>>>,
-        schemas: &'a dyn SchemaLookup,
-        runner: &'a dyn TaskRunner,
-    ) -> Self {
+    pub(super) fn new(payloads: impl Iterator<Item = Option<Payload<'a>>>, decoder: Decoder<'a>) -> Self {
         let (mut groups, mut indexes) = (Vec::<Group<'a>>::new(), HashMap::new());
+        let mut index = 0;
         let places = payloads.map(|payload| {
             let Payload { schema, body } = payload?;
-            let index = *indexes.entry(schema).or_insert_with(|| {
-                groups.push(Group {
-                    schema,
-                    ..Group::default()
+            if groups.get(index).is_none_or(|group| group.schema != schema) {
+                index = *indexes.entry(schema).or_insert_with(|| {
+                    groups.push(Group {
+                        schema,
+                        ..Group::default()
+                    });
+                    groups.len() - 1
                 });
-                groups.len() - 1
-            });
+            }
             groups[index].bodies.push(body);
             Some((index, groups[index].bodies.len() - 1))
         });
         Self {
             places: places.collect(),
-            schemas,
-            runner,
+            decoder,
             groups,
             previous: None,
         }
@@ -106,30 +140,18 @@ impl<'a> Conversion<'a> {
         let outcome = if group.has_result(position) {
             Ok(())
         } else {
-            group.convert(position, share, self.schemas, self.runner)?
+            group.convert(position, share, self.decoder)?
         };
         let row = outcome.and_then(|()| {
             let row = group.batch.row(position - group.batch_start);
             row.map(|row| (group.id, row))
-                .map_err(|reason| group.misfit(&reason))
+                .map_err(|reason| self.decoder.misfit(group.schema, &reason))
         });
         Ok(Some((group.schema, row)))
     }
 }
 
-/// Words a reason for `kafka_error`.
-pub(super) fn misfit(schema: Option<SchemaIdentifier>, reason: &str) -> String {
-    match schema {
-        Some(id) => format!("cannot convert the value with schema {id}: {reason:.500}"),
-        None => format!("cannot convert the value with the latest schema: {reason:.500}"),
-    }
-}
-
 impl Group<'_> {
-    fn misfit(&self, reason: &str) -> String {
-        misfit(self.schema, reason)
-    }
-
     fn has_result(&self, position: usize) -> bool {
         position < self.batch_start + self.batch.count()
     }
@@ -139,17 +161,17 @@ impl Group<'_> {
         &mut self,
         position: usize,
         share: usize,
-        schemas: &dyn SchemaLookup,
-        runner: &dyn TaskRunner,
+        decoder: Decoder<'_>,
     ) -> Result<Result<(), String>, DataError> {
         let size = self.bodies[position].len();
         if let Some(failure) = &self.failure {
             return Ok(Err(failure.clone()));
         }
         if size > PAYLOAD_BYTES {
-            return Ok(Err(self.misfit(&format!(
-                "it has {size} bytes, and the limit is {PAYLOAD_BYTES}"
-            ))));
+            return Ok(Err(decoder.misfit(
+                self.schema,
+                &format!("it has {size} bytes, and the limit is {PAYLOAD_BYTES}"),
+            )));
         }
         if self
             .rejected
@@ -158,17 +180,18 @@ impl Group<'_> {
             .count()
             >= MAX_REJECTIONS
         {
-            return Ok(Err(self.misfit(
+            return Ok(Err(decoder.misfit(
+                self.schema,
                 "it was skipped after similar records exceeded the schema worker's limits",
             )));
         }
-        let (id, source) = match schemas.source(self.schema) {
+        let (id, source) = match decoder.source(self.schema) {
             Ok(source) => source,
             Err(reason) => return Ok(Err(self.failure.insert(reason).clone())),
         };
         loop {
             let end = self.task_end(position, share);
-            let reason = match self.run(&source, position..end, share, runner)? {
+            let reason = match self.run(&source, position..end, share, decoder)? {
                 Ok(batch) => {
                     (self.id, self.batch, self.batch_start) = (id, batch, position);
                     return Ok(Ok(()));
@@ -176,7 +199,7 @@ impl Group<'_> {
                 Err(reason) => reason,
             };
             // A task without values fails only if the schema cannot be loaded.
-            if let Err(reason) = self.run(&source, 0..0, share, runner)? {
+            if let Err(reason) = self.run(&source, 0..0, share, decoder)? {
                 return Ok(Err(self.failure.insert(reason).clone()));
             }
             if end == position + 1 {
@@ -205,12 +228,17 @@ impl Group<'_> {
         source: &SchemaSource,
         positions: std::ops::Range<usize>,
         share: usize,
-        runner: &dyn TaskRunner,
+        decoder: Decoder<'_>,
     ) -> Result<Result<RowBatch, String>, DataError> {
         let bodies: Vec<&[u8]> = self.bodies[positions].iter().map(|body| &**body).collect();
-        match source.rows(runner, &bodies, self.schema.is_some(), share) {
+        let options = RowOptions {
+            is_framed: self.schema.is_some(),
+            as_json: decoder.part == RecordPart::Key,
+            ..decoder.options.clone()
+        };
+        match source.rows(decoder.runner, &bodies, &options, share) {
             Err(error) if error.is_transient() => Err(DataError(error.message)),
-            result => Ok(result.map_err(|error| self.misfit(&error.message))),
+            result => Ok(result.map_err(|error| decoder.misfit(self.schema, &error.message))),
         }
     }
 }

@@ -10,10 +10,12 @@ use std::collections::HashSet;
 
 use schemas::rows::{MAX_COLUMNS, MAX_NAME_BYTES, Primitive, RowField, Shape};
 
-use super::schema::{Column, KAFKA_LEAVES, Origin, TableSchema, part_names};
+use super::schema::{Column, Origin, TableSchema, part_names};
 
-/// Spark cannot read a table in which a top-level column has the name of one of Iceberg's metadata columns.
-const RESERVED_NAMES: [&str; 7] = [
+/// Spark cannot read a table in which a top-level column has the name of one of Iceberg's metadata columns, or of
+/// the partition field.
+const RESERVED_NAMES: [&str; 8] = [
+    "kafka_timestamp_day",
     "_file",
     "_pos",
     "_deleted",
@@ -34,37 +36,73 @@ pub(super) struct Placement {
     pub(super) children: Vec<Self>,
 }
 
-/// Says whether a field of the schema with this id belongs to a column. Of several such fields, the highest result wins.
-type MatchRule = fn(&Origin, &RowField, i32) -> Option<usize>;
+/// Says whether a field belongs to a column. Of several such fields, the highest result wins.
+type MatchRule<'a> = &'a dyn Fn(&Origin, &RowField) -> Option<usize>;
 
 impl Origin {
     fn is_fed_only_by(&self, field: &RowField) -> bool {
         self.tags == std::slice::from_ref(&field.tag)
     }
+
+    /// Whether the column holds a field of this record or message.
+    pub(super) fn is_part_of(&self, message: &str) -> bool {
+        self.tags.iter().any(|tag| tag.message == message)
+    }
+
+    pub(super) fn is_named_like(&self, field: &RowField) -> bool {
+        self.names.last() == Some(&field.name)
+    }
 }
 
-fn by_number(origin: &Origin, field: &RowField, _: i32) -> Option<usize> {
-    let is_same = field.tag.number.is_some() && origin.tags.contains(&field.tag);
-    (is_same && (origin.is_fed_only_by(field) || origin.names.contains(&field.name))).then_some(0)
+/// Ottla 0.4.0 gave a Protobuf field a second column when its number changed. Each number keeps its column.
+fn by_name_and_number(origin: &Origin, field: &RowField) -> Option<usize> {
+    (field.tag.number.is_some() && origin.tags.contains(&field.tag) && origin.is_named_like(field))
+        .then_some(0)
 }
 
-/// Within one Protobuf message, only the number counts. An earlier name counts only in earlier schemas of the same type.
+/// An earlier name counts only in earlier schemas of the same type.
 fn by_name(origin: &Origin, field: &RowField, source_id: i32) -> Option<usize> {
-    let (position, tag) = (
-        origin.names.iter().position(|name| *name == field.name)?,
-        &field.tag,
-    );
-    let is_newest = position + 1 == origin.names.len();
-    let is_allowed = if tag.number.is_some() {
-        is_newest
-            && origin
-                .tags
-                .iter()
-                .all(|known| known.number.is_none() || known.message != tag.message)
-    } else {
-        is_newest || (origin.tags.contains(tag) && Some(source_id) < origin.named_by)
+    let position = origin.names.iter().position(|name| *name == field.name)?;
+    let is_earlier = origin.tags.contains(&field.tag) && Some(source_id) < origin.named_by;
+    (origin.is_named_like(field) || is_earlier).then_some(position)
+}
+
+/// Whether a number of this Protobuf message may stand for different fields. Kafka Connect numbers fields by position. Its
+/// messages show that by their names, or by a field whose number has changed.
+fn reuses_numbers(columns: &[Column], fields: &[RowField]) -> bool {
+    fields
+        .iter()
+        .filter(|field| field.tag.number.is_some())
+        .any(|field| {
+            let message = field.tag.message.as_str();
+            let namesakes = columns.iter().filter(|column| column.origin.is_named_like(field));
+            let mut tags = namesakes.flat_map(|column| &column.origin.tags);
+            message
+                .rsplit('.')
+                .next()
+                .is_some_and(|name| name == "Value" || name.starts_with("ConnectDefault"))
+                || tags.any(|tag| tag.message == message && tag.number != field.tag.number)
+        })
+}
+
+/// A Protobuf field was renamed if its name is new to the table, the old name has left the message, and no version in between
+/// has lacked the number. A wrong match would show all earlier values under another field's name.
+fn is_renamed(
+    origin: &Origin,
+    field: &RowField,
+    source_id: i32,
+    columns: &[Column],
+    fields: &[RowField],
+) -> bool {
+    let contradicts = |other: &Origin| {
+        let is_between = origin.named_by < other.named_by && other.named_by < Some(source_id);
+        !other.is_fed_only_by(field)
+            && (other.names.contains(&field.name) || (is_between && other.is_part_of(&field.tag.message)))
     };
-    is_allowed.then_some(position)
+    field.tag.number.is_some()
+        && origin.is_fed_only_by(field)
+        && !fields.iter().any(|other| origin.is_named_like(other))
+        && !columns.iter().any(|column| contradicts(&column.origin))
 }
 
 fn by_alias(origin: &Origin, field: &RowField, source_id: i32) -> Option<usize> {
@@ -114,7 +152,16 @@ fn fits(column: &Column, field: &RowField) -> bool {
 /// The existing column of each field. No two fields get the same one.
 fn match_columns(columns: &[Column], fields: &[RowField], source_id: i32) -> Vec<Option<usize>> {
     let (mut matches, mut is_taken) = (vec![None; fields.len()], vec![false; columns.len()]);
-    for rule in [by_number as MatchRule, by_name, by_alias] {
+    let has_stable_numbers = !reuses_numbers(columns, fields);
+    let rules: [MatchRule<'_>; 4] = [
+        &by_name_and_number,
+        &|origin, field| by_name(origin, field, source_id),
+        &|origin, field| by_alias(origin, field, source_id),
+        &|origin, field| {
+            (has_stable_numbers && is_renamed(origin, field, source_id, columns, fields)).then_some(0)
+        },
+    ];
+    for rule in rules {
         for (position, column) in columns.iter().enumerate() {
             if is_taken[position] {
                 continue;
@@ -125,7 +172,7 @@ fn match_columns(columns: &[Column], fields: &[RowField], source_id: i32) -> Vec
                 .filter(|(_, found)| found.is_none());
             let ranked = free.filter_map(|(field, found)| {
                 Some((
-                    rule(&column.origin, field, source_id).filter(|_| fits(column, field))?,
+                    rule(&column.origin, field).filter(|_| fits(column, field))?,
                     found,
                 ))
             });
@@ -209,9 +256,10 @@ impl Evolution {
         placements.collect()
     }
 
-    /// Records a field's type and name. A new name clears the column's, so that two fields can swap theirs.
+    /// Records a field's type and name. A new name clears the column's, for [`assign_names`].
     fn learn_origin(&self, columns: &mut [Column], position: usize, field: &RowField) {
         let origin = &mut columns[position].origin;
+        origin.has_default |= field.has_default;
         if !origin.tags.contains(&field.tag) {
             origin.tags.push(field.tag.clone());
         }
@@ -255,7 +303,7 @@ impl TableSchema {
         if evolved != *self {
             evolved.id += i32::from(evolved.to_iceberg() != self.to_iceberg());
             evolved.last_column_id = evolution.last_column_id;
-            if evolved.columns.iter().map(Column::leaves).sum::<usize>() > KAFKA_LEAVES + MAX_COLUMNS {
+            if evolved.columns.iter().map(Column::leaves).sum::<usize>() > self.kafka_leaves() + MAX_COLUMNS {
                 return Err(format!("the table would have more than {MAX_COLUMNS} columns"));
             }
             if evolved.origins().len() > MAX_NAME_BYTES {

@@ -37,6 +37,17 @@ impl RowGroup {
     pub(super) fn bytes(&self) -> usize {
         self.leaves.iter().map(Leaf::bytes).sum()
     }
+
+    pub(super) fn append(&mut self, other: Self) {
+        if self.rows == 0 {
+            *self = other;
+            return;
+        }
+        self.rows += other.rows;
+        for (leaf, added) in self.leaves.iter_mut().zip(other.leaves) {
+            leaf.append(added);
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -91,7 +102,7 @@ impl FileWriter {
             return Ok(());
         }
         for (leaf, bounds) in &mut self.bounds {
-            bounds.add(&self.buffered.leaves[*leaf]);
+            bounds.add_rows(&self.buffered.leaves[*leaf]);
         }
         let mut group = self.writer.next_row_group()?;
         for leaf in &mut self.buffered.leaves {
@@ -99,7 +110,10 @@ impl FileWriter {
             leaf.drain_into(column.untyped())?;
             column.close()?;
         }
-        group.close()?;
+        let written = group.close()?;
+        for (leaf, bounds) in &mut self.bounds {
+            bounds.add_chunk(written.column(*leaf));
+        }
         self.rows += std::mem::take(&mut self.buffered.rows) as i64;
         Ok(())
     }
@@ -113,6 +127,7 @@ impl FileWriter {
             .map(|(leaf, bounds)| bounds.finish(&schema.column(leaf), self.rows));
         let columns = columns.collect();
         let mut bytes = self.writer.into_inner()?;
+        declare_type_order(&mut bytes, self.buffered.leaves.len());
         bytes.shrink_to_fit();
         Ok(DataFile {
             bytes: bytes.into(),
@@ -120,5 +135,22 @@ impl FileWriter {
             rows: self.rows,
             columns,
         })
+    }
+}
+
+/// Replaces the IEEE 754 column order, which the library declares for floats and older readers reject, with the type's order.
+/// Those columns have no statistics, so their order means nothing.
+pub(super) fn declare_type_order(file: &mut [u8], columns: usize) {
+    // The orders are the footer's last field, each a Thrift union with an empty struct. A stop byte, the footer's length and
+    // the magic number follow.
+    const TYPE_ORDER: [u8; 3] = [0x1C, 0, 0];
+    const IEEE_754_ORDER: [u8; 3] = [0x2C, 0, 0];
+    let end = file.len() - 9;
+    for order in file[..end].rchunks_exact_mut(3).take(columns) {
+        assert!(
+            *order == TYPE_ORDER || *order == IEEE_754_ORDER,
+            "a footer ends with the column orders"
+        );
+        order.copy_from_slice(&TYPE_ORDER);
     }
 }

@@ -5,12 +5,16 @@
 
 mod bounds;
 mod builder;
+mod concatenate;
 mod conversion;
 mod evolution;
 mod file;
 mod leaf;
 mod merge;
+mod notices;
+mod open_files;
 mod parquet_schema;
+mod positions;
 mod readings;
 mod schema;
 mod shred;
@@ -18,10 +22,15 @@ mod shred;
 use bytes::Bytes;
 use parquet::errors::ParquetError;
 use schemas::SchemaSource;
-use schemas::payload::SchemaIdentifier;
+use schemas::payload::{FramedPayload, RecordPart, SchemaIdentifier};
 
 pub use builder::FileBuilder;
-pub use merge::merge;
+pub use concatenate::concatenate;
+pub use merge::{merge, merge_without};
+pub use notices::ColumnNotice;
+pub(crate) use notices::OLD_TYPE;
+pub use open_files::FileSplit;
+pub(crate) use positions::{map_keys, map_offsets, read_deletes, write_deletes};
 pub use schema::{TIMESTAMP_COLUMN, TableSchema};
 
 /// The most headers of a row. A header can take two bytes in a batch, and takes fifty times that in memory.
@@ -46,6 +55,22 @@ pub struct SourceRecord {
     pub has_too_many_headers: bool,
 }
 
+impl SourceRecord {
+    /// The schema that the key seems to name. See [`SchemaLookup::is_key_schema`].
+    pub fn key_schema(&self) -> Option<SchemaIdentifier> {
+        Some(self.framed(RecordPart::Key, self.key.as_deref()?)?.identifier)
+    }
+
+    fn framed<'a>(&self, part: RecordPart, bytes: &'a [u8]) -> Option<FramedPayload<'a>> {
+        let header = self
+            .headers
+            .iter()
+            .rfind(|(key, _)| key[..] == *part.header().as_bytes());
+        let header = header.map(|(key, value)| (&key[..], value.as_deref()));
+        FramedPayload::parse(part, bytes, header.as_slice())
+    }
+}
+
 /// How values become columns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ValueFormat {
@@ -56,13 +81,19 @@ pub enum ValueFormat {
     /// They follow the subject's latest schema, or else another of its Avro versions, or else the schema in their prefix.
     /// A value gets no columns if two of those read it differently. A header that names a schema takes precedence.
     LatestSchema,
+    /// They are JSON. Kafka Connect's envelope gives typed columns, and anything else the text column `value`.
+    Json,
 }
 
-/// Finds the schemas of a topic's values.
+/// Finds the schemas of a topic's keys and values.
 pub trait SchemaLookup {
     /// The id and the texts of the schema with this identifier, or else of the subject's latest. An error is the text for
     /// `kafka_error`.
-    fn source(&self, id: Option<SchemaIdentifier>) -> Result<(i32, SchemaSource), String>;
+    fn source(&self, part: RecordPart, id: Option<SchemaIdentifier>) -> Result<(i32, SchemaSource), String>;
+
+    /// Whether the registry has this schema for the topic's keys. A binary number often looks like a key with a schema id.
+    /// It fails while the registry is unavailable.
+    fn is_key_schema(&self, id: SchemaIdentifier) -> Result<bool, DataError>;
 
     /// The ids of the subject's Avro versions besides its latest, newest first and including the soft-deleted ones. Unlike the
     /// other formats, Avro can be read only with the version that wrote it.
@@ -74,6 +105,8 @@ pub trait SchemaLookup {
 pub struct ColumnStats {
     /// The field id.
     pub id: i32,
+    /// Its compressed size. The manifests of Ottla 0.4.0 lack it.
+    pub bytes: Option<i64>,
     /// The number of values, including nulls and NaNs.
     pub values: i64,
     /// The number of nulls.

@@ -6,11 +6,11 @@
 
 use std::sync::Arc;
 
-use schemas::payload::{FramedPayload, RecordPart, SchemaIdentifier};
+use schemas::payload::{RecordPart, SchemaIdentifier};
 use schemas::rows::{Layout, Row};
 use schemas::tasks::TaskRunner;
 
-use super::conversion::{Conversion, Converted, Payload};
+use super::conversion::{Conversion, Converted, Decoder, Payload};
 use super::{DataError, SchemaLookup, SourceRecord, ValueFormat};
 
 /// The number of a subject's newest versions that are tried for one value. Those with the same layout count once.
@@ -56,7 +56,7 @@ fn layout_of(
     schemas: &dyn SchemaLookup,
     runner: &dyn TaskRunner,
 ) -> Result<Option<Layout>, DataError> {
-    let Ok((_, source)) = schemas.source(schema) else {
+    let Ok((_, source)) = schemas.source(RecordPart::Value, schema) else {
         return Ok(None);
     };
     match source.layout(runner) {
@@ -75,7 +75,9 @@ impl History {
         let Some(layout) = layout_of(None, schemas, runner)? else {
             return Ok(history);
         };
-        history.ids.extend(schemas.source(None).ok().map(|(id, _)| id));
+        history
+            .ids
+            .extend(schemas.source(RecordPart::Value, None).ok().map(|(id, _)| id));
         history.ids.extend(&others);
         let mut layouts = vec![layout];
         for id in others {
@@ -109,25 +111,14 @@ impl History {
 }
 
 fn framed<'a>(record: &'a SourceRecord, value: &'a [u8]) -> Option<Payload<'a>> {
-    let headers = record
-        .headers
-        .iter()
-        .map(|(key, value)| (&key[..], value.as_deref()));
-    let header = headers
-        .rev()
-        .find(|(key, _)| *key == RecordPart::Value.header().as_bytes());
-    let FramedPayload { identifier, body } =
-        FramedPayload::parse(RecordPart::Value, value, header.as_slice())?;
-    Some(Payload {
-        schema: Some(identifier),
-        body,
-    })
+    record.framed(RecordPart::Value, value).map(Payload::from)
 }
 
 /// The value, if nothing but a prefix could name its schema. Avro data can look like a prefix.
 fn unnamed(record: &SourceRecord, format: ValueFormat) -> Option<&[u8]> {
     // An empty value has no prefix, so only a header can frame it.
-    let is_unnamed = format == ValueFormat::LatestSchema && framed(record, &[]).is_none();
+    let is_unnamed =
+        format == ValueFormat::Json || (format == ValueFormat::LatestSchema && framed(record, &[]).is_none());
     record.value.as_deref().filter(|_| is_unnamed)
 }
 
@@ -144,28 +135,18 @@ fn whole(
 /// record names.
 pub(super) struct Readings<'a> {
     records: &'a [SourceRecord],
-    format: ValueFormat,
     history: &'a History,
-    schemas: &'a dyn SchemaLookup,
-    runner: &'a dyn TaskRunner,
+    decoder: Decoder<'a>,
     /// The conversions with the latest version, with the others, and with the named schemas. Each is set up at its first use.
     conversions: [Option<Conversion<'a>>; 3],
 }
 
 impl<'a> Readings<'a> {
-    pub(super) fn new(
-        records: &'a [SourceRecord],
-        format: ValueFormat,
-        history: &'a History,
-        schemas: &'a dyn SchemaLookup,
-        runner: &'a dyn TaskRunner,
-    ) -> Self {
+    pub(super) fn new(records: &'a [SourceRecord], history: &'a History, decoder: Decoder<'a>) -> Self {
         Self {
             records,
-            format,
             history,
-            schemas,
-            runner,
+            decoder,
             conversions: [None, None, None],
         }
     }
@@ -175,11 +156,12 @@ impl<'a> Readings<'a> {
         record: usize,
         reading: usize,
     ) -> Result<Option<(Option<SchemaIdentifier>, Converted<'_>)>, DataError> {
-        let (records, format, schemas, runner) = (self.records, self.format, self.schemas, self.runner);
+        let (records, format, decoder) = (self.records, self.decoder.format, self.decoder);
         let (latest, others) = self.history.versions.split_at(1);
         let (slot, versions, position) = match reading {
             0 => (0, latest, record),
             _ if reading <= others.len() => (1, others, record * others.len() + reading - 1),
+            _ if format == ValueFormat::Json => return Ok(None),
             _ => (2, &[][..], record),
         };
         let conversion = self.conversions[slot].get_or_insert_with(|| {
@@ -187,14 +169,14 @@ impl<'a> Readings<'a> {
                 let named = records
                     .iter()
                     .map(|record| framed(record, record.value.as_deref()?));
-                return Conversion::new(named, schemas, runner);
+                return Conversion::new(named, decoder);
             }
             let payloads = records.iter().flat_map(|record| {
                 versions
                     .iter()
                     .map(move |version| whole(record, format, version.schema))
             });
-            Conversion::new(payloads, schemas, runner)
+            Conversion::new(payloads, decoder)
         });
         conversion.row(position)
     }
@@ -207,7 +189,7 @@ impl<'a> Readings<'a> {
         write: impl FnOnce(Option<SchemaIdentifier>, i32, Row<'_>) -> Result<Result<T, String>, DataError>,
     ) -> Result<Result<T, String>, DataError> {
         let (history, record) = (self.history, &self.records[index]);
-        let (named, value) = (history.versions.len(), unnamed(record, self.format));
+        let (named, value) = (history.versions.len(), unnamed(record, self.decoder.format));
         let has_prefix = value.is_some_and(|value| framed(record, value).is_some());
         let (first, mut first_reason) = (if value.is_some() { 0 } else { named }, None);
         for reading in first..=named {

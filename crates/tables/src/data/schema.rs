@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use schemas::rows::{FieldTag, Primitive, Shape};
+use schemas::rows::{FieldTag, Mapping, Primitive, Shape};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -10,7 +10,7 @@ use super::DataError;
 
 /// The field id of `kafka_timestamp`.
 pub const TIMESTAMP_COLUMN: i32 = 3;
-/// The number of primitive columns within the `kafka_*` columns.
+/// The number of primitive columns within the `kafka_*` columns of every mapping.
 pub(super) const KAFKA_LEAVES: usize = 8;
 
 /// Iceberg's names of the types without parameters.
@@ -29,9 +29,10 @@ const TYPE_NAMES: [(Primitive, &str); 12] = [
     (Primitive::Json, "string"),
 ];
 
-/// The current columns of a table. The default has only the `kafka_*` columns.
+/// The current columns of a table. The default is a new table of mapping 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableSchema {
+    mapping: Mapping,
     pub(super) id: i32,
     pub(super) last_column_id: i32,
     pub(super) columns: Vec<Column>,
@@ -60,12 +61,17 @@ pub(super) struct Origin {
     /// The highest id in the registry of a schema with the newest name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) named_by: Option<i32>,
+    /// Whether one of them has a default, which a consumer sees in records that lack the field.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_default: bool,
 }
 
 /// What Iceberg's schema does not say, by field id.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct StoredOrigins {
+    /// Absent in the tables of Ottla 0.4.0, which have mapping 1.
+    mapping: Option<u8>,
     fields: BTreeMap<i32, Origin>,
     /// The string columns that hold JSON.
     json: Vec<i32>,
@@ -188,13 +194,21 @@ impl StoredOrigins {
 
 impl Default for TableSchema {
     fn default() -> Self {
+        Self::new(Mapping::V1)
+    }
+}
+
+impl TableSchema {
+    /// The schema of a new table, which has only the `kafka_*` columns.
+    pub fn new(mapping: Mapping) -> Self {
         let leaf = |id, name, primitive| Column::new(id, name, Shape::Primitive(primitive), Vec::new());
         let header = vec![
             leaf(9, "key", Primitive::String),
             leaf(10, "value", Primitive::Binary),
         ];
         let header = Column::new(8, "element", Shape::Struct, header);
-        Self {
+        let mut schema = Self {
+            mapping,
             id: 0,
             last_column_id: 10,
             columns: vec![
@@ -206,11 +220,24 @@ impl Default for TableSchema {
                 leaf(6, "kafka_value", Primitive::Binary),
                 leaf(7, "kafka_error", Primitive::String),
             ],
+        };
+        if mapping >= Mapping::V2 {
+            schema.last_column_id = 11;
+            schema.columns.push(leaf(11, "kafka_key_text", Primitive::String));
         }
+        schema
     }
-}
 
-impl TableSchema {
+    /// How fields become columns. It never changes.
+    pub fn mapping(&self) -> Mapping {
+        self.mapping
+    }
+
+    /// The number of primitive columns before those of the value.
+    pub(super) fn kafka_leaves(&self) -> usize {
+        KAFKA_LEAVES + usize::from(self.mapping >= Mapping::V2)
+    }
+
     /// Iceberg's schema id. It grows with each change of the columns. The [origins](Self::origins) can change without it.
     pub fn id(&self) -> i32 {
         self.id
@@ -228,9 +255,12 @@ impl TableSchema {
         schema
     }
 
-    /// The source fields of each column, for the table property `ottla.columns`.
+    /// The mapping and the source fields of each column, for the table property `ottla.columns`.
     pub fn origins(&self) -> String {
-        let mut origins = StoredOrigins::default();
+        let mut origins = StoredOrigins {
+            mapping: Some(self.mapping.number()),
+            ..StoredOrigins::default()
+        };
         origins.collect(&self.columns);
         serde_json::to_string(&origins).expect("numbers are valid keys")
     }
@@ -239,13 +269,16 @@ impl TableSchema {
     pub fn from_iceberg(schema: &Value, last_column_id: i32, origins: &str) -> Result<Self, DataError> {
         let origins: StoredOrigins = serde_json::from_str(origins)
             .map_err(|error| DataError(format!("the table property ottla.columns is invalid: {error}")))?;
+        let mapping = Mapping::from_number(origins.mapping.unwrap_or(1))
+            .ok_or_else(|| DataError("the table has a mapping of a newer Ottla".to_owned()))?;
         let id = schema["schema-id"].as_i64().and_then(|id| i32::try_from(id).ok());
         let columns = origins.parse_members(schema, last_column_id);
-        let columns = columns.filter(|columns| columns.starts_with(&Self::default().columns));
+        let columns = columns.filter(|columns| columns.starts_with(&Self::new(mapping).columns));
         let (id, columns) = id
             .zip(columns)
             .ok_or_else(|| DataError("the table's schema is not one that Ottla writes".to_owned()))?;
         Ok(Self {
+            mapping,
             id,
             last_column_id,
             columns,

@@ -7,8 +7,8 @@ use schemas::rows::{Primitive, RowField, Shape};
 
 use super::SourceRecord;
 use super::evolution::Placement;
-use super::leaf::{Leaf, Levels, array};
-use super::schema::{Column, KAFKA_LEAVES};
+use super::leaf::{Leaf, LeafMark, Levels, array};
+use super::schema::{Column, KAFKA_LEAVES, TableSchema};
 
 /// Where the values of one source field go.
 #[derive(Debug)]
@@ -24,10 +24,10 @@ pub(super) struct Plan {
 
 impl Plan {
     /// The plan for a whole row.
-    pub(super) fn new(columns: &[Column], fields: &[RowField], placements: &[Placement]) -> Self {
-        let mut plan = Self::nested(Shape::Struct, 0, columns, fields, placements);
-        plan.leaves.start = KAFKA_LEAVES;
-        plan.absent.retain(|leaves| leaves.start >= KAFKA_LEAVES);
+    pub(super) fn new(schema: &TableSchema, fields: &[RowField], placements: &[Placement]) -> Self {
+        let mut plan = Self::nested(Shape::Struct, 0, &schema.columns, fields, placements);
+        plan.leaves.start = schema.kafka_leaves();
+        plan.absent.retain(|leaves| leaves.start >= plan.leaves.start);
         plan
     }
 
@@ -67,8 +67,16 @@ impl Plan {
 
     /// Adds a row to the columns of the value. If that takes more than `max_entries` values and nulls, it adds nothing and
     /// returns false. The row's size is no bound for them: one null in a list stands for a null in each column below it.
-    pub(super) fn shred(&self, row: &[u8], leaves: &mut [Leaf], max_entries: usize) -> bool {
-        let marks: Vec<_> = leaves.iter().map(Leaf::mark).collect();
+    /// `marks` is memory that the calls share.
+    pub(super) fn shred(
+        &self,
+        row: &[u8],
+        leaves: &mut [Leaf],
+        max_entries: usize,
+        marks: &mut Vec<LeafMark>,
+    ) -> bool {
+        marks.clear();
+        marks.extend(leaves[self.leaves.start..].iter().map(Leaf::mark));
         let mut shredder = Shredder {
             row,
             leaves,
@@ -79,8 +87,8 @@ impl Plan {
             _ => shredder.nulls(&self.leaves, Levels::default()),
         };
         if result.is_none() {
-            for (leaf, mark) in leaves.iter_mut().zip(marks) {
-                leaf.rewind(mark);
+            for (leaf, mark) in leaves[self.leaves.start..].iter_mut().zip(marks) {
+                leaf.rewind(*mark);
             }
         }
         result.is_some()
@@ -121,7 +129,7 @@ impl<'a> Shredder<'a> {
     }
 
     fn value(&mut self, plan: &Plan, mut levels: Levels, depth: u8) -> Option<()> {
-        if self.take(1)? == [0] {
+        if self.take(1)? != [1] {
             return self.nulls(&plan.leaves, levels);
         }
         levels.definition += 1;
@@ -174,10 +182,15 @@ pub(super) struct KafkaColumns<'a> {
     pub(super) timestamp_micros: Option<i64>,
     pub(super) value: Option<&'a [u8]>,
     pub(super) error: Option<&'a str>,
+    pub(super) key_text: Option<&'a str>,
 }
 
 impl KafkaColumns<'_> {
+    /// `leaves` are those of the `kafka_*` columns.
     pub(super) fn shred(&self, leaves: &mut [Leaf]) {
+        if let Some(key_text) = leaves.get_mut(KAFKA_LEAVES) {
+            key_text.push(self.key_text.map(str::as_bytes), Levels::default());
+        }
         let [
             partition,
             offset,

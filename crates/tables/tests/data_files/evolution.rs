@@ -153,30 +153,83 @@ fn avro_columns_are_widened_renamed_and_added() {
     );
 }
 
+/// Versions of a message whose fields are numbered by position, and a value of each, in which every field has its own name.
+fn numbered(message: &str, versions: &[&str]) -> (Schemas, Vec<Vec<u8>>) {
+    let texts = versions.iter().map(|names| {
+        let fields = names
+            .split(' ')
+            .zip(1..)
+            .map(|(name, number)| format!("string {name} = {number};"));
+        format!("message {message} {{ {} }}", fields.collect::<Vec<_>>().concat())
+    });
+    let texts: Vec<_> = texts.collect();
+    let schemas = Schemas::protobuf(&texts.iter().map(String::as_str).collect::<Vec<_>>());
+    let values = versions
+        .iter()
+        .zip(1..)
+        .map(|(names, id)| schemas.encode(id, own_names(names)))
+        .collect();
+    (schemas, values)
+}
+
+fn own_names(names: &str) -> Value {
+    names.split(' ').map(|name| (name, name)).collect()
+}
+
 #[test]
-fn protobuf_fields_are_matched_by_number_within_a_message() {
-    let schemas = Schemas::protobuf(&[
-        "message M { string a = 1; string b = 2; string c = 3; }",
-        "message M { string b = 1; string a = 2; string c = 4; } message Other { string z = 1; string a = 7; }",
-    ]);
-    let old = schemas.encode(1, json!({"a": "1", "b": "2", "c": "3"}));
-    let new = schemas.encode(2, json!({"b": "1", "a": "2", "c": "4"}));
-    let table = schemas.convert(&[old.clone(), new.clone(), old.clone()]);
-    assert_eq!(table.columns(), "b string, a string, c string, c_2 string");
+fn a_reused_protobuf_number_never_relabels_a_column() {
+    for (message, versions, columns) in [
+        (
+            "M",
+            &["id tax email city", "id email city"][..],
+            "id tax email city",
+        ),
+        ("M", &["id email city", "id tax email city"], "id email city tax"),
+        ("M", &["a b", "b a"], "a b"),
+        ("M", &["id a b c", "id b d e"], "id a b c d e"),
+        ("M", &["id tax", "id", "id phone"], "id tax phone"),
+        ("Value", &["id tax", "id phone"], "id tax phone"),
+    ] {
+        let (schemas, values) = numbered(message, versions);
+        let twice = [values.clone(), values].concat();
+        for table in [schemas.convert(&twice), schemas.convert_v2(&twice)] {
+            assert_eq!(table.columns().replace(" string", "").replace(',', ""), columns);
+            assert_eq!(
+                table.values(),
+                versions.repeat(2).into_iter().map(own_names).collect::<Vec<_>>()
+            );
+            assert!(table.schema.notices().is_empty());
+        }
+    }
+}
+
+#[test]
+fn a_table_that_was_relabelled_keeps_its_columns_and_reports_them() {
+    // What Ottla 0.4.0 stored after both versions.
+    let (mut schema, mut origins) = (TableSchema::default().to_iceberg(), json!({}));
+    let columns = [
+        ("email", json!(["tax", "email"]), 2),
+        ("city_2", json!(["email", "city"]), 2),
+        ("city", json!(["city"]), 1),
+    ];
+    for ((name, names, named_by), id) in columns.into_iter().zip(11_i32..) {
+        schema["fields"]
+            .as_array_mut()
+            .unwrap()
+            .push(json!({"id": id, "name": name, "type": "string"}));
+        origins[id.to_string()] =
+            json!({"names": names, "tags": [{"message": "M", "number": id - 10}], "named_by": named_by});
+    }
+    let schema = TableSchema::from_iceberg(&schema, 13, &json!({"fields": origins}).to_string()).unwrap();
+    let reported: Vec<_> = schema.notices().into_iter().map(|notice| notice.column).collect();
+    assert_eq!(reported, ["city_2", "email"]);
+    let (schemas, values) = numbered("M", &["tax email city", "email city"]);
+    let table = Table::write(schema, &records(&values), ValueFormat::SchemaId, &schemas);
     assert_eq!(
-        table.values()[1..],
+        table.values(),
         [
-            json!({"b": "1", "a": "2", "c_2": "4"}),
-            json!({"b": "1", "a": "2", "c": "3"})
+            own_names("tax email city"),
+            json!({"email": "email", "city_2": "city"})
         ]
-    );
-    assert_eq!(
-        schemas.convert(&[new.clone(), old.clone()]).columns(),
-        table.columns()
-    );
-    let other = schemas.encode_message(2, Some("Other"), json!({"z": "z", "a": "a"}));
-    assert_eq!(
-        schemas.convert(&[old, new, other]).values()[2],
-        json!({"z": "z", "a": "a"})
     );
 }

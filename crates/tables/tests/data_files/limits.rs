@@ -35,6 +35,7 @@ fn too_many_fields_leave_the_table_unchanged() {
         Some("the table would have more than 1000 columns"),
         Some("needs more than 1000 columns"),
     ]);
+    table.assert_notices(&[": records become error rows"]);
     assert_eq!((table.schema.id(), table.files[0].columns.len()), (1, 100));
 }
 

@@ -1,7 +1,10 @@
 //! Records become Parquet files, which are read back with the `parquet` crate's own assembly of rows.
 
+mod days;
 mod evolution;
+mod keys;
 mod limits;
+mod notices;
 mod properties;
 mod types;
 mod without_ids;
@@ -19,7 +22,8 @@ use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
 use rand::{RngExt, SeedableRng};
-use schemas::payload::SchemaIdentifier;
+use schemas::payload::{RecordPart, SchemaIdentifier};
+use schemas::rows::Mapping;
 use schemas::tasks::{InProcessRunner, SchemaTask, TaskRunner};
 use schemas::{
     ParsedSchema, RegistryError, RegistryErrorCode, SchemaDefinition, SchemaOrigin, SchemaReference,
@@ -27,8 +31,8 @@ use schemas::{
 };
 use serde_json::{Value, json};
 use tables::data::{
-    ColumnStats, DataFile, FileBuilder, SchemaLookup, SourceRecord, TIMESTAMP_COLUMN, TableSchema,
-    ValueFormat, merge,
+    ColumnStats, DataError, DataFile, FileBuilder, FileSplit, SchemaLookup, SourceRecord, TIMESTAMP_COLUMN,
+    TableSchema, ValueFormat, merge,
 };
 
 /// Schemas with the ids 1, 2 and so on.
@@ -71,6 +75,15 @@ impl Schemas {
         self.encode_message(id, None, value)
     }
 
+    fn convert_v2(&self, values: &[Vec<u8>]) -> Table {
+        Table::write(
+            TableSchema::new(Mapping::V2),
+            &records(values),
+            ValueFormat::SchemaId,
+            self,
+        )
+    }
+
     fn convert(&self, values: &[Vec<u8>]) -> Table {
         Table::write(
             TableSchema::default(),
@@ -83,7 +96,7 @@ impl Schemas {
 
 /// A GUID and the version of a reference have the number of the id.
 impl SchemaLookup for Schemas {
-    fn source(&self, id: Option<SchemaIdentifier>) -> Result<(i32, SchemaSource), String> {
+    fn source(&self, _: RecordPart, id: Option<SchemaIdentifier>) -> Result<(i32, SchemaSource), String> {
         let id = match id {
             None => self.0.len() as i32,
             Some(SchemaIdentifier::Id(id)) => id,
@@ -97,6 +110,10 @@ impl SchemaLookup for Schemas {
             Ok(Arc::new(self.0[version as usize - 1].clone()))
         });
         Ok((id, source.map_err(|error| error.message)?))
+    }
+
+    fn is_key_schema(&self, id: SchemaIdentifier) -> Result<bool, DataError> {
+        Ok(self.source(RecordPart::Key, Some(id)).is_ok())
     }
 
     fn other_avro_ids(&self) -> Vec<i32> {
@@ -226,6 +243,8 @@ fn describe_fields(parent: &Value, skipped: usize) -> String {
 struct Table {
     schema: TableSchema,
     files: Vec<DataFile>,
+    /// Each as `COLUMN: REASON`.
+    notices: Vec<String>,
 }
 
 impl Table {
@@ -244,6 +263,11 @@ impl Table {
         let mut files = builder
             .append(records, format, schemas, runner)
             .expect("nothing is transient");
+        let notices = builder
+            .notices()
+            .iter()
+            .map(|notice| format!("{}: {}", notice.column, notice.reason))
+            .collect();
         let (schema, last) = builder.finish().expect("the file is finished");
         files.extend(last);
         assert_eq!(
@@ -253,12 +277,19 @@ impl Table {
         let restored =
             TableSchema::from_iceberg(&schema.to_iceberg(), schema.last_column_id(), &schema.origins());
         assert_eq!(restored.as_ref(), Ok(&schema));
-        Self { schema, files }
+        Self {
+            schema,
+            files,
+            notices,
+        }
     }
 
     /// The columns after the `kafka_*` columns.
     fn columns(&self) -> String {
-        describe_fields(&self.schema.to_iceberg(), 7)
+        describe_fields(
+            &self.schema.to_iceberg(),
+            7 + usize::from(self.schema.mapping() == Mapping::V2),
+        )
     }
 
     fn rows(&self) -> Vec<Value> {
@@ -273,6 +304,17 @@ impl Table {
             row.retain(|name, value| !value.is_null() && !skipped.contains(&name.as_str()));
         }
         rows
+    }
+
+    /// Checks that the notices begin with these texts.
+    #[track_caller]
+    fn assert_notices(&self, expected: &[&str]) {
+        let mut pairs = self.notices.iter().zip(expected);
+        assert!(
+            self.notices.len() == expected.len() && pairs.all(|(notice, start)| notice.starts_with(start)),
+            "{:?}",
+            self.notices
+        );
     }
 
     /// Checks that each row is converted, or has an error with this text.

@@ -42,6 +42,13 @@ fn every_row_has_the_kafka_columns() {
     let bound = Some(1_500_000_i64.to_le_bytes().to_vec());
     let timestamps = ColumnStats {
         id: TIMESTAMP_COLUMN,
+        bytes: Some(
+            reader(&table.files[0])
+                .metadata()
+                .row_group(0)
+                .column(2)
+                .compressed_size(),
+        ),
         values: 2,
         nulls: 1,
         nans: None,
@@ -49,7 +56,7 @@ fn every_row_has_the_kafka_columns() {
         upper: bound,
     };
     assert_eq!(table.files[0].columns[2], timestamps);
-    assert!(FileBuilder::new(table.schema).finish().unwrap().1.is_none());
+    assert!(FileBuilder::new(table.schema).finish().unwrap().1.is_empty());
 }
 
 #[test]
@@ -94,7 +101,7 @@ fn a_record_that_cannot_be_converted_keeps_its_bytes() {
             &InProcessRunner::default(),
         )
         .unwrap();
-    assert_eq!(builder.error_rows(), (2, Some("the registry has no such schema")));
+    assert_eq!(builder.error_rows(), (2, Some((0, 2))));
 }
 
 #[test]
@@ -514,4 +521,20 @@ fn protobuf_decimals_dates_and_times_become_columns() {
         schemas.convert(&odd).values(),
         odd.map(|value| json!({"kafka_value": latin1(&value)}))
     );
+}
+
+#[test]
+fn floats_have_the_column_order_of_older_readers_and_their_exact_minimum() {
+    let schemas = Schemas::avro(&[avro_record("R", &[("f", json!("float")), ("d", json!("double"))])]);
+    let files = schemas.convert(&[framed(1, &[0; 12])]).files;
+    for file in [&files[0], &merged(&files)] {
+        let reader = reader(file);
+        let orders = reader.metadata().file_metadata().column_orders().unwrap();
+        assert!(
+            orders
+                .iter()
+                .all(|order| matches!(order, parquet::basic::ColumnOrder::TYPE_DEFINED_ORDER(_)))
+        );
+        assert_eq!(file.columns.last().unwrap().lower, Some(vec![0; 8]));
+    }
 }

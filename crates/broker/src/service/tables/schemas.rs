@@ -1,4 +1,4 @@
-//! The schemas with which a table converts its topic's values, and the workers that apply them.
+//! The schemas with which a table converts its topic's keys and values, and the workers that apply them.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use schemas::tasks::{SchemaTask, TaskRunner};
 use schemas::{Registry, RegistryError, SchemaSource, SchemaType};
 use security::Principal;
 use security::acl::{AclResource, AclSubject, Authorizer, Operation, ResourceType};
-use tables::data::SchemaLookup;
+use tables::data::{DataError, SchemaLookup};
 use tokio_util::sync::CancellationToken;
 
 /// Runs each task in its own turn at a worker, with its own limits.
@@ -44,6 +44,15 @@ fn belongs_to(subject: &str, topic: &str) -> bool {
     resource == topic || owner == topic
 }
 
+/// Whether the keys of `topic` may have a subject's schemas. MirrorMaker puts a prefix before a topic's name.
+fn may_name_keys(subject: &str, topic: &str) -> bool {
+    let name = split(subject).1;
+    !name.ends_with("-value")
+        && name
+            .strip_suffix("-key")
+            .is_none_or(|owner| topic.ends_with(owner))
+}
+
 impl TopicSchemas {
     /// Whether the table may show a subject's field names. A producer could otherwise learn any schema by naming its id.
     fn may_use(&self, subject: &str) -> bool {
@@ -69,8 +78,8 @@ impl TopicSchemas {
 }
 
 impl SchemaLookup for TopicSchemas {
-    fn source(&self, id: Option<SchemaIdentifier>) -> Result<(i32, SchemaSource), String> {
-        let subject = RecordPart::Value.subject(self.topic.as_str());
+    fn source(&self, part: RecordPart, id: Option<SchemaIdentifier>) -> Result<(i32, SchemaSource), String> {
+        let subject = part.subject(self.topic.as_str());
         let version = match id {
             None => {
                 let latest = self.registry.versions_of(&subject, false).next_back();
@@ -93,6 +102,13 @@ impl SchemaLookup for TopicSchemas {
         Ok((version.id, source))
     }
 
+    fn is_key_schema(&self, id: SchemaIdentifier) -> Result<bool, DataError> {
+        let mut versions = self
+            .registry
+            .find(id, &RecordPart::Key.subject(self.topic.as_str()));
+        Ok(versions.any(|version| may_name_keys(&version.subject, self.topic.as_str())))
+    }
+
     fn other_avro_ids(&self) -> Vec<i32> {
         let subject = RecordPart::Value.subject(self.topic.as_str());
         let latest = self.registry.versions_of(&subject, false).next_back();
@@ -107,6 +123,21 @@ impl SchemaLookup for TopicSchemas {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn keys_have_no_schemas_of_values_or_of_other_topics() {
+        let subjects = [
+            "east.a-key",
+            ":.staging:a-key",
+            "shop.Id",
+            "east.a-value",
+            "b-key",
+        ];
+        assert_eq!(
+            subjects.map(|subject| may_name_keys(subject, "east.a")),
+            [true, true, true, false, false]
+        );
+    }
 
     #[test]
     fn a_subject_belongs_only_to_the_topic_that_it_names() {
