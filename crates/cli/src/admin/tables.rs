@@ -389,7 +389,8 @@ async fn loss(client: &mut AuthenticatedAdminClient, topic: String) -> String {
             counted(count.lost_rows, "row"),
             units::count(count.uncertain_rows)
         ),
-        Ok(count) if count.lost_rows == 0 => "The topic still has the records of all rows.".to_owned(),
+        Ok(count) if count.lost_rows == 0 => "The topic still has the offsets of all rows. Rows are lost only if it was once compacted, or if they are \
+             past the table's retention.".to_owned(),
         Ok(count) => format!(
             "{} will be lost, whose records the topic no longer has.",
             counted(count.lost_rows, "row")
