@@ -7,9 +7,11 @@ use crate::TieredStorage;
 use crate::context::{TaskError, TierContext};
 use crate::housekeeping::confirm_store;
 use crate::ownership::delete_owned;
+use crate::store::Bucket;
 
 /// The endings of the names that a table's writer uses. A purge keeps any other object.
-const ENDINGS: [&str; 5] = [
+const ENDINGS: [&str; 6] = [
+    "/published.text",
     ".parquet",
     ".copy",
     ".avro",
@@ -47,9 +49,9 @@ impl TableFiles<'_> {
         let list = async |tier: &TierContext| -> Result<Vec<String>, TaskError> {
             let image = tier.controller.image();
             let bucket = &*tier.verified_store(&image)?.bucket;
-            let listed = bucket.list(directory, usize::MAX).await?;
+            let listed = list_keys(bucket, directory).await?;
             confirm_store(bucket, &image).await?;
-            Ok(listed.into_iter().map(|object| object.key).collect())
+            Ok(listed)
         };
         list(&self.0.context).await.map_err(|error| error.to_string())
     }
@@ -83,20 +85,24 @@ impl TableFiles<'_> {
     }
 }
 
+/// A partial file counts as its object, so that it is deleted like any unused one. It may have values that were erased.
+async fn list_keys(bucket: &dyn Bucket, directory: &str) -> Result<Vec<String>, TaskError> {
+    let mut keys = bucket.list_unfinished(directory).await?;
+    let listed = bucket.list(directory, usize::MAX).await?;
+    keys.extend(listed.into_iter().map(|object| object.key));
+    Ok(keys)
+}
+
 /// Deletes the files of a deleted table. The metadata files go first, so that no engine finds one without its data.
 pub(crate) async fn purge(
     tier: &TierContext,
     image: &ClusterImage,
     directory: &str,
 ) -> Result<(), TaskError> {
-    let listed = tier
-        .verified_store(image)?
-        .bucket
-        .list(directory, usize::MAX)
-        .await?;
+    let listed = list_keys(&*tier.verified_store(image)?.bucket, directory).await?;
     for ending in ENDINGS.into_iter().rev() {
-        let keys = listed.iter().filter(|object| object.key.ends_with(ending));
-        delete_owned(tier, keys.map(|object| object.key.clone()).collect()).await?;
+        let keys = listed.iter().filter(|key| key.ends_with(ending));
+        delete_owned(tier, keys.cloned().collect()).await?;
     }
     Ok(())
 }

@@ -338,9 +338,23 @@ impl Bucket for StoreClient {
         })
     }
 
+    fn list_unfinished(&self, directory: &str) -> StoreFuture<Vec<String>> {
+        let (connector, path) = (self.connector.clone(), Path::parse(directory));
+        self.run("list", directory, BULK_TIMEOUT, async move {
+            match connector {
+                Connector::Folder(folder) => folder.list_unfinished(path?.into()).await,
+                Connector::Cloud(_) => Ok(Vec::new()),
+            }
+        })
+    }
+
     fn delete(&self, keys: Vec<String>) -> StoreFuture<()> {
+        let connector = self.connector.clone();
         let first = keys.first().cloned().unwrap_or_default();
         self.run_on_store("delete", &first, BULK_TIMEOUT, move |store| async move {
+            if let Connector::Folder(folder) = connector {
+                folder.delete_unfinished(keys.clone()).await?;
+            }
             let paths = futures::stream::iter(keys).map(|key| Ok(Path::parse(key)?));
             let mut results = store.objects.delete_stream(paths.boxed());
             while let Some(result) = results.next().await {
@@ -496,5 +510,10 @@ mod tests {
         assert!(client.put("a", Bytes::from_static(b"1")).await.is_err());
         assert!(client.put("../outside", Bytes::from_static(b"1")).await.is_err());
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
+
+        let unfinished = client.list_unfinished("a").await.unwrap();
+        assert_eq!(unfinished, ["a/b c/é"]);
+        client.delete(unfinished).await.unwrap();
+        assert!(client.list_unfinished("a").await.unwrap().is_empty());
     }
 }

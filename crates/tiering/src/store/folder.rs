@@ -36,6 +36,48 @@ impl Folder {
         })
     }
 
+    /// The keys below `directory` that have a file from [`create_temporary`]. The library names its own alike.
+    pub(super) async fn list_unfinished(&self, directory: String) -> Result<Vec<String>, Error> {
+        let root = self.root.clone();
+        run_blocking(move || {
+            let (mut directories, mut keys) = (vec![directory], Vec::new());
+            while let Some(directory) = directories.pop() {
+                let entries = match fs::read_dir(root.join(&directory)) {
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                    entries => entries?,
+                };
+                for entry in entries {
+                    let entry = entry?;
+                    let name = format!("{directory}/{}", entry.file_name().to_string_lossy());
+                    if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                        directories.push(name);
+                    } else if let Some((key, number)) = name.rsplit_once('#')
+                        && number.parse::<u64>().is_ok()
+                    {
+                        keys.push(key.to_owned());
+                    }
+                }
+            }
+            Ok(keys)
+        })
+        .await
+    }
+
+    /// Tries to remove the temporary files of objects. Those that remain are listed again.
+    pub(super) async fn delete_unfinished(&self, keys: Vec<String>) -> Result<(), Error> {
+        let root = self.root.clone();
+        run_blocking(move || {
+            for key in keys.iter().flat_map(object_store::path::Path::parse) {
+                let mut number = 1_u64;
+                while fs::remove_file(root.join(format!("{key}#{number}"))).is_ok() {
+                    number += 1;
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
     /// Makes the names of the directories in a written object's key durable. A write syncs only the directories that it creates,
     /// but a failed or concurrent write may have created them without syncing them.
     pub(super) async fn sync_directories(&self, key: &str) -> Result<(), Error> {
@@ -64,7 +106,9 @@ pub(super) async fn write_in_steps(path: PathBuf, bytes: Bytes) -> Result<(), Er
     run_blocking(move || replace(&path, &bytes)).await
 }
 
-async fn run_blocking(operation: impl FnOnce() -> io::Result<()> + Send + 'static) -> Result<(), Error> {
+async fn run_blocking<T: Send + 'static>(
+    operation: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, Error> {
     let result = tokio::task::spawn_blocking(operation).await?;
     result.map_err(|error| Error::Generic {
         store: "LocalFileSystem",

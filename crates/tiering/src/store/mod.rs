@@ -52,7 +52,12 @@ pub(crate) trait Bucket: Debug + Send + Sync {
     /// Lists the keys of the directories directly below `directory`, which is empty for the top. Some may be empty.
     fn list_directories(&self, directory: &str) -> StoreFuture<Vec<String>>;
 
-    /// Deletes objects. A key that does not exist is not an error.
+    /// Lists the keys below `directory` whose unfinished writes have left partial files. Only a folder has those.
+    fn list_unfinished(&self, _directory: &str) -> StoreFuture<Vec<String>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+
+    /// Deletes objects and their partial files. A key that does not exist is not an error.
     fn delete(&self, keys: Vec<String>) -> StoreFuture<()>;
 
     /// Applies changed credentials and certificates, and what failed requests have shown about the server. After a failure,
