@@ -42,7 +42,8 @@ impl From<ReadError> for String {
             ReadError::Lost(url) => format!(
                 "{url} is missing or damaged. Restore it from an earlier version or a copy, or {}",
                 if url.ends_with(".parquet") {
-                    "delete what is left of it and run `ottla tables delete --only-lost-files` to give up its rows"
+                    "delete what is left of it and run `ottla tables delete --only-lost-files` to give up its rows. \
+                     If the topic still has all the records, `ottla tables delete` rebuilds the table without a loss"
                 } else {
                     "run `ottla tables delete` to build the table again from the records that the topic still has"
                 }

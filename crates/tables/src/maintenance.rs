@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::configs::TableSettings;
 use metadata::tiering::TablePointer;
 use protocol::TopicId;
+use protocol::grpc::v1::TableNoticeKind;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -86,6 +87,11 @@ pub async fn drop_lost_files(
     }
     let files = change.removed.len() as u64;
     if files > 0 {
+        if version.layout == Layout::Latest {
+            let reason = "lost files were given up, so some keys have no row";
+            let progress = change.progress.insert(version.progress.clone());
+            progress.add_notice(TableNoticeKind::MissedTombstones, "", reason, host.cluster_ms());
+        }
         let (pointer, _) = directory.commit(&version, change, pointer.sequence + 1).await?;
         TableDirectory {
             pointer: &pointer,

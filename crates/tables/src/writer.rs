@@ -289,7 +289,8 @@ impl TableWriter {
 
     /// Takes the next step of a requested erasure. Returns why that has failed, if it is tried again.
     async fn erase(&mut self, mode: TableMode) -> Option<String> {
-        let (request, table) = (self.status.lock().erasure.clone()?, self.committed());
+        let request = self.status.lock().erasure.clone()?;
+        let table = self.committed();
         if table.version.layout == Layout::Latest
             && mode != TableMode::Disabled
             && self.complete_at < Some(request.received)

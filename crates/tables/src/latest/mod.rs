@@ -17,14 +17,14 @@ pub(crate) use self::cache::{KeyBudget, KeyCache};
 pub(crate) use self::notices::{KeyHistory, PassFacts, report};
 pub(crate) use self::pass::PassKeys;
 use crate::directory::{ReadError, TableDirectory};
-use crate::format::DataFileInfo;
+use crate::format::{DAY_MS, DataFileInfo, FileName};
 use crate::plan;
 use crate::removal::{self, TableFile, files};
 use crate::version::{TableChange, TableVersion};
 
 /// The number of delete files that are replaced at one time.
 const CONCURRENT_FILES: usize = 8;
-/// A smaller file keeps its removed rows until it is merged, which saves a commit.
+/// A smaller file keeps its removed rows until it is merged or a day old, which saves a commit.
 const REWRITTEN_BYTES: i64 = 64 << 10;
 /// The time after which rewritten files are committed, so that records can be added.
 const REWRITE_TIME: Duration = Duration::from_secs(20);
@@ -95,17 +95,28 @@ pub(crate) async fn remove_replaced_rows(
 }
 
 /// Merges small files, and rewrites those that have lost half of their rows. So the files have at most two rows per key, and
-/// a rewrite copies no more rows than it drops.
+/// a rewrite copies no more rows than it drops. Once a day, a file is also rewritten for any removed row, so that its value leaves
+/// the store.
 pub(crate) async fn compact(
     directory: TableDirectory<'_>,
     version: &TableVersion,
     turns: &Semaphore,
 ) -> Result<Option<TableChange>, ReadError> {
+    let (now_ms, mut progress) = (directory.host.cluster_ms(), version.progress.clone());
+    let history = progress.key_history();
+    if now_ms.abs_diff(history.rewrite_ms) >= DAY_MS.unsigned_abs() {
+        (history.rewrite_ms, history.rewrite_sequence) = (now_ms, directory.pointer.sequence);
+    }
+    let last_old = history.rewrite_sequence;
     let small = plan::merge(&version.open).unwrap_or_default();
     let (merged, mut sparse): (Vec<_>, Vec<_>) = files(version)
         .into_iter()
         .partition(|file| small.contains(&file.data));
-    sparse.retain(|file| file.data.bytes >= REWRITTEN_BYTES && 2 * file.removed_count() >= file.data.rows);
+    sparse.retain(|file| {
+        let is_old = FileName::parse(&file.data.path).is_some_and(|name| name.sequence <= last_old);
+        (is_old && file.deletes.is_some())
+            || (file.data.bytes >= REWRITTEN_BYTES && 2 * file.removed_count() >= file.data.rows)
+    });
     let mut groups = vec![&merged[..]];
     groups.extend(sparse.chunks(1));
     groups.retain(|group| !group.is_empty());
@@ -124,5 +135,6 @@ pub(crate) async fn compact(
             break;
         }
     }
+    change.progress = Some(progress);
     Ok(Some(change))
 }

@@ -8,14 +8,19 @@ use serde::{Deserialize, Serialize};
 use super::pass::{KEY_SCHEMAS, PassKeys};
 use crate::progress::Progress;
 
-/// What these rules store with the table's offsets.
+/// What such a table stores with its offsets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct KeyHistory {
     /// No tombstone that the table still needs had been compacted by this time.
     complete_ms: i64,
+    /// The shortest `delete.retention.ms` seen since then. Raising it brings no tombstone back.
+    delete_retention_ms: Option<i64>,
     partitions: usize,
     schemas: BTreeSet<u32>,
+    /// When the last daily rewrite began, and the table's sequence number then.
+    pub(super) rewrite_ms: i64,
+    pub(super) rewrite_sequence: u64,
 }
 
 /// The circumstances of a pass.
@@ -47,16 +52,21 @@ pub(crate) fn report(progress: &mut Progress, keys: PassKeys, facts: PassFacts) 
         history = KeyHistory {
             complete_ms: facts.began_ms,
             partitions: facts.partitions,
-            schemas: BTreeSet::new(),
+            rewrite_ms: facts.began_ms,
+            ..KeyHistory::default()
         };
     }
     history.complete_ms = history.complete_ms.max(facts.complete_ms.unwrap_or_default());
+    let shortest_ms = facts
+        .delete_retention_ms
+        .min(history.delete_retention_ms.unwrap_or(i64::MAX));
+    history.delete_retention_ms = Some(shortest_ms);
     if facts.has_new_differences && !facts.was_empty {
         notice(
             Kind::MissedTombstones,
             "records were deleted unread or truncated, so some keys may have outdated rows",
         );
-    } else if keys.has_gaps && (facts.now_ms - history.complete_ms).max(0) >= facts.delete_retention_ms {
+    } else if keys.has_gaps && (facts.now_ms - history.complete_ms).max(0) >= shortest_ms {
         notice(
             Kind::MissedTombstones,
             "compaction may have removed tombstones before the table had read them, so deleted keys may have rows",
@@ -64,6 +74,7 @@ pub(crate) fn report(progress: &mut Progress, keys: PassKeys, facts: PassFacts) 
     }
     if facts.is_complete {
         history.complete_ms = facts.began_ms;
+        history.delete_retention_ms = Some(facts.delete_retention_ms);
     }
     if facts.partitions > history.partitions {
         let (from, to) = (history.partitions, facts.partitions);

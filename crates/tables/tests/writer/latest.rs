@@ -211,6 +211,7 @@ async fn deleted_rows_stay_deleted_when_the_store_moves_or_loses_a_file() {
         Ok((1, 7))
     );
     advance(15).await;
+    assert_eq!(notices(&broker), [TableNoticeKind::MissedTombstones]);
     topic.latest.retain(|(_, key), _| key.as_str() < "4");
     topic.assert_compacted();
 }
@@ -258,6 +259,9 @@ async fn compaction_is_reported_only_if_a_tombstone_can_have_expired() {
             log.batches.last_mut().unwrap().0.header.record_count = 0;
         }
         advance(pause).await;
+        if is_reported {
+            topic.world.configure("delete.retention.ms", "600000");
+        }
         let broker = topic.world.start_broker();
         advance(3).await;
         assert_eq!(
@@ -299,4 +303,20 @@ async fn changed_and_missing_keys_are_reported_also_after_a_restart() {
         );
     }
     topic.assert_compacted();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_replaced_row_leaves_its_file_within_a_day() {
+    let mut topic = KeyedTopic::new(1, 1);
+    topic.update(0..9).await;
+    for (key, hours, stored_rows) in [(0, 23, 10), (1, 2, 9), (2, 1, 10)] {
+        let broker = topic.world.start_broker();
+        topic.update(key..key + 1).await;
+        drop(broker);
+        advance(hours * 3600).await;
+        let _broker = topic.world.start_broker();
+        advance(3).await;
+        topic.assert_compacted();
+        assert_eq!(topic.world.rows().len(), stored_rows);
+    }
 }
