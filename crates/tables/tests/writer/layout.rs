@@ -151,7 +151,14 @@ async fn a_sweep_delays_no_commit_and_reads_few_of_the_snapshots() {
     advance(30).await;
     assert_eq!(world.rows(), world.records());
     let state = world.state.lock();
-    assert_eq!(state.files.keys().filter(|key| key.ends_with(".json")).count(), 1);
+    assert_eq!(
+        state
+            .files
+            .keys()
+            .filter(|key| key.ends_with(".metadata.json"))
+            .count(),
+        1
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -64,7 +64,7 @@ impl Catalog {
             _ if state.table.is_null() => return Err(404),
             ("GET", "/tables/orders?snapshots=all" | "/tables/orders?snapshots=refs") => {}
             ("DELETE", "/tables/orders?purgeRequested=false") => {
-                (state.table, state.drops) = (Value::Null, state.drops + 1)
+                (state.table, state.drops) = (Value::Null, state.drops + 1);
             }
             ("POST", "/tables/orders")
                 if body["requirements"][1]["snapshot-id"] == state.table["current-snapshot-id"] =>
@@ -93,7 +93,7 @@ fn apply(table: &mut Value, update: &Value) {
             table["last-sequence-number"] = sequence.clone();
         }
         "remove-snapshots" => {
-            snapshots.retain(|snapshot| snapshot["snapshot-id"] != update["snapshot-ids"][0])
+            snapshots.retain(|snapshot| snapshot["snapshot-id"] != update["snapshot-ids"][0]);
         }
         "set-snapshot-ref" => table["current-snapshot-id"] = update["snapshot-id"].clone(),
         other => assert_eq!(other, "set-properties"),
