@@ -41,9 +41,9 @@ BACKFILL_SECONDS = 75
 WARM_UP_SECONDS = 2
 
 
-def avro_schema() -> str:
+def avro_schema(columns: dict[str, int] = COLUMNS) -> str:
     types = {"long": "long", "double": "double", "label": "string", "text": "string"}
-    fields = [{"name": f"{kind}_{number}", "type": types[kind]} for kind, count in COLUMNS.items() for number in range(count)]
+    fields = [{"name": f"{kind}_{number}", "type": types[kind]} for kind, count in columns.items() for number in range(count)]
     return json.dumps({"type": "record", "name": "Event", "fields": fields})
 
 
@@ -56,7 +56,7 @@ def avro_long(number: int) -> bytes:
     return bytes([*encoded, rest])
 
 
-def avro_values(schema_id: int) -> list[bytes]:
+def avro_values(schema_id: int, columns: dict[str, int] = COLUMNS) -> list[bytes]:
     """Random numbers, labels with 20 values, and sentences from 5,000 words."""
     rng = random.Random(1)
     words = ["".join(rng.choices(string.ascii_lowercase, k=rng.randint(3, 10))) for _ in range(5000)]
@@ -69,7 +69,7 @@ def avro_values(schema_id: int) -> list[bytes]:
         text = rng.choice(words[:20]) if kind == "label" else " ".join(rng.choices(words, k=20))
         return avro_long(len(text)) + text.encode()
 
-    kinds = [kind for kind, count in COLUMNS.items() for _ in range(count)]
+    kinds = [kind for kind, count in columns.items() for _ in range(count)]
     return [struct.pack(">bi", 0, schema_id) + b"".join(map(field, kinds)) for _ in range(DISTINCT_RECORDS)]
 
 
