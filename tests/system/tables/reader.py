@@ -71,7 +71,7 @@ def pyiceberg(scan=None, path="location"):
             opened = catalog.load_table(("ottla", table["topic"]))
         if query.get("entries"):
             return opened.inspect.entries()["status"].to_pylist()
-        return rows_of(scan(opened) if scan else opened.scan(where(query, "'{}+00:00'")).to_arrow())
+        return scan(opened) if scan else rows_of(opened.scan(where(query, "'{}+00:00'")).to_arrow())
 
     return read
 
@@ -80,7 +80,7 @@ def old_polars():
     """Takes no filter. Without the override, Polars may leave the data files to pyiceberg, whose old version cannot open a directory."""
     import polars
 
-    return pyiceberg(lambda table: polars.scan_iceberg(table, reader_override="native").collect().to_arrow(), "metadata_location")
+    return pyiceberg(lambda table: polars.scan_iceberg(table, reader_override="native").collect().to_dicts(), "metadata_location")
 
 
 def duckdb():

@@ -4,7 +4,7 @@ import contextlib
 import sys
 from pathlib import Path
 
-from pyarrow import BufferReader, parquet
+from pyarrow import parquet
 from pyiceberg.avro.file import AvroFile
 from pyiceberg.io.pyarrow import PyArrowFileIO
 
@@ -13,7 +13,8 @@ def contents(path):
     stored = path.read_bytes()
     yield stored.decode("latin-1")
     if stored.startswith(b"PAR1"):
-        yield repr(parquet.ParquetFile(BufferReader(stored)).read().to_pylist())
+        # A thread of pyarrow that still runs at the exit aborts the process.
+        yield repr(parquet.ParquetFile(path, pre_buffer=False).read(use_threads=False).to_pylist())
     elif stored.startswith(b"Obj\1"):
         with AvroFile(PyArrowFileIO().new_input(str(path))) as entries:
             yield repr(list(entries))
