@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use metadata::Topic;
 use metadata::configs::BrokerTierSettings;
 use protocol::PartitionIndex;
 use protocol::grpc::MAX_ERASED_ROWS;
 use protocol::grpc::v1::{CountTableLossResponse, EraseTableRowsRequest, EraseTableRowsResponse};
+use replication::FetchIsolation;
 use security::acl::Operation;
 use tables::{EraseError, TableHost};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::host::BrokerTableHost;
 use super::{TIMEOUT, authorized_topic, check_unprotected, no_table};
@@ -19,6 +21,31 @@ use crate::service::{CallerScopedBrokerService, ForwardingPolicy, ServiceError};
 const WORK_TIME: Duration = Duration::from_secs(15);
 /// What an idle writer may take to begin the sweeps that are due.
 const SWEEP_MARGIN: Duration = Duration::from_secs(12);
+
+/// The interval between two looks at the last stable offsets.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Waits until no open transaction hides a record that was acknowledged before the call.
+async fn await_stable(host: &BrokerTableHost, topic: &Topic) -> Result<(), String> {
+    let ends = |isolation| async move {
+        let logs = host.log_offsets(topic, isolation).await;
+        logs.into_iter()
+            .map(|log| Ok(log?.end))
+            .collect::<Result<Vec<i64>, String>>()
+    };
+    let acknowledged = ends(FetchIsolation::ReadUncommitted).await?;
+    loop {
+        let stable = ends(FetchIsolation::ReadCommitted).await?;
+        if stable
+            .iter()
+            .zip(&acknowledged)
+            .all(|(stable, end)| stable >= end)
+        {
+            return Ok(());
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
 
 impl CallerScopedBrokerService {
     /// Counts the rows of a topic's table whose records the topic no longer has.
@@ -82,12 +109,20 @@ impl CallerScopedBrokerService {
             let mut peer = broker.peers.admin(writer, 2 * WORK_TIME).await?;
             return Ok(peer.erase_table_rows(request).await?.into_inner());
         }
+        let host = BrokerTableHost::new(broker);
+        if rows.is_empty() {
+            // The caller wants the rows of deleted keys erased, and the writer must be able to read their tombstones.
+            let why = "an open transaction hides the topic's last records from the table; repeat the command after it has ended";
+            timeout(TIMEOUT, await_stable(&host, topic))
+                .await
+                .unwrap_or_else(|_| Err(why.to_owned()))
+                .map_err(ServiceError::Unavailable)?;
+        }
         let erased = broker.tables.erase(topic.id, rows.clone(), WORK_TIME).await;
         let erased = erased.map_err(|error| match error {
             EraseError::Rejected(why) => ServiceError::FailedPrecondition(why),
             EraseError::Unavailable(why) => ServiceError::Unavailable(why),
         })?;
-        let host = BrokerTableHost::new(broker);
         let logs = timeout(TIMEOUT, host.offsets(topic)).await.unwrap_or_default();
         let in_topic = rows.iter().map(|&(partition, offset)| {
             let log = logs.get(partition as usize)?.as_ref().ok()?;
