@@ -129,6 +129,7 @@ impl SnapshotBuilder<'_> {
             status: EntryStatus::Added,
             snapshot_id,
             sequence,
+            file_sequence: sequence,
             file,
         });
         // A merged file takes the place of its sources.
@@ -275,6 +276,12 @@ impl TableVersion {
         });
         open.append(&mut self.open);
         self.open = builder.entries(open, change.added, |file| change.removed.contains(&file.path));
+        if !change.added_deletes.is_empty() {
+            // pyiceberg 0.10 ignores a delete file that has the same sequence number as its data file.
+            for entry in &mut self.open {
+                entry.sequence = entry.sequence.min(sequence - 1);
+            }
+        }
         let superseded = change
             .added_deletes
             .iter()

@@ -116,8 +116,10 @@ pub struct ManifestEntry {
     pub status: EntryStatus,
     /// The snapshot that added the file, or removed it.
     pub snapshot_id: i64,
-    /// The sequence number of the snapshot that added the file.
+    /// The data sequence number. A position delete file applies to data files whose number is not above its own.
     pub sequence: i64,
+    /// The sequence number of the snapshot that added the file.
+    pub file_sequence: i64,
     /// The file.
     pub file: DataFileInfo,
 }
@@ -279,7 +281,10 @@ pub(crate) fn write_manifest(format: &ManifestFormat, entries: &[ManifestEntry])
     write_file(&header, entries, |out, entry| {
         let (file, columns) = (&entry.file, &entry.file.columns);
         out.long(entry.status as i64).present().long(entry.snapshot_id);
-        out.present().long(entry.sequence).present().long(entry.sequence);
+        out.present()
+            .long(entry.sequence)
+            .present()
+            .long(entry.file_sequence);
         out.long(file.referenced_file().is_some().into());
         out.bytes(&file.path).bytes("PARQUET");
         if let Some(day) = file.day().filter(|_| is_partitioned) {
@@ -357,7 +362,7 @@ pub fn read_manifest(bytes: &[u8]) -> Option<Vec<ManifestEntry>> {
         let status = input.long()?;
         let status = COUNTED.into_iter().find(|known| *known as i64 == status)?;
         let (snapshot_id, sequence) = (input.present()?.long()?, input.present()?.long()?);
-        let (_file_sequence, _content) = (input.present()?.long()?, input.long()?);
+        let (file_sequence, _content) = (input.present()?.long()?, input.long()?);
         let (path, _format) = (input.string()?, input.bytes()?);
         // The partition and the referenced file follow from the bounds.
         if is_partitioned {
@@ -379,6 +384,7 @@ pub fn read_manifest(bytes: &[u8]) -> Option<Vec<ManifestEntry>> {
             status,
             snapshot_id,
             sequence,
+            file_sequence,
             file,
         })
     })

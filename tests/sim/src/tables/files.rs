@@ -107,9 +107,10 @@ impl Version {
                         file.rows
                     );
                     let (sequence, positions) = deletes.remove(&file.path).unwrap_or_default();
+                    // Like older readers, this ignores a delete file with its data file's sequence number.
                     let kept = (0..)
                         .zip(found)
-                        .filter(|(position, _)| sequence < entry.sequence || !positions.contains(position));
+                        .filter(|(position, _)| sequence <= entry.sequence || !positions.contains(position));
                     rows.extend(kept.map(|(_, row)| row.clone()));
                 }
                 files.push(file.path);

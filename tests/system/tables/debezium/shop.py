@@ -70,5 +70,6 @@ class Shop:
     def copied_rows(self, engine, query):
         """The column `after` of the Iceberg table, without the members that the database has dropped."""
         dropped = COLUMNS.keys() - self.columns.keys()
-        rows = [{name: value for name, value in row["after"].items() if name not in dropped} for row in engine.rows(**query)]
-        return sorted(rows, key=lambda row: row["id"])
+        # A deletion has an empty row until the table has its tombstone.
+        rows = [{name: value for name, value in row.get("after", {}).items() if name not in dropped} for row in engine.rows(**query)]
+        return sorted(rows, key=lambda row: row.get("id", 0))
