@@ -245,6 +245,7 @@ mod tests {
                     "Fetch",
                     "Search",
                     "Committed",
+                    "Count",
                     "VerifyTierBackup",
                 ];
                 let bare = name.strip_prefix("Admin").unwrap_or(&name);
