@@ -139,8 +139,7 @@ struct ReadCaches {
     /// The bytes of compacted segments whose base offsets were checked recently.
     placed: verified::ChecksumVerifiedRangeCache,
     evicted: page_cache::EvictionProgress,
-    /// Where and when a read last missed the page cache.
-    last_miss: Option<(verified::SegmentIdAndGeneration, std::time::Instant)>,
+    last_miss: Option<cached_read::PageCacheMiss>,
 }
 
 /// The state that the writer lock protects.

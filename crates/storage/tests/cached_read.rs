@@ -149,7 +149,7 @@ fn a_plain_read_is_sent_from_its_file_until_the_log_is_truncated() {
 fn after_a_miss_the_backlog_is_left_to_disk_threads_and_the_tail_is_not() {
     let Some(test) = filled() else { return };
     let log = Arc::new(test.log);
-    for _ in 3..12 {
+    for _ in 3..220 {
         lead(&log, batch(1, 100_000), 0);
     }
     let (mut file, mut stored) = (first_segment(&log), Vec::new());
@@ -160,16 +160,19 @@ fn after_a_miss_the_backlog_is_left_to_disk_threads_and_the_tail_is_not() {
     assert!(cached(&log, ALL).is_none());
     file.write_all_at(&stored, 0).expect("restored");
     assert!(cached(&log, ALL).is_none());
-    assert!(
+    let is_cached = |offset| {
         cached(
             &log,
             ReadRequest {
-                from: Offset(11),
+                from: Offset(offset),
                 ..ALL
-            }
+            },
         )
         .is_some()
-    );
+    };
+    assert!(!is_cached(100));
+    assert!(is_cached(200), "this reader is far ahead of the miss");
+    assert!(is_cached(219));
 }
 
 #[test]

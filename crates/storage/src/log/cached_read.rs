@@ -45,6 +45,17 @@ const WINDOW_BYTES: usize = 128 << 10;
 /// How long after a page cache miss a segment's backlog is read only on disk threads. The kernel's read-ahead caches a part of
 /// each such read, which the caller's thread would otherwise copy and verify before it misses again.
 const BACKLOG_ON_DISK_FOR: Duration = Duration::from_secs(10);
+/// The bytes after a miss to which that applies. The segment's other readers keep using the page cache.
+const BACKLOG_ON_DISK_BYTES: u64 = 16 << 20;
+
+/// A read that missed the page cache.
+#[derive(Debug)]
+pub(super) struct PageCacheMiss {
+    segment: SegmentIdAndGeneration,
+    time: Instant,
+    /// The position at which the read began.
+    start: u64,
+}
 
 /// A copy of a segment's bytes from `position` on.
 #[derive(Default)]
@@ -140,20 +151,22 @@ impl PreparedLogRead {
 
     /// The batches, and the offset after them. Not blocking.
     pub fn records(&self, transfer: TransferMode) -> Option<(Records, Offset)> {
-        if self.left() > COPY_BYTES_MAX {
-            let mut caches = self.log.caches.lock();
-            if caches
-                .last_miss
-                .is_some_and(|(version, at)| version == self.version() && at.elapsed() < BACKLOG_ON_DISK_FOR)
-            {
-                caches.verified.forget(self.version());
-                return None;
-            }
+        if self.left() > COPY_BYTES_MAX && self.follows_miss() {
+            return None;
         }
         let file = self.segment.file_if_open()?;
         let in_file = (transfer == TransferMode::ZeroCopy).then(|| self.locate(&file));
         let found = in_file.flatten().or_else(|| self.copy(&file))?;
         self.is_current().then_some(found)
+    }
+
+    /// Whether this read begins shortly after one that recently missed the page cache.
+    fn follows_miss(&self) -> bool {
+        self.log.caches.lock().last_miss.as_ref().is_some_and(|miss| {
+            miss.segment == self.version()
+                && (miss.start..miss.start + BACKLOG_ON_DISK_BYTES).contains(&self.bytes.start)
+                && miss.time.elapsed() < BACKLOG_ON_DISK_FOR
+        })
     }
 
     /// The aborted transactions that overlap the returned records, which end before `next`. Does not block.
@@ -350,7 +363,11 @@ impl PreparedLogRead {
             let mut caches = self.log.caches.lock();
             // From here on, the kernel's read-ahead loads data from the disk.
             caches.verified.forget(self.version());
-            caches.last_miss = Some((self.version(), Instant::now()));
+            caches.last_miss = Some(PageCacheMiss {
+                segment: self.version(),
+                time: Instant::now(),
+                start: self.bytes.start,
+            });
         }
         read
     }
