@@ -24,7 +24,7 @@ const MAX_PAUSE: u32 = 128;
 #[derive(Debug, Default)]
 pub(super) struct DirectSyncBudget {
     accepted: u64,
-    /// Whether the last trial with fewer syncs than the accepted ones carried less.
+    /// Whether the last trial with fewer syncs than the accepted ones carried less than both of its neighbours.
     is_confirmed: bool,
     /// Whether the current or next trial has fewer syncs.
     tries_fewer: bool,
@@ -142,20 +142,19 @@ impl DirectSyncBudget {
                     trial: throughput,
                 }
             }
-            Phase::After { before, trial } => self.end_trial(trial, before.max(throughput)),
+            Phase::After { before, trial } => self.end_trial(before, trial, throughput),
         }
     }
 
-    /// `usual` is the better of the windows before and after the trial, so that a rising or falling load proves nothing.
-    fn end_trial(&mut self, trial: f64, usual: f64) {
+    /// More syncs must beat both neighbouring windows, so that a rising or falling load proves nothing. Fewer syncs are compared
+    /// with their mean, so that noise does not keep syncs that gain nothing.
+    fn end_trial(&mut self, before: f64, trial: f64, after: f64) {
         let is_better = if self.tries_fewer {
-            trial * MIN_GAIN >= usual
+            self.is_confirmed = trial * MIN_GAIN < before.min(after);
+            trial * MIN_GAIN >= before.midpoint(after)
         } else {
-            trial > usual * MIN_GAIN
+            trial > before.max(after) * MIN_GAIN
         };
-        if self.tries_fewer {
-            self.is_confirmed = !is_better;
-        }
         if is_better {
             (self.accepted, self.backoff) = (self.next_value(), 4);
         } else {
@@ -233,6 +232,24 @@ mod tests {
             rising.load(1, GROUP, [10 + 10 * second; 5]);
             falling.load(1, GROUP, [300 - 10 * second; 5]);
             assert_eq!((rising.budget.accepted, falling.budget.accepted), (0, 0));
+        }
+    }
+
+    #[test]
+    fn one_fast_window_does_not_confirm_direct_syncs() {
+        for (before, after, expected) in [
+            (100.0, 108.0, (0, false)),
+            (130.0, 100.0, (8, false)),
+            (110.0, 115.0, (8, true)),
+        ] {
+            let mut budget = DirectSyncBudget {
+                tries_fewer: true,
+                ..DirectSyncBudget::starting_at(8)
+            };
+            for throughput in [before, 100.0, after] {
+                budget.on_window(throughput, true);
+            }
+            assert_eq!((budget.accepted, budget.is_confirmed()), expected);
         }
     }
 
