@@ -36,8 +36,10 @@ pub(crate) fn begin(request: &mut RequestContext, message: &dyn Any) -> Option<B
         });
         audit.operation = "commit offsets";
         audit.may_be_routine_commit(None, commit.group_id.as_str(), topics);
+        audit.deferred_fields = Some((Box::new(commit.clone()), apis::arguments));
+    } else {
+        audit.fields = apis::arguments(message, &mut audit.arguments);
     }
-    audit.fields = apis::arguments(message, &mut audit.arguments);
     if audit.fields.remove("validate_only") == Some(Value::Bool(true)) {
         audit.discard();
         return None;

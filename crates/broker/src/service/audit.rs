@@ -1,5 +1,6 @@
 //! The one place where audit events are made and published.
 
+use std::any::Any;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::mem::take;
 use std::sync::{Arc, OnceLock};
@@ -42,11 +43,15 @@ pub struct PendingAudit {
     pub arguments: Arguments,
     /// The event's `arguments`.
     pub fields: Map<String, Value>,
+    /// A request and the function that makes `fields` from it, for requests that rarely get an event.
+    pub deferred_fields: Option<(Box<dyn Any + Send + Sync>, MakeFields)>,
     pub changed: ChangedNames,
     commit: Option<Commit>,
     /// `None` if the request gets no event.
     outcome: Option<Outcome>,
 }
+
+type MakeFields = fn(&dyn Any, &mut Arguments) -> Map<String, Value>;
 
 /// A request that may be a consumer's commit. Hashes identify its sender and its partitions.
 #[derive(Debug)]
@@ -66,6 +71,7 @@ impl CallerScopedBrokerService {
             operation,
             arguments: Arguments::default(),
             fields: Map::new(),
+            deferred_fields: None,
             changed: ChangedNames::default(),
             commit: None,
             outcome: Some(Outcome::failure(AuditResult::Unknown, "CANCELLED")),
@@ -142,6 +148,9 @@ impl PendingAudit {
     }
 
     fn event(&mut self, outcome: &Outcome) -> AuditEvent {
+        if let Some((request, make_fields)) = self.deferred_fields.take() {
+            self.fields = make_fields(&*request, &mut self.arguments);
+        }
         if self.arguments.resources.is_empty() {
             let names = self.changed.0.get().map(Vec::as_slice).unwrap_or_default();
             self.arguments.list(names.len(), &mut |arguments, index| {
