@@ -42,6 +42,7 @@ package_of() {
     krb5kdc) echo krb5-kdc ;;
     kadmin.local) echo krb5-admin-server ;;
     docker) if version_at_least 13 cat /etc/debian_version; then echo docker.io docker-cli; else echo docker.io; fi ;;
+    docker-engine) echo docker.io ;;
     perf) echo linux-perf ;;
     ip) echo iproute2 ;;
     nft) echo nftables ;;
@@ -110,6 +111,7 @@ has() {
     mdbook) version_at_least $mdbook_needed mdbook --version ;;
     python3-venv) python3 -c 'import ensurepip, venv' 2>/dev/null ;;
     chromium) type -P "${CHROMIUM:-chromium}" >/dev/null ;;
+    docker-engine) has dockerd || docker info >/dev/null 2>&1 ;;
     x86-64) [ "$(uname -m)" = x86_64 ] ;;
     glibc) getconf GNU_LIBC_VERSION >/dev/null 2>&1 ;;
     root) [ "$(id -u)" -eq 0 ] ;;
@@ -129,6 +131,8 @@ debian_supplies() {
     cgroup-v1 | micromamba | mdbook | llvm-tools) false ;;
     # Its package would start a web server on port 80.
     nginx) false ;;
+    # Its package may replace a client that was installed without an engine.
+    docker-engine) ! has docker ;;
     cargo | clippy | rustfmt | rustup | cargo-fuzz | weed | helm | root | user-namespaces | history) false ;;
   esac
 }
@@ -146,6 +150,7 @@ advice_for() {
     zlib1g-dev) echo "zlib's headers, where pkg-config finds them (zlib1g-dev, zlib-devel or zlib)" ;;
     python3-venv) echo "Python's modules venv and ensurepip" ;;
     libsasl2-modules-gssapi-mit) echo "Cyrus SASL's GSSAPI plugin ($1 or cyrus-sasl-gssapi)" ;;
+    docker-engine) echo "a running Docker engine, or dockerd (Debian has it in docker.io)" ;;
     linux) echo "Linux" ;;
     x86-64) echo "an x86-64 machine" ;;
     glibc) echo "Linux with the GNU C library" ;;

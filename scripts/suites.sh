@@ -326,7 +326,7 @@ suite_packages() {
   DEPLOY_BINARY=$binary tests/deploy/packages.sh tarball
 }
 
-suite images full "root docker docker-compose ip iptables kcat curl readelf busybox nc.openbsd pgrep javac mvn $python_tools" \
+suite images full "root docker docker-engine docker-compose ip iptables kcat curl readelf busybox nc.openbsd pgrep javac mvn $python_tools" \
   "both images with Compose and Testcontainers"
 suite_images() {
   local binary
