@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The brokers' processor time for the main workloads, against an earlier commit: more than 5 % above it fails.
 #
-#   bench/gate.sh [COMMIT | BINARY] [--seconds 10] [--warm-up-seconds 2] [--rounds 3] [--rows WORKLOAD…]
+#   bench/gate.sh [COMMIT | BINARY] [--seconds 10] [--warm-up-seconds 2] [--rounds 3] [--concurrent] [--rows WORKLOAD…]
 #
 # COMMIT is HEAD~1 unless another is named; it is built in target/bench/before. For a quiet machine, not for CI.
 set -euo pipefail
