@@ -110,6 +110,15 @@ fn entry(token: u64, segment: i64, position: usize, end: Offset, batches: &[u8])
     .concat()
 }
 
+/// An entry whose LZ4 block has only literals, and which claims to hold `len` bytes.
+fn compressed_entry(len: usize, batches: &[u8]) -> Vec<u8> {
+    let more_literals = u8::try_from(batches.len() - 15).expect("a small batch");
+    let stored = [&(len as u32).to_be_bytes()[..], &[0xf0, more_literals], batches].concat();
+    let mut entry = entry(TOKEN, 0, 0, Offset(2), &stored);
+    entry[28] |= 0x80;
+    entry
+}
+
 fn group(sequence: u64, replay_from: u64, entries: &[u8]) -> Vec<u8> {
     let len = (entries.len() as u32).to_be_bytes();
     let sequences = [sequence.to_be_bytes(), replay_from.to_be_bytes()].concat();
@@ -132,6 +141,11 @@ pub fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         ("marker", group(0, 5, &[])),
         ("one-entry", alone(first.clone())),
         ("two-entries", alone([&first[..], &second].concat())),
+        ("compressed", alone(compressed_entry(one.len(), &one))),
+        (
+            "compressed-wrong-length",
+            alone(compressed_entry(one.len() + 1, &one)),
+        ),
         ("two-groups", pair((1, 2), 1)),
         ("groups-reversed", pair((2, 1), 1)),
         ("group-repeated", pair((1, 1), 1)),

@@ -23,7 +23,7 @@ use crate::grpc::v1::SupportedFeature;
 /// | 11 | topics' delivery delays, and share groups' retry backoff |
 /// | 12 | Iceberg tables |
 /// | 13 | the retention of a shortened delivery delay; the packed progress of redrives; topics' Protobuf schemas |
-/// | 14 | journals on a separate volume; journal groups of up to 2 MiB |
+/// | 14 | journals on a separate volume; journal groups of up to 2 MiB; compressed journal entries |
 /// | 15 | tables with partitions, delete files, the second mapping of types, or the mode `json` |
 /// | 16 | ACLs for groups; the audit topic |
 pub const METADATA_VERSION: &str = "metadata.version";
@@ -97,7 +97,8 @@ pub const PACKED_REDRIVE_PROGRESS: i16 = 13;
 pub const TOPIC_SCHEMAS: i16 = 13;
 
 /// The level of `metadata.version` from which a broker's journals may be outside its log directories, and may have groups
-/// of up to 2 MiB. After a crash, an older broker would replay neither, and would lose acknowledged records.
+/// of up to 2 MiB and compressed entries. After a crash, an older broker would replay none of these, and would lose
+/// acknowledged records.
 pub const JOURNAL_VOLUME: i16 = 14;
 
 /// The level of `metadata.version` from which a table may have partitions, delete files and the second mapping of types. An

@@ -9,7 +9,7 @@
 mod direct_syncs;
 mod group_commit;
 mod pacing;
-mod sync_budget;
+mod write_policy;
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -175,9 +175,12 @@ impl Flusher {
     }
 
     #[cfg(test)]
-    pub(crate) fn set_direct_sync_budget(&self, syncs_per_mib: u64) {
+    pub(crate) fn set_write_policy(&self, compresses: bool, syncs_per_mib: u64) {
         for group in &self.shared.groups {
-            group.set_budget(syncs_per_mib);
+            group.set_policy(write_policy::WritePolicy {
+                compresses,
+                syncs_per_mib,
+            });
         }
     }
 

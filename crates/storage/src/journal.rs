@@ -12,6 +12,7 @@
 //! The journal is only an optimization. If it is disabled, full or stopped, a log syncs its own segment.
 
 mod checkpoint;
+mod compression;
 pub(crate) mod file;
 pub(crate) mod format;
 pub(crate) mod kept;
@@ -101,8 +102,10 @@ pub(crate) struct Journal {
     is_frozen: AtomicBool,
     /// Whether the maintenance threads must end.
     is_stopping: AtomicBool,
-    /// See [`Journal::allow_large_groups`].
-    has_large_groups: AtomicBool,
+    /// See [`Journal::allow_extended_format`].
+    has_extended_format: AtomicBool,
+    /// Whether entries are compressed, if the format allows it.
+    pub(crate) compresses: AtomicBool,
     /// Whether group commits sync some logs directly, so that a checkpoint can leave most logs to them.
     pub(crate) has_direct_syncs: AtomicBool,
     /// The new bytes that have gone to a group commit or to a direct flush in this directory.
@@ -142,7 +145,8 @@ impl Journal {
             is_enabled: AtomicBool::new(false),
             is_frozen: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
-            has_large_groups: AtomicBool::new(false),
+            has_extended_format: AtomicBool::new(false),
+            compresses: AtomicBool::new(false),
             has_direct_syncs: AtomicBool::new(false),
             flushed_bytes: AtomicU64::new(0),
             write_buffers: Arc::default(),
@@ -187,9 +191,10 @@ impl Journal {
         }
     }
 
-    /// Allows groups that versions before `metadata.version` 14 would take for damage. Not blocking.
-    pub(crate) fn allow_large_groups(&self) {
-        self.has_large_groups.store(true, Ordering::Relaxed);
+    /// Allows large groups and compressed entries, which versions before `metadata.version` 14 would take for damage. Not
+    /// blocking.
+    pub(crate) fn allow_extended_format(&self) {
+        self.has_extended_format.store(true, Ordering::Relaxed);
     }
 
     /// Whether the journal takes entries. Not blocking.
@@ -280,7 +285,8 @@ impl Journal {
         write: FileWrite,
         outcomes: &mut PerLog<CommitOutcome>,
     ) {
-        let limit = if self.has_large_groups.load(Ordering::Relaxed) {
+        let has_extended_format = self.has_extended_format.load(Ordering::Relaxed);
+        let limit = if has_extended_format {
             MAX_GROUP_BYTES
         } else {
             MAX_SMALL_GROUP_BYTES
@@ -305,6 +311,12 @@ impl Journal {
         if group.is_empty() {
             return;
         }
+        // A compressed group leaves a gap, so that the files' size still limits the work and the space of a replay.
+        let extent = group.len().next_multiple_of(BLOCK) as u64;
+        // No log is locked meanwhile, so appends do not wait for it.
+        if has_extended_format && self.compresses.load(Ordering::Relaxed) {
+            group.compress();
+        }
         let header = GroupHeader {
             sequence: slot.sequence,
             replay_from: slot.replay_from,
@@ -328,7 +340,7 @@ impl Journal {
         let new = taken.iter().filter(|(_, entry)| entry.is_first_in_file);
         self.space
             .lock()
-            .on_written(slot, bytes, new.map(|(log, _)| Arc::downgrade(log)));
+            .on_written(slot, extent, new.map(|(log, _)| Arc::downgrade(log)));
         let Ok(may_defer) = self.record_sequence(sequence, slot.sequence, write) else {
             outcomes[first..].fill(CommitOutcome::NeedsFlush);
             return;

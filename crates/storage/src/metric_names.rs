@@ -10,7 +10,7 @@ pub const FLUSH_REQUESTS_TOTAL: &str = "ottla_log_flush_requests_total";
 pub const FLUSH_FAILURES_TOTAL: &str = "ottla_log_flush_failures_total";
 /// Group commits that were written to a journal. They also count as flushes.
 pub const JOURNAL_COMMITS_TOTAL: &str = "ottla_log_journal_commits_total";
-/// Bytes that group commits wrote to journals, including padding.
+/// Bytes that group commits wrote to journals, after compression and including padding.
 pub const JOURNAL_WRITTEN_BYTES_TOTAL: &str = "ottla_log_journal_written_bytes_total";
 /// Flush requests that synced a segment because the journal was full or still growing.
 pub const JOURNAL_FULL_TOTAL: &str = "ottla_log_journal_full_total";

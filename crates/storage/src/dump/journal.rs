@@ -49,7 +49,7 @@ pub(super) fn dump(
         )?;
         for entry in &group.entries {
             let header = entry.header;
-            writeln!(
+            write!(
                 out,
                 "entry log: {} token: {} segment: {} position: {} size: {} endOffset: {}",
                 logs.get(&header.token).map_or("none", String::as_str),
@@ -59,6 +59,10 @@ pub(super) fn dump(
                 entry.batches.len(),
                 header.end
             )?;
+            match entry.compressed_len {
+                Some(len) => writeln!(out, " compressedSize: {len}")?,
+                None => writeln!(out)?,
+            }
             print_batches(entry, options, &mut summary, out)?;
         }
     }

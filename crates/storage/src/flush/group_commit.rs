@@ -7,7 +7,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::direct_syncs::DirectSyncs;
 use super::pacing::{CommittedGroup, GroupCommitPacer, SingleActiveLogDetector, SustainedLoadDetector};
-use super::sync_budget::DirectSyncBudget;
+use super::write_policy::{WritePolicy, WritePolicyTuner};
 use super::{FLUSH_REQUESTS, FlushRequest, FlusherInner, NoopFlushListener};
 use crate::journal::{CommitOutcome, Journal, PerLog};
 use crate::segment::FileWrite;
@@ -29,7 +29,7 @@ struct QueueState {
     /// The number of calls that added to `requests`.
     submissions: usize,
     pacer: GroupCommitPacer,
-    budget: DirectSyncBudget,
+    tuner: WritePolicyTuner,
     /// No more direct syncs start until these have ended.
     direct_syncs: Option<DirectSyncs>,
     lone: SingleActiveLogDetector,
@@ -108,9 +108,19 @@ impl GroupCommitQueue {
         let began = Instant::now();
         let is_sustained = state.sustained.on_event(began) >= DEFER_AFTER_GROUPS;
         state.direct_syncs.take_if(|syncs| syncs.have_ended());
-        let budget = state.budget.syncs_per_mib();
-        self.journal.has_direct_syncs.store(budget > 0, Ordering::Relaxed);
-        let budget = if state.direct_syncs.is_some() { 0 } else { budget };
+        let WritePolicy {
+            compresses,
+            syncs_per_mib,
+        } = state.tuner.policy();
+        self.journal.compresses.store(compresses, Ordering::Relaxed);
+        self.journal
+            .has_direct_syncs
+            .store(syncs_per_mib > 0, Ordering::Relaxed);
+        let budget = if state.direct_syncs.is_some() {
+            0
+        } else {
+            syncs_per_mib
+        };
         let direct_syncs = MutexGuard::unlocked(state, move || {
             let submitted = requests.len();
             requests.sort_unstable_by_key(|request| request.log.serial);
@@ -167,21 +177,21 @@ impl GroupCommitQueue {
                 .map(|syncs| (syncs, in_flight))
         });
         let duration = began..Instant::now();
+        if state.tuner.is_volume_the_limit() {
+            crate::fs::sync_times::record_at_limit(self.journal.folder(), began, duration.end);
+        }
         if let Some((syncs, in_flight)) = direct_syncs {
             state.direct_syncs = Some(syncs);
             state.pacer.on_direct_syncs(duration.clone(), in_flight);
-            if state.budget.is_confirmed() {
-                crate::fs::sync_times::record_at_limit(self.journal.folder(), began, duration.end);
-            }
         }
         state
-            .budget
+            .tuner
             .on_group(duration, self.journal.flushed_bytes.load(Ordering::Relaxed));
     }
 
     #[cfg(test)]
-    pub(super) fn set_budget(&self, syncs_per_mib: u64) {
-        self.state.lock().budget = DirectSyncBudget::starting_at(syncs_per_mib);
+    pub(super) fn set_policy(&self, policy: WritePolicy) {
+        self.state.lock().tuner = WritePolicyTuner::starting_at(policy);
     }
 
     /// Rejects further requests, and lets the thread end when the queued ones are done.

@@ -10,14 +10,20 @@
 //! entry   token: u64   segment base offset: i64   position: u32   end offset: i64   length: u32
 //!         `length` bytes of record batches
 //! ```
+//! From `metadata.version` 14, the highest bit of an entry's `length` says that its bytes are [compressed](compression). A
+//! group's size limit applies before compression, and the next group begins where it would without compression. The
+//! gap before it keeps the file's older bytes.
+//!
 //! Files are reused without being erased, so a file may also hold older groups and fragments of them. The sequence
 //! number identifies older groups. Clients do not know the file id, so a record in a fragment cannot pass for a group.
 
-use std::{fmt, io::IoSlice};
+use std::{borrow::Cow, fmt, io::IoSlice};
 
 use bytes::{Buf, BufMut};
 use protocol::Offset;
 use protocol::checksum::crc32c;
+
+use super::compression::{self, Compressor};
 
 /// The alignment of groups, which is the largest common sector size.
 pub(crate) const BLOCK: usize = 4096;
@@ -31,6 +37,10 @@ const MAGIC: [u8; 4] = *b"OJ01";
 const GROUP_HEADER_LEN: usize = 36;
 /// The position in a group from which the checksum is computed.
 const CHECKED_FROM: usize = 8;
+/// The position of `length` in an entry.
+const ENTRY_LENGTH_AT: usize = 28;
+/// The bit of an entry's `length` that marks it as compressed.
+const COMPRESSED: u32 = 1 << 31;
 const FILE_SUFFIX: &str = ".journal";
 pub(super) const KEPT_SUFFIX: &str = ".journal-kept";
 pub(super) const UNSYNCED_SUFFIX: &str = ".unsynced-writes";
@@ -172,6 +182,7 @@ pub(crate) struct GroupBuffer {
     start: usize,
     capacity: usize,
     len: usize,
+    compressor: Option<Compressor>,
 }
 
 impl fmt::Debug for GroupBuffer {
@@ -191,6 +202,7 @@ impl GroupBuffer {
             bytes,
             capacity,
             len: GROUP_HEADER_LEN,
+            compressor: None,
         }
     }
 
@@ -227,6 +239,30 @@ impl GroupBuffer {
         self.len += ENTRY_HEADER_LEN + len;
     }
 
+    /// Compresses the entries that become shorter. Call it at most once, after the last [`Self::push`].
+    pub(crate) fn compress(&mut self) {
+        let compressor = self.compressor.get_or_insert_default();
+        let group = &mut self.bytes[self.start..][..self.len];
+        let (mut from, mut to) = (GROUP_HEADER_LEN, GROUP_HEADER_LEN);
+        while from < group.len() {
+            let len = (&group[from + ENTRY_LENGTH_AT..]).get_u32() as usize;
+            let end = from + ENTRY_HEADER_LEN + len;
+            if let Some(stored) = compressor.compress(&group[end - len..end]) {
+                group.copy_within(from..from + ENTRY_LENGTH_AT, to);
+                let mut rest = &mut group[to + ENTRY_LENGTH_AT..];
+                rest.put_u32(stored.len() as u32 | COMPRESSED);
+                rest.put_slice(stored);
+                to += ENTRY_HEADER_LEN + stored.len();
+            } else {
+                group.copy_within(from..end, to);
+                to += end - from;
+            }
+            debug_assert!(to <= end, "an entry never overwrites the next");
+            from = end;
+        }
+        self.len = to;
+    }
+
     /// Completes the group and returns its blocks.
     pub(crate) fn finish(&mut self, file: JournalFileId, header: GroupHeader) -> IoSlice<'_> {
         let group = &mut self.bytes[self.start..][..self.len.next_multiple_of(BLOCK)];
@@ -253,12 +289,14 @@ pub(crate) struct Group<'a> {
 }
 
 /// An entry of a valid group.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Entry<'a> {
     pub(crate) header: EntryHeader,
-    /// The byte position of `batches` in the journal file.
+    /// The byte position of the stored batches in the journal file.
     pub(crate) batches_at: usize,
-    pub(crate) batches: &'a [u8],
+    /// Their size there, if they are compressed.
+    pub(crate) compressed_len: Option<u32>,
+    pub(crate) batches: Cow<'a, [u8]>,
 }
 
 /// The valid groups in the contents of the file `id`, in the order of their positions.
@@ -301,6 +339,7 @@ fn parse_group(id: JournalFileId, file: &[u8], position: usize) -> Option<(Group
         return None;
     }
     let (mut rest, mut entries) = (&group[GROUP_HEADER_LEN..], Vec::new());
+    let mut room = MAX_GROUP_BYTES - GROUP_HEADER_LEN;
     while !rest.is_empty() {
         let (mut fields, after) = rest.split_at_checked(ENTRY_HEADER_LEN)?;
         let header = EntryHeader {
@@ -313,10 +352,18 @@ fn parse_group(id: JournalFileId, file: &[u8], position: usize) -> Option<(Group
             return None;
         }
         let batches_at = position + len - after.len();
-        let (batches, after) = after.split_at_checked(fields.get_u32() as usize)?;
+        let length = fields.get_u32();
+        let (stored, after) = after.split_at_checked((length & !COMPRESSED) as usize)?;
+        let compressed_len = (length & COMPRESSED != 0).then_some(length & !COMPRESSED);
+        let batches = match compressed_len {
+            Some(_) => Cow::Owned(compression::decompress(stored)?),
+            None => Cow::Borrowed(stored),
+        };
+        room = room.checked_sub(ENTRY_HEADER_LEN + batches.len())?;
         entries.push(Entry {
             header,
             batches_at,
+            compressed_len,
             batches,
         });
         rest = after;
@@ -375,11 +422,54 @@ mod tests {
         .concat();
         let crc = crc32c(&expected).to_be_bytes();
         assert_eq!(bytes[..70], [b"OJ01", &crc[..], &expected].concat());
-        let entry = groups(FILE, &bytes).next().expect("a group").entries[0];
+        let entry = &groups(FILE, &bytes).next().expect("a group").entries[0];
         assert_eq!(
-            (entry.header, entry.batches, entry.batches_at),
+            (entry.header, &*entry.batches, entry.batches_at),
             (ENTRY, &b"xy"[..], 68)
         );
+    }
+
+    fn compressed_group(capacity: usize, entries: &[&[u8]]) -> Vec<u8> {
+        let mut buffer = GroupBuffer::new(capacity);
+        entries.iter().for_each(|&batches| buffer.push(ENTRY, [batches]));
+        buffer.compress();
+        let header = GroupHeader {
+            sequence: 1,
+            replay_from: 1,
+        };
+        buffer.finish(FILE, header).to_vec()
+    }
+
+    #[test]
+    fn the_compressed_format_does_not_change() {
+        // One literal, a match of 93 bytes at a distance of 1, and six literals.
+        let block = [0x1f, b'x', 1, 0, 74, 0x60, b'x', b'x', b'x', b'x', b'x', b'x'];
+        let stored = [&[0, 0, 0, 100][..], &block].concat();
+        assert_eq!(compression::decompress(&stored), Some(vec![b'x'; 100]));
+        let bytes = compressed_group(BLOCK, &[&[b'x'; 100]]);
+        assert_eq!(bytes[64..84], [&[0x80, 0, 0, 16][..], &stored].concat());
+    }
+
+    #[test]
+    fn a_group_can_mix_compressed_and_plain_entries() {
+        let entries: [&[u8]; 5] = [b"first", &[1; 100_000], b"between", &[2; 50], b"last"];
+        let bytes = compressed_group(MAX_GROUP_BYTES, &entries);
+        assert_eq!(bytes.len(), BLOCK);
+        let found = groups(FILE, &bytes).next().expect("a group").entries;
+        let is_compressed: Vec<_> = found.iter().map(|entry| entry.compressed_len.is_some()).collect();
+        assert_eq!(is_compressed, [false, true, false, true, false]);
+        for (entry, batches) in found.iter().zip(entries) {
+            assert_eq!((entry.header, &*entry.batches), (ENTRY, batches));
+        }
+    }
+
+    #[test]
+    fn a_group_that_decompresses_beyond_the_limit_is_invalid() {
+        let batches = vec![0; (128 << 10) - 100];
+        for (entries, expected) in [(16, &[1][..]), (17, &[])] {
+            let bytes = compressed_group(2 * MAX_GROUP_BYTES, &vec![&batches[..]; entries]);
+            assert_eq!(sequences(&bytes), expected);
+        }
     }
 
     #[test]

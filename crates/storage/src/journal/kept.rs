@@ -115,7 +115,7 @@ impl Findings {
                 let (end, token) = (entry.header.end, entry.header.token);
                 has_unknown_token |= !logs.contains_key(&token);
                 if logs.get(&token).is_some_and(|known| known == log) && !is_stored(dir, &entry) {
-                    self.entries.insert((end, token), entry.batches.to_vec());
+                    self.entries.insert((end, token), entry.batches.into_owned());
                 }
             }
         }
@@ -239,5 +239,5 @@ pub(crate) fn is_stored(dir: &Path, entry: &Entry<'_>) -> bool {
     segment.is_ok_and(|file| {
         file.read_exact_at(&mut stored, entry.header.position.into())
             .is_ok()
-    }) && stored == entry.batches
+    }) && stored == *entry.batches
 }

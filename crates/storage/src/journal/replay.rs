@@ -58,7 +58,10 @@ pub(super) struct JournalEntryWithPosition {
     /// An index into the journal's files.
     pub(super) file: u32,
     pub(super) at: u32,
+    /// The size of the batches in their segment.
     pub(super) len: u32,
+    /// Their size in the journal, if they are compressed.
+    pub(super) compressed_len: Option<u32>,
 }
 
 /// The entries of a journal that are not known to be synced in their segments.
@@ -491,6 +494,7 @@ fn scan(files: &[FoundFile], last_synced: Option<u64>) -> Result<JournalContents
                     file: index as u32,
                     at: entry.batches_at as u32,
                     len: entry.batches.len() as u32,
+                    compressed_len: entry.compressed_len,
                 });
             }
         }

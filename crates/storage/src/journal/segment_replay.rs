@@ -11,6 +11,7 @@ use std::{
 
 use protocol::{Offset, batch::BatchHeader};
 
+use super::compression::decompress;
 use super::replay::JournalEntryWithPosition;
 use crate::error::StorageError;
 use crate::format::{FileKind, OffsetIndexEntry};
@@ -50,6 +51,30 @@ pub(super) fn replay_segment(
     Ok(fits)
 }
 
+/// Appends the entry's batches to `bytes`. Returns `false` if they have become unreadable since the journal was scanned.
+fn read_batches(
+    journal: &[(File, PathBuf)],
+    entry: &JournalEntryWithPosition,
+    bytes: &mut Vec<u8>,
+) -> Result<bool, StorageError> {
+    let (file, path) = &journal[entry.file as usize];
+    let start = bytes.len();
+    bytes.resize(start + entry.compressed_len.unwrap_or(entry.len) as usize, 0);
+    let read = read::with_filler(file, &mut bytes[start..], entry.at.into());
+    if !read.map_err(StorageError::io("read", path))? {
+        read::check_disk(path).map_err(StorageError::io("read", path))?;
+        return Ok(false);
+    }
+    if entry.compressed_len.is_some() {
+        let Some(batches) = decompress(&bytes[start..]) else {
+            return Ok(false);
+        };
+        bytes.truncate(start);
+        bytes.extend_from_slice(&batches);
+    }
+    Ok(bytes.len() - start == entry.len as usize)
+}
+
 struct ReplayedSegment {
     base: Offset,
     file: File,
@@ -72,12 +97,7 @@ impl ReplayedSegment {
         for run in entries.chunk_by(is_adjacent) {
             let mut position = u64::from(run[0].header.position);
             for (index, entry) in run.iter().enumerate() {
-                let (file, file_path) = &journal[entry.file as usize];
-                let start = bytes.len();
-                bytes.resize(start + entry.len as usize, 0);
-                let read = read::with_filler(file, &mut bytes[start..], entry.at.into());
-                if !read.map_err(StorageError::io("read", file_path))? {
-                    read::check_disk(file_path).map_err(StorageError::io("read", file_path))?;
+                if !read_batches(journal, entry, &mut bytes)? {
                     return Ok(false);
                 }
                 if bytes.len() >= WRITE_BYTES || index + 1 == run.len() {

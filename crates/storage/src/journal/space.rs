@@ -175,7 +175,7 @@ impl<L: Clone> JournalSpaceAllocator<L> {
         })
     }
 
-    /// Records that a group of `bytes` is durable in `slot`. `logs` had no entry in that file before. No checkpoint may
+    /// Records that a durable group takes `bytes` of `slot`. `logs` had no entry in that file before. No checkpoint may
     /// begin between [`Self::slot`] and this call.
     pub(super) fn on_written(
         &mut self,

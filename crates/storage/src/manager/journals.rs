@@ -51,7 +51,7 @@ impl LogManager {
         for home in &self.directories {
             home.journal().place(is_allowed);
             if is_allowed {
-                home.journal().allow_large_groups();
+                home.journal().allow_extended_format();
             }
         }
     }

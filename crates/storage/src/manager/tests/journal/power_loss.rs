@@ -198,6 +198,12 @@ impl World {
                 crate::test_support::lead(log, crate::test_support::valued(&value, 1_000), epoch);
                 world.expected(id).values.push(value.into());
             }
+            for home in &world.manager.directories {
+                // At the level that allows it, every second group is compressed.
+                home.journal()
+                    .compresses
+                    .fetch_not(std::sync::atomic::Ordering::Relaxed);
+            }
             try_commit(&world.manager, &logs).expect("commits");
         });
     }
