@@ -50,7 +50,7 @@ class Run:
                 return
 
     def measure_setup(self, setup: Setup) -> None:
-        """Each side keeps its processes for all rows of a setup, unless a measurement fails."""
+        """Each side keeps its processes for all rows of a setup, unless a measurement fails or has limited volumes."""
         sides = {side.name: side for side in self.options.sides if side.supports(setup)}
         rows = [row for row in self.options.rows if ROWS[row].setup == setup]
         plan = results.missing(self.results.values, rows, list(sides), self.options.rounds)
@@ -68,6 +68,10 @@ class Run:
                         if sides[name].is_kafka:
                             self.warm_up(name, running[name], rows)
                     figures = measure(running[name], ROWS[row], self.options.seconds)
+                    if setup.volumes:
+                        # The broker would begin the next row with the way of syncing that it has found for this one.
+                        del running[name]
+                        cleanups[name].close()
                     outcome = "{mb_per_s:.1f} MB/s, {cpu_s_per_gb:.1f} CPU s/GB, p99 {p99_ms:.1f} ms".format_map(figures)
                 except ERRORS as error:
                     self.has_failed, figures, outcome = True, {"failure": str(error)}, f"failed: {error}"

@@ -20,7 +20,7 @@ from .rows import LARGE, Row
 # Queues, socket buffers and the journal grow during this time, before the window opens.
 RAMP_SECONDS = 3
 # On a limited volume, the broker also adapts its way of syncing to the load.
-VOLUME_RAMP_SECONDS = 12
+VOLUME_RAMP_SECONDS = 23
 BACKLOG_BYTES = 1.5e9
 MIN_FREE_BYTES = 2e9
 

@@ -62,9 +62,11 @@ TLS = {
 VOLUME = {
     "volume-16k-batches": Row(Load(), ONE_VOLUME),
     "volume-16k-batches-40": Row(Load(producers=40), ONE_VOLUME),
+    "volume-lz4": Row(Load(records=45, codec="lz4"), ONE_VOLUME),
     "volume-256k-batches": Row(LARGE, ONE_VOLUME),
     "volume-keyed": Row(KEYED, ONE_VOLUME),
     "volume-keyed-40": Row(replace(KEYED, producers=40), ONE_VOLUME),
+    "volume-keyed-lz4-40": Row(replace(KEYED, producers=40, records=3, codec="lz4"), ONE_VOLUME),
     "journal-volume": Row(Load(), Setup(brokers=1, volumes=2)),
     # The example of docs/sizing.md.
     "sizing": Row(Load(consumers=3, rate=30), Setup(volumes=1)),
