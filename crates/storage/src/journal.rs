@@ -311,7 +311,7 @@ impl Journal {
         if group.is_empty() {
             return;
         }
-        // A compressed group leaves a gap, so that the files' size still limits the work and the space of a replay.
+        // A compressed group leaves a gap, so that the files' size still limits the bytes that a replay writes.
         let extent = group.len().next_multiple_of(BLOCK) as u64;
         // No log is locked meanwhile, so appends do not wait for it.
         if has_extended_format && self.compresses.load(Ordering::Relaxed) {

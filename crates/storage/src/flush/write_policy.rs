@@ -151,7 +151,7 @@ impl WritePolicyTuner {
         };
         if start > std::mem::replace(&mut window.last_group, end) + SETTLING {
             // The load has paused, so the next window is not comparable with the last.
-            (self.window, self.phase) = (new(true), Phase::Before);
+            (self.window, self.phase, self.throughput) = (new(true), Phase::Before, 0.0);
             return;
         }
         window.busy += end - start;
@@ -334,11 +334,14 @@ mod tests {
 
     #[test]
     fn the_volume_stops_being_the_limit_when_a_peak_ends() {
-        let mut run = Run::new();
-        run.load(600, GROUP, COMPRESSIBLE);
-        assert!(run.tuner.is_volume_the_limit());
-        run.load(5, GROUP, [[40; 5]; 2]);
-        assert!(!run.tuner.is_volume_the_limit());
+        for (pause, seconds) in [(Duration::ZERO, 5), (WINDOW, 1)] {
+            let mut run = Run::new();
+            run.load(600, GROUP, COMPRESSIBLE);
+            assert!(run.tuner.is_volume_the_limit());
+            run.now += pause;
+            run.load(seconds, GROUP, [[40; 5]; 2]);
+            assert!(!run.tuner.is_volume_the_limit(), "{pause:?}");
+        }
     }
 
     #[test]
