@@ -431,7 +431,9 @@ mod tests {
 
     fn compressed_group(capacity: usize, entries: &[&[u8]]) -> Vec<u8> {
         let mut buffer = GroupBuffer::new(capacity);
-        entries.iter().for_each(|&batches| buffer.push(ENTRY, [batches]));
+        for &batches in entries {
+            buffer.push(ENTRY, [batches]);
+        }
         buffer.compress();
         let header = GroupHeader {
             sequence: 1,
@@ -452,7 +454,7 @@ mod tests {
 
     #[test]
     fn a_group_can_mix_compressed_and_plain_entries() {
-        let entries: [&[u8]; 5] = [b"first", &[1; 100_000], b"between", &[2; 50], b"last"];
+        let entries: [&[u8]; 5] = [b"first", &[1; 10_000], b"between", &[2; 50], b"last"];
         let bytes = compressed_group(MAX_GROUP_BYTES, &entries);
         assert_eq!(bytes.len(), BLOCK);
         let found = groups(FILE, &bytes).next().expect("a group").entries;

@@ -122,7 +122,9 @@ fn entries_are_compressed_only_at_the_level_that_can_read_them_and_a_crash_keeps
             .collect();
         let ids = fixture.ids.clone();
         fixture.manager.flusher().shutdown();
-        segments.iter().for_each(|segment| set_len(segment, synced_len));
+        for segment in &segments {
+            set_len(segment, synced_len);
+        }
         let (_dir, manager, _) = fixture.crash();
         for ((id, segment), expected) in ids.into_iter().zip(segments).zip(expected) {
             assert_eq!(manager.get(id).expect("is open").log_end_offset(), Offset(2));
