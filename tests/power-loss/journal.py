@@ -252,9 +252,12 @@ def fail_disk(mount):
 
 def failed_journal_volume(cluster, stamp):
     """The brokers keep serving, and their next start replays nothing."""
+    # The pattern also searches the journal's volume, which cannot be listed once it has failed.
+    locations = list(cluster.mounts.glob("*/*.journal-location"))
+    if not locations:
+        raise RuntimeError("no log directory has its journal on the separate volume")
     fail_disk(cluster.journal_dir)
     cluster.write("thousand", "after the failure", rounds=2)
-    locations = list(cluster.mounts.glob("*/*.journal-location"))
     wait_until("no journal is needed", lambda: all("state=obsolete" in file.read_text() for file in locations))
     return f"thousand {stamp}"
 
