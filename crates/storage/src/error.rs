@@ -7,6 +7,8 @@ use std::{
 
 use protocol::{DirectoryId, LeaderEpoch, Offset, batch::BatchError};
 
+use crate::NameCollision;
+
 /// The kind of corruption found in a log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CorruptionKind {
@@ -160,6 +162,14 @@ pub enum StorageError {
         path: PathBuf,
         /// The first failure.
         reason: String,
+    },
+    /// The path of the replica's directory leads to that of another topic. Nothing was changed.
+    #[error("cannot use {}: {collision}", path.display())]
+    NameCollision {
+        /// The replica's directory.
+        path: PathBuf,
+        /// The two names.
+        collision: Box<NameCollision>,
     },
     /// The replica's log directory is offline, or does not belong to this broker.
     #[error("log directory {directory} of the replica is offline")]

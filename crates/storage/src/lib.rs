@@ -85,7 +85,7 @@ pub use fs::disk_probe::{DiskProbe, probe_disks};
 pub use fs::durable_file::{
     create_dir_durably, read_if_present, remove_durably, sync_dir, write_atomically, write_for_owner,
 };
-pub use fs::name_collision::NameCollision;
+pub use fs::name_collision::{NameCollision, ignores_case};
 pub use fs::paced_file::IncrementallySyncedFile;
 pub use fs::pending_writes::longest_pending_write;
 pub use fs::read::{FileContents, read_verifiable};

@@ -162,6 +162,7 @@ impl ProducerContext for DeliveryReportContext {
                              `ottla mirror list` shows",
                             message.topic()
                         ),
+                        Some(RDKafkaErrorCode::InvalidTopic) => invalid_topic(error, message.topic()),
                         _ => error.to_string(),
                     };
                     eprint_line!("ottla: a record for partition {partition} failed: {reason}");
@@ -384,6 +385,9 @@ impl ProduceArgs {
                         missing_partition(&self.topic, back.partition.unwrap_or_default())
                     );
                 }
+                Err((error @ KafkaError::MessageProduction(RDKafkaErrorCode::InvalidTopic), _)) => {
+                    bail!("{}", invalid_topic(&error, &self.topic));
+                }
                 Err((error, _)) => return Err(error.into()),
             }
         }
@@ -395,6 +399,13 @@ fn is_denial(code: RDKafkaErrorCode) -> bool {
     matches!(
         code,
         RDKafkaErrorCode::TopicAuthorizationFailed | RDKafkaErrorCode::ClusterAuthorizationFailed
+    )
+}
+
+/// A Metadata response has no message that could say why automatic creation has failed.
+fn invalid_topic(error: &KafkaError, topic: &str) -> String {
+    format!(
+        "{error}: {topic:?} is internal, or its name is not allowed; `ottla topics create` explains the latter"
     )
 }
 

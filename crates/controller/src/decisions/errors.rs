@@ -277,6 +277,17 @@ pub enum TopicError {
         /// The name.
         name: TopicName,
     },
+    /// The name differs from an existing topic's name only in case, which the file system ignores.
+    #[error(
+        "topic {name:?} would share its directories with topic {existing:?}, because the file system ignores case; \
+         choose another name, or keep the cluster's data on a case-sensitive volume"
+    )]
+    CollidesInCase {
+        /// The name.
+        name: TopicName,
+        /// The existing topic.
+        existing: TopicName,
+    },
     /// A topic with this name already exists.
     #[error("topic {0:?} already exists")]
     Exists(TopicName),
@@ -541,9 +552,10 @@ impl ToKafkaErrorCode for TopicError {
             Self::Reserved(name) if name.as_str() == super::topics::METADATA_TOPIC => {
                 ErrorCode::InvalidRequest
             }
-            Self::InvalidName(_) | Self::Collides { .. } | Self::Reserved(_) => {
-                ErrorCode::InvalidTopicException
-            }
+            Self::InvalidName(_)
+            | Self::Collides { .. }
+            | Self::CollidesInCase { .. }
+            | Self::Reserved(_) => ErrorCode::InvalidTopicException,
             Self::Exists(_) => ErrorCode::TopicAlreadyExists,
             Self::UnknownName(_) => ErrorCode::UnknownTopicOrPartition,
             Self::UnknownId(_) => ErrorCode::UnknownTopicId,

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use metadata::{
     AssignmentOrigin, ClusterImage, ConfigResource, PartitionRegistration,
     configs::{
-        ConfigScope, TopicSettings, audit_topic, describe, is_protected_from_deletion, min_insync_replicas,
-        node_keys, node_setting, stored_value, to_kafka_form, topic_keys, undelete_period_ms,
+        ConfigScope, NodeDefaults, TopicSettings, audit_topic, describe, is_protected_from_deletion,
+        min_insync_replicas, node_keys, node_setting, stored_value, to_kafka_form, topic_keys,
+        undelete_period_ms,
     },
     records,
 };
@@ -70,7 +71,7 @@ fn create_topic(
     fresh_id: &mut dyn FnMut() -> TopicId,
 ) -> Result<CreatedTopic, TopicError> {
     let name = TopicName::new(&requested_change.name)?;
-    check_name(&working.image, &name, auto_create)?;
+    check_name(&working.image, working.view.defaults, &name, auto_create)?;
     let resource = ConfigResource::Topic(name.clone());
     let mut config_records = Vec::new();
     for config in &requested_change.configs {
@@ -143,6 +144,7 @@ fn create_topic(
 
 pub(super) fn check_name(
     image: &ClusterImage,
+    defaults: &NodeDefaults,
     name: &TopicName,
     auto_create: bool,
 ) -> Result<(), TopicError> {
@@ -161,6 +163,15 @@ pub(super) fn check_name(
             .any(|existing| name.collides_with(existing))
     {
         return Err(TopicError::Collides { name: name.clone() });
+    }
+    let has_same_letters = |existing: &&TopicName| existing.as_str().eq_ignore_ascii_case(name.as_str());
+    if defaults.storage_ignores_case
+        && let Some(existing) = image.topic_ids.keys().find(has_same_letters)
+    {
+        return Err(TopicError::CollidesInCase {
+            name: name.clone(),
+            existing: existing.clone(),
+        });
     }
     Ok(())
 }

@@ -110,6 +110,21 @@ fn topic_defaults_come_from_the_controller() {
 }
 
 #[test]
+fn names_that_differ_in_case_are_rejected_only_if_the_storage_ignores_it() {
+    for (ignores_case, expected) in [(false, ErrorCode::None), (true, ErrorCode::InvalidTopicException)] {
+        let mut cluster = Cluster::with_brokers(&[1], |_| "");
+        cluster.defaults.storage_ignores_case = ignores_case;
+        let topics = ["orders", "Orders"].map(|name| requested_change(name, 1, 1));
+        let created = create(&mut cluster, topics.into());
+        let codes: Vec<_> = created.iter().map(|topic| code(topic.error.as_ref())).collect();
+        assert_eq!(codes, [ErrorCode::None, expected]);
+        let message = &created[1].error.as_ref().expect("an error field").message;
+        let names_both = message.contains(r#""Orders""#) && message.contains(r#""orders""#);
+        assert_eq!(names_both, ignores_case, "{message}");
+    }
+}
+
+#[test]
 fn each_rejection_has_the_kafka_error_code() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
     cluster.fence(3);

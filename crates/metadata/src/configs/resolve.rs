@@ -22,6 +22,8 @@ pub struct NodeDefaults {
     values: BTreeMap<String, String>,
     /// The keys whose static values may contain a secret.
     pub(super) hidden: Vec<String>,
+    /// Whether the cluster stores its partitions on a file system that ignores the case of names.
+    pub storage_ignores_case: bool,
 }
 
 impl NodeDefaults {
@@ -39,7 +41,7 @@ impl NodeDefaults {
         Self {
             broker,
             values,
-            hidden: Vec::new(),
+            ..Self::default()
         }
     }
 
@@ -55,7 +57,7 @@ impl NodeDefaults {
         Self {
             broker: Some(broker),
             values,
-            hidden: Vec::new(),
+            ..Self::default()
         }
     }
 

@@ -7,7 +7,12 @@ use protocol::TopicId;
 
 use super::disk;
 use crate::error::StorageError;
-use crate::format::partition_metadata;
+use crate::format::{meta_properties, partition_metadata};
+
+/// Whether the file system of the formatted directory `dir` ignores the case of names.
+pub fn ignores_case(dir: &Path) -> bool {
+    dir.join(meta_properties::FILE_NAME.to_ascii_uppercase()).exists()
+}
 
 /// The path of one partition's directory leads to the directory of another topic.
 #[derive(Debug)]
@@ -52,9 +57,9 @@ impl NameCollision {
     /// Fails the replica that is about to take the path `dir`, if that leads to another topic's directory.
     pub(crate) fn reject(dir: &Path) -> Result<(), StorageError> {
         Self::find(dir, None)?.map_or(Ok(()), |collision| {
-            Err(StorageError::Failed {
+            Err(StorageError::NameCollision {
                 path: dir.to_owned(),
-                reason: collision.to_string(),
+                collision: Box::new(collision),
             })
         })
     }

@@ -22,8 +22,8 @@ impl LogManager {
     ///
     /// - A replica that [`LogManager::mark_stray`] renamed is restored. A directory with the same name that belongs to
     ///   another topic becomes stray.
-    /// - A replica that fails for lack of disk space or file descriptors is retried, also in the background (see
-    ///   [`LogManager::on_replica_recovered`]).
+    /// - A replica that fails for lack of disk space or file descriptors, or with a [`StorageError::NameCollision`], is
+    ///   retried, also in the background (see [`LogManager::on_replica_recovered`]).
     /// - A damaged replica returns [`StorageError::Failed`] until it is deleted or [marked as
     ///   damaged](LogManager::mark_stray), and only then is rebuilt. The same applies if its log has disappeared, or
     ///   if it is in several directories and none of them is `home`. If one of them is `home`, that copy is used.

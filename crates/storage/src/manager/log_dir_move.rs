@@ -253,6 +253,7 @@ impl LogManager {
                 future
                     .log
                     .rename_dir(&place)
+                    .or_else(|error| NameCollision::reject(&place).and(Err(error)))
                     .inspect_err(|error| new_home.health().note(error))
             });
         if let Err(error) = swapped {

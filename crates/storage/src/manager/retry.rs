@@ -1,4 +1,5 @@
-//! Retries replicas that failed to open for lack of disk space or file descriptors, until they open.
+//! Retries replicas that failed to open for lack of disk space or file descriptors, or because another topic has their
+//! directory, until they open.
 //!
 //! The backoff grows after each failure, and also delays replicas that would fail for the same reason. The maintenance
 //! thread retries one replica at a time, because recovery can be slow and other tasks are due meanwhile.
@@ -31,6 +32,10 @@ struct PendingLogOpenRetry {
     backoff: Backoff,
 }
 
+fn is_retriable(error: &StorageError) -> bool {
+    error.is_exhaustion() || matches!(error, StorageError::NameCollision { .. })
+}
+
 /// The replicas to retry, and the listener to notify when one opens.
 #[derive(Default)]
 pub(super) struct LogOpenRetryQueue {
@@ -39,9 +44,9 @@ pub(super) struct LogOpenRetryQueue {
 }
 
 impl LogManager {
-    /// Registers a listener for replicas that [`LogManager::create`] could not open or create for lack of disk space or
-    /// file descriptors, and that a retry has now opened. `create` then returns the log. The listener runs on the
-    /// maintenance thread with no lock held, and must be quick. Only the first listener is kept.
+    /// Registers a listener for replicas that [`LogManager::create`] could not open or create, and that a retry has now
+    /// opened. `create` then returns the log. The listener runs on the maintenance thread with no lock held, and must be
+    /// quick. Only the first listener is kept.
     pub fn on_replica_recovered(&self, listener: impl Fn(TopicPartition) + Send + Sync + 'static) {
         // A second listener is a caller's bug, and is ignored.
         let _ = self.retries.listener.set(Box::new(listener));
@@ -56,7 +61,7 @@ impl LogManager {
         outcome: &Result<Arc<Log>, StorageError>,
     ) {
         let mut wanted = self.retries.wanted.lock();
-        if !outcome.as_ref().is_err_and(StorageError::is_exhaustion) {
+        if !outcome.as_ref().is_err_and(is_retriable) {
             wanted.remove(&partition);
             return;
         }
@@ -116,7 +121,7 @@ impl LogManager {
                     listener(partition);
                 }
             }
-            Err(error) if error.is_exhaustion() => {
+            Err(error) if is_retriable(&error) => {
                 tracing::debug!(%partition, %error, "cannot open the replica; will retry");
                 self.postpone(partition, &error, now);
             }
@@ -149,6 +154,10 @@ impl LogManager {
         };
         failed.backoff.advance();
         failed.due = now + failed.backoff.delay();
+        // A collision affects one replica and can last, so it must not keep the others from their turn.
+        if !error.is_exhaustion() {
+            return;
+        }
         let until = failed.due;
         for other in wanted.values_mut() {
             if full.is_none() || other.home.is_none_or(|home| Some(home) == full) {

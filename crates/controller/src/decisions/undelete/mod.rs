@@ -126,7 +126,7 @@ fn restore(
     let (id, name) = (deleted.topic.id, &deleted.topic.name);
     let mut records = Vec::from_iter(free_name(view, name, change)?);
     let freed = view.image.speculate(&records).map_err(TopicError::from)?;
-    topics::check_name(&freed, name, false)?;
+    topics::check_name(&freed, view.defaults, name, false)?;
 
     let reports = ReplicaReports::new(view, deleted, &change.reports);
     let (mut restored, mut incomplete) = (deleted.clone(), Vec::new());

@@ -60,6 +60,32 @@ fn a_stray_is_kept_while_another_topic_has_its_directory() {
 }
 
 #[test]
+fn a_replica_opens_once_the_other_topic_has_left_its_directory() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let ((manager, _), other) = (open(dir.path()), partition(0));
+    append(&create(&manager, other, "Orders"), "undeleted");
+    manager
+        .mark_stray(other, StrayReason::TopicDeleted)
+        .expect("rename");
+    let existing = occupy(&manager, dir.path());
+    assert_rejected(create_other(&manager, other));
+    manager.retry_due(manager.next_retry().expect("a first retry"));
+    assert_intact(&existing);
+
+    let topic_id = partition_metadata::load(&existing.dir()).expect("readable");
+    let topic_id = topic_id.expect("an id");
+    manager
+        .delete(TopicPartition { topic_id, ..other })
+        .expect("delete");
+    // The link exists only on a case-sensitive file system.
+    let _ = fs::remove_file(dir.path().join("Orders-0"));
+    if let Some(due) = manager.next_retry() {
+        manager.retry_due(due);
+    }
+    assert!(contains(&manager.get(other).expect("opened"), "undeleted"));
+}
+
+#[test]
 fn a_replica_does_not_move_to_the_directory_of_another_topic() {
     let dir = tempfile::tempdir().expect("temp dir");
     let two = LogManagerConfig {
