@@ -1,8 +1,23 @@
 //! What only Linux has, and its portable form. See docs/macos.md.
 
-use std::{fs, process::Command};
+use std::{
+    fs, io,
+    net::{SocketAddr, TcpStream},
+    process::Command,
+    time::Duration,
+};
 
 const USES_LINUX_CALLS: bool = cfg!(all(target_os = "linux", not(feature = "portable")));
+
+/// Fails if another socket already accepts connections to the loopback `address`. Linux's `bind` does that itself. With
+/// `SO_REUSEADDR`, macOS lets it succeed beside a listener on all interfaces, such as a port that Docker publishes.
+pub(crate) fn check_port_is_free(address: SocketAddr) -> io::Result<()> {
+    let must_probe = !USES_LINUX_CALLS && address.ip().is_loopback() && address.port() != 0;
+    if must_probe && TcpStream::connect_timeout(&address, Duration::from_millis(100)).is_ok() {
+        return Err(io::ErrorKind::AddrInUse.into());
+    }
+    Ok(())
+}
 
 /// This process's resident memory. Blocking.
 pub(crate) fn resident_bytes() -> Option<u64> {

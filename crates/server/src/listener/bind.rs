@@ -65,6 +65,7 @@ pub async fn bind(address: &HostPort) -> Result<TcpListener, BindError> {
 }
 
 fn bind_one(address: SocketAddr) -> io::Result<TcpListener> {
+    crate::os::check_port_is_free(address)?;
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     // A restarted broker takes its port again although old connections linger in TIME_WAIT.
     socket.set_reuse_address(true)?;
@@ -90,9 +91,10 @@ mod tests {
         if address.is_ipv6() && TcpListener::bind(("::1", 0)).await.is_ok() {
             std::net::TcpStream::connect(("::1", port)).unwrap();
         }
-        let taken = HostPort::new("", port);
-        let message = bind(&taken).await.unwrap_err().to_string();
-        assert!(message.contains("another broker"), "{message}");
+        for host in ["", "127.0.0.1"] {
+            let message = bind(&HostPort::new(host, port)).await.unwrap_err().to_string();
+            assert!(message.contains("another broker"), "{message}");
+        }
     }
 
     #[tokio::test]
