@@ -141,9 +141,13 @@ impl KafkaClientArgs {
             has_mechanism || !protocol.to_ascii_uppercase().starts_with("SASL_"),
             "security.protocol={protocol} needs a login: set sasl.mechanism, or run `ottla login`"
         );
-        // `-X ssl.ca.location` replaces the system's certificates, and `-X ssl.ca.pem` adds to them.
+        // `-X ssl.ca.location` replaces the system's certificates. So does `-X ssl.ca.pem`, unless the file enables TLS.
+        let protocol = match config.get("ssl.ca.pem") {
+            Some(_) => properties.get("security.protocol").map_or("", String::as_str),
+            None => protocol,
+        };
         if config.get("ssl.ca.location").is_none()
-            && let Some(mut certificates) = secured::system_certificates(&properties)
+            && let Some(mut certificates) = secured::system_certificates(protocol, &properties)
         {
             certificates.push_str(config.get("ssl.ca.pem").unwrap_or_default());
             config.set("ssl.ca.pem", certificates);
@@ -168,5 +172,31 @@ impl KafkaClientArgs {
             output: OutputFormat::Table,
             command_config: self.command_config.clone(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn trusted(file: &str, overrides: &[&str]) -> Option<String> {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let path = dir.path().join("client.properties");
+        std::fs::write(&path, file).expect("written");
+        let arguments = KafkaClientArgs {
+            bootstrap_server: None,
+            command_config: Some(path),
+            properties: overrides.iter().map(|&pair| pair.to_owned()).collect(),
+        };
+        let config = arguments.config().expect("valid");
+        config.get("ssl.ca.pem").map(str::to_owned)
+    }
+
+    #[test]
+    fn tls_from_the_command_line_trusts_the_system_unless_it_names_a_ca() {
+        let tls = "security.protocol=SSL";
+        assert_eq!(trusted("", &[tls]), trusted(tls, &[]));
+        assert_eq!(trusted("", &[tls, "ssl.ca.pem=own"]).as_deref(), Some("own"));
+        assert_eq!(trusted("", &[]), None);
     }
 }

@@ -46,10 +46,10 @@ pub(super) fn translate(properties: &HashMap<String, String>) -> anyhow::Result<
     Ok(translated)
 }
 
-/// The system's CA certificates as PEM, if the properties rely on them and OpenSSL's variables name no others. OpenSSL itself
-/// looks only in the directory that it was built with, which a container or another distribution may lack.
-pub(super) fn system_certificates(properties: &HashMap<String, String>) -> Option<String> {
-    let protocol = SecurityProtocol::from_name(properties.get("security.protocol")?)?;
+/// The system's CA certificates as PEM, if `protocol` uses TLS, and neither the properties nor OpenSSL's variables name others.
+/// OpenSSL itself looks only in the directory that it was built with, which a container or another distribution may lack.
+pub(super) fn system_certificates(protocol: &str, properties: &HashMap<String, String>) -> Option<String> {
+    let protocol = SecurityProtocol::from_name(protocol)?;
     let settings = tls_settings(properties);
     let is_overridden = ["SSL_CERT_FILE", "SSL_CERT_DIR"]
         .iter()
