@@ -74,6 +74,13 @@ impl ProfileStore {
 
     pub(super) fn write(&self, name: &str, profile: &ConnectionProfile) -> anyhow::Result<()> {
         let path = self.path(name)?;
+        if path.exists()
+            && let Some(other) = self.other_spelling(name)?
+        {
+            bail!(
+                "the profile {name} would replace {other}, because the file system ignores case; choose another name"
+            );
+        }
         // A command that runs at the same time must not read a partial file.
         let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
         let text = serde_json::to_string_pretty(profile)? + "\n";
@@ -89,6 +96,15 @@ impl ProfileStore {
             self.set_default(None)?;
         }
         fs::remove_file(&path).with_context(|| format!("cannot delete {}", path.display()))
+    }
+
+    /// If no profile has exactly this name, the one whose name differs only in case.
+    fn other_spelling(&self, name: &str) -> anyhow::Result<Option<String>> {
+        let names = self.names()?;
+        let is_listed = names.iter().any(|listed| listed == name);
+        Ok(names
+            .into_iter()
+            .find(|listed| !is_listed && listed.eq_ignore_ascii_case(name)))
     }
 
     /// The profile that `ottla profiles use` has chosen.
@@ -124,7 +140,7 @@ impl ProfileStore {
 
     fn existing_path(&self, name: &str) -> anyhow::Result<PathBuf> {
         let path = self.path(name)?;
-        if matches!(path.try_exists(), Ok(false)) {
+        if matches!(path.try_exists(), Ok(false)) || matches!(self.other_spelling(name), Ok(Some(_))) {
             match self.names()?.join(", ") {
                 known if known.is_empty() => {
                     bail!("there is no profile {name}: create it with `ottla profiles set {name}`")
@@ -164,6 +180,7 @@ mod tests {
         let error = store.read("prd").expect_err("unknown").to_string();
         assert!(error.ends_with("the profiles are prod, test"), "{error}");
         store.write("../prod", &profile).expect_err("not a name");
+        store.delete("PROD").expect_err("another name");
         store.delete("test").expect("deleted");
         assert_eq!(store.names().expect("listed"), ["prod"]);
     }
