@@ -72,9 +72,9 @@ else
   if [ -x "$ottla" ]; then
     echo "building ottla ($profile)…" >&2
   elif [ "$profile" = release ]; then
-    echo "building ottla (release). This happens once, and takes about 20 minutes on two cores; --debug is quicker." >&2
+    echo "building ottla (release). This happens once, and takes about 27 minutes on two 2 GHz cores; --debug is quicker." >&2
   else
-    echo "building ottla (debug, not optimised). This happens once, and takes about 8 minutes on two cores." >&2
+    echo "building ottla (debug, not optimised). This happens once, and takes about 10 minutes on two 2 GHz cores." >&2
   fi
   "${build[@]}" >&2
 fi
