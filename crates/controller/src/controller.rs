@@ -1,7 +1,6 @@
 //! Starts and stops a controller.
 
 use std::fmt;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -112,11 +111,6 @@ pub enum StartError {
     Raft(#[from] RaftStartError),
 }
 
-fn is_loopback(address: &str) -> bool {
-    let parsed = address.parse::<SocketAddr>();
-    address.starts_with("localhost:") || parsed.is_ok_and(|address| address.ip().is_loopback())
-}
-
 /// The entry point for starting a controller. It has no state; a running controller is a [`ControllerHandle`].
 #[derive(Debug)]
 pub struct Controller;
@@ -186,18 +180,11 @@ impl Controller {
         if let Some(imported) = imported.clone() {
             tokio::spawn(imported.forget_after_bootstrap(config.log_dir.clone(), node.images()));
         }
-        let mut defaults = config.defaults;
-        // Only on loopback does the controller's file system say something about the brokers'.
-        if is_loopback(&config.address) {
-            let log_dir = config.log_dir.clone();
-            let probe = tokio::task::spawn_blocking(move || storage::ignores_case(&log_dir));
-            defaults.storage_ignores_case = probe.await.unwrap_or_default();
-        }
         let forgotten = first_credentials.clone();
         tokio::spawn(forgotten.forget_after_bootstrap(config.log_dir, node.images()));
         let settings = EventLoopSettings {
             identity: Arc::clone(&identity),
-            defaults,
+            defaults: config.defaults,
             session_timeout: config.session_timeout,
             rebalance_interval: config.rebalance_interval,
             quorum_timeout: config.raft.fetch_timeout * 2,

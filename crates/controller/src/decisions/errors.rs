@@ -280,7 +280,7 @@ pub enum TopicError {
     /// The name differs from an existing topic's name only in case, which the file system ignores.
     #[error(
         "topic {name:?} would share its directories with topic {existing:?}, because the file system ignores case; \
-         choose another name, or keep the cluster's data on a case-sensitive volume"
+         choose another name, delete {existing:?}, or keep all nodes' data on a case-sensitive volume"
     )]
     CollidesInCase {
         /// The name.

@@ -28,6 +28,14 @@ pub(super) struct RunningController {
     stop_port: CancellationToken,
 }
 
+/// A controller that is not a broker can judge only by its own directory.
+fn storage_ignores_case(node: &NodeConfig, settings: &ControllerSettings) -> bool {
+    match &node.broker {
+        Some(broker) => broker.log_dirs.iter().all(|dir| storage::ignores_case(dir)),
+        None => storage::ignores_case(&settings.log_dir),
+    }
+}
+
 /// Binds the controller listener, starts the controller and serves its gRPC services.
 pub(super) async fn start(
     node: &NodeConfig,
@@ -57,6 +65,10 @@ pub(super) async fn start(
     };
     let rebalance = value(node_keys::AUTO_LEADER_REBALANCE_ENABLE.name)
         .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
+    let mut defaults =
+        NodeDefaults::new(node.properties.values.clone()).hiding(node.properties.sensitive_keys());
+    // Only on loopback does this node's file system say something about all brokers'.
+    defaults.storage_ignores_case = address.ip().is_loopback() && storage_ignores_case(node, settings);
     let config = ControllerConfig {
         node_id: node.node_id,
         cluster_id: None,
@@ -89,7 +101,7 @@ pub(super) async fn start(
         } else {
             None
         },
-        defaults: NodeDefaults::new(node.properties.values.clone()).hiding(node.properties.sensitive_keys()),
+        defaults,
         raft: settings.raft.clone(),
         dialer: security.dialer().to_controllers(),
     };
