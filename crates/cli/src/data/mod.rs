@@ -141,11 +141,13 @@ impl KafkaClientArgs {
             has_mechanism || !protocol.to_ascii_uppercase().starts_with("SASL_"),
             "security.protocol={protocol} needs a login: set sasl.mechanism, or run `ottla login`"
         );
-        // `-X ssl.ca.location` replaces the system's certificates. So does `-X ssl.ca.pem`, unless the file enables TLS.
-        let protocol = match config.get("ssl.ca.pem") {
-            Some(_) => properties.get("security.protocol").map_or("", String::as_str),
-            None => protocol,
+        // If only `-X` enables TLS, the system's certificates are the last resort, because they replace OpenSSL's own.
+        let protocol = if config.get("ssl.ca.pem").is_some() || secured::openssl_has_certificates() {
+            properties.get("security.protocol").map_or("", String::as_str)
+        } else {
+            protocol
         };
+        // `-X ssl.ca.location` replaces the system's certificates, and `-X ssl.ca.pem` adds to them.
         if config.get("ssl.ca.location").is_none()
             && let Some(mut certificates) = secured::system_certificates(protocol, &properties)
         {
@@ -193,9 +195,10 @@ mod tests {
     }
 
     #[test]
-    fn tls_from_the_command_line_trusts_the_system_unless_it_names_a_ca() {
+    fn tls_from_the_command_line_trusts_the_system_unless_there_are_other_certificates() {
         let tls = "security.protocol=SSL";
-        assert_eq!(trusted("", &[tls]), trusted(tls, &[]));
+        let system = trusted(tls, &[]).filter(|_| !secured::openssl_has_certificates());
+        assert_eq!(trusted("", &[tls]), system);
         assert_eq!(trusted("", &[tls, "ssl.ca.pem=own"]).as_deref(), Some("own"));
         assert_eq!(trusted("", &[]), None);
     }

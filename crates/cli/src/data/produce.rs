@@ -405,7 +405,7 @@ fn is_denial(code: RDKafkaErrorCode) -> bool {
 /// A Metadata response has no message that could say why automatic creation has failed.
 fn invalid_topic(error: &KafkaError, topic: &str) -> String {
     format!(
-        "{error}: {topic:?} is internal, or its name is not allowed; `ottla topics create` explains the latter"
+        "{error}: only the cluster writes to {topic:?}, or its name is not allowed; `ottla topics create` says why"
     )
 }
 

@@ -1,6 +1,6 @@
 //! Translates the security properties of Kafka's tools into librdkafka settings.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, ffi::CStr, path::Path};
 
 use anyhow::Context;
 use properties::client_file::tls_settings;
@@ -58,6 +58,21 @@ pub(super) fn system_certificates(protocol: &str, properties: &HashMap<String, S
         return None;
     }
     trust_store_as_pem(&settings.trust, &settings.passwords).ok()
+}
+
+/// Whether the certificate file or directory that OpenSSL was built with exists.
+#[expect(unsafe_code, reason = "no dependency wraps X509_get_default_cert_file")]
+pub(super) fn openssl_has_certificates() -> bool {
+    // SAFETY: both functions return strings that end with a zero byte and are never freed.
+    let paths = unsafe {
+        [
+            CStr::from_ptr(openssl_sys::X509_get_default_cert_file()),
+            CStr::from_ptr(openssl_sys::X509_get_default_cert_dir()),
+        ]
+    };
+    paths
+        .iter()
+        .any(|path| path.to_str().is_ok_and(|path| Path::new(path).exists()))
 }
 
 /// Translates the TLS settings for librdkafka. It cannot read JKS or legacy PKCS12, so the key and trust stores are
