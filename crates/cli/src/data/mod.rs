@@ -96,6 +96,8 @@ impl KafkaClientArgs {
     }
 
     fn config(&self) -> anyhow::Result<ClientConfig> {
+        // This disables OpenSSL's exit handler, which would free memory that the clients of other threads still use.
+        openssl_sys::init();
         let mut config = ClientConfig::new();
         // With these overrides, a stored token could go to another cluster, or be sent without TLS.
         let changes_connection = ["sasl.", "security.", "bootstrap.", "metadata.broker."]
