@@ -37,7 +37,7 @@
 //! - Any batch or segment may be damaged, unreadable or missing. The log then stays open, and lists the unreadable offsets in
 //!   [`Log::damaged_ranges`] until [`Log::repair`] replaces them.
 //!
-//! A log that fails to open for lack of disk space or file descriptors is retried, and
+//! A log that fails to open for lack of disk space or file descriptors, or because of a [`NameCollision`], is retried, and
 //! [`LogManager::on_replica_recovered`] reports when it has opened.
 //!
 //! # Entry points

@@ -66,6 +66,8 @@ pub(crate) struct NodeConfig {
     /// `ottla.metrics.max.bytes`.
     pub(crate) metrics_max_bytes: usize,
     pub(crate) properties: Properties,
+    /// Whether all brokers are known to keep their logs on this node's volume, as those of `ottla dev` do.
+    pub(crate) shares_volume_with_brokers: bool,
     /// Whether the node is a broker that serves other nodes on the default loopback port, instead of on a configured
     /// listener.
     has_default_internal_port: bool,
@@ -147,6 +149,7 @@ impl NodeConfig {
             kafka_metric_names: reader.flag(node_keys::OTTLA_METRICS_KAFKA_NAMES_ENABLE)?,
             metrics_max_bytes: reader.number(node_keys::OTTLA_METRICS_MAX_BYTES)?,
             properties: with_notices,
+            shares_volume_with_brokers: false,
             has_default_internal_port: inter_broker
                 .is_some_and(|name| listeners.iter().all(|listener| listener.name != name)),
         })

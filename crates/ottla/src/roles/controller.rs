@@ -28,11 +28,11 @@ pub(super) struct RunningController {
     stop_port: CancellationToken,
 }
 
-/// A controller that is not a broker can judge only by its own directory.
+/// A controller that is not a broker can judge only if the brokers share its volume.
 fn storage_ignores_case(node: &NodeConfig, settings: &ControllerSettings) -> bool {
     match &node.broker {
         Some(broker) => broker.log_dirs.iter().all(|dir| storage::ignores_case(dir)),
-        None => storage::ignores_case(&settings.log_dir),
+        None => node.shares_volume_with_brokers && storage::ignores_case(&settings.log_dir),
     }
 }
 

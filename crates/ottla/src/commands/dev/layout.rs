@@ -103,7 +103,9 @@ impl Layout {
             self.node("controller", CONTROLLER_ID, controller, "controller")?
         };
         values.retain(|(key, _)| self.is_combined() || *key != node_keys::INTER_BROKER_LISTENER_NAME.name);
-        self.resolve(values)
+        let mut node = self.resolve(values)?;
+        node.shares_volume_with_brokers = true;
+        Ok(node)
     }
 
     /// The ids of the brokers that run in processes of their own.
