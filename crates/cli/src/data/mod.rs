@@ -197,6 +197,40 @@ mod tests {
     }
 
     #[test]
+    #[expect(
+        unsafe_code,
+        reason = "only an exit handler can observe OpenSSL after main has returned"
+    )]
+    fn openssl_stays_usable_while_the_process_exits() {
+        const IS_CHILD: &str = "OTTLA_TEST_OPENSSL_EXIT";
+        unsafe extern "C" {
+            safe fn atexit(handler: extern "C" fn()) -> std::ffi::c_int;
+        }
+        fn initialize_openssl() -> bool {
+            // SAFETY: the settings may be null. After OpenSSL's cleanup, the call only returns 0.
+            unsafe { openssl_sys::OPENSSL_init_ssl(0, std::ptr::null()) == 1 }
+        }
+        extern "C" fn report() {
+            println!("usable at exit: {}", initialize_openssl());
+        }
+
+        if std::env::var_os(IS_CHILD).is_some() {
+            // Handlers run in reverse order, so this one would follow OpenSSL's.
+            assert_eq!(atexit(report), 0);
+            trusted("", &[]);
+            assert!(initialize_openssl());
+            return;
+        }
+        let child = std::process::Command::new(std::env::current_exe().expect("the test's path"))
+            .arg("openssl_stays_usable_while_the_process_exits")
+            .env(IS_CHILD, "1")
+            .output()
+            .expect("the child starts");
+        let output = String::from_utf8_lossy(&child.stdout);
+        assert!(output.contains("usable at exit: true"), "{output}");
+    }
+
+    #[test]
     fn tls_from_the_command_line_trusts_the_system_unless_there_are_other_certificates() {
         let tls = "security.protocol=SSL";
         let system = trusted(tls, &[]).filter(|_| !secured::openssl_has_certificates());
