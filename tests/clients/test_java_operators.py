@@ -2,7 +2,9 @@
 brokers and between their disks."""
 
 import json
+import os
 import re
+import subprocess
 import tempfile
 
 import java_tools
@@ -28,14 +30,16 @@ class JavaOperatorsTest(WaitingTest):
         return done.stdout + done.stderr
 
     def test_features(self) -> None:
-        levels: dict[str, str] = {}
+        features = []
         for feature in self.tool("kafka-features", "describe").splitlines():
             said = dict(re.findall(r"(\w+): (?:UNKNOWN )?(\S+)", feature))
-            levels[said["Feature"]] = said["SupportedMaxVersion"]
+            features.append(said["Feature"])
             self.assertEqual(said["FinalizedVersionLevel"], said["SupportedMaxVersion"], feature)
-        # From level 7 on, the tool prints the name that Kafka gives to that number.
-        numbers = {"3.3-IV3": "7", "3.4-IV0": "8", "3.5-IV0": "9", "3.5-IV1": "10", "3.5-IV2": "11", "3.6-IV0": "12"}
-        highest = numbers.get(levels["metadata.version"], levels["metadata.version"])
+        # From level 7 on, Kafka's tool prints its own name for a metadata.version, but needs the number for an upgrade.
+        command = [os.environ["OTTLA_BIN"], "features", "describe", "--output", "json", "--bootstrap-server", self.cluster.bootstrap]
+        levels = {row["feature"]: row["finalized"] for row in json.loads(subprocess.check_output(command))}
+        self.assertCountEqual(features, levels)
+        highest = levels["metadata.version"]
         self.tool("kafka-features", "upgrade", "--feature", f"metadata.version={highest}")
         self.assertIn("upgrade it first", self.refusal("kafka-features", "upgrade", "--feature", "metadata.version=99"))
         self.assertIn("not known", self.refusal("kafka-features", "upgrade", "--feature", "nope=1"))
