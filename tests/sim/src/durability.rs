@@ -1,7 +1,7 @@
 //! Checks on the simulated disks that each acknowledged record would survive a power loss on all machines now.
 //!
 //! Clients put a mark into each record. The check searches for it in the synced bytes of the files whose names are synced,
-//! so it needs to know no file format. It also searches the bytes that are cut from segments.
+//! and in their compressed journal entries. It also searches the bytes that are cut from segments.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,6 +13,7 @@ use std::{
 
 use crate::{
     cluster::Cluster,
+    compressed_entries,
     os::{self, DiskId, Inode, MachineId, kernel},
     report,
 };
@@ -229,10 +230,14 @@ impl State {
                 let start = changed.start.saturating_sub(MARK_LEN - 1);
                 let end = bytes.len().min(changed.end + MARK_LEN - 1);
                 let region = bytes.get(start..end).unwrap_or_default();
-                let found = marks_in(region).map(|(at, value)| {
+                let mut found: Vec<_> = marks_in(region).map(|(at, value)| (start + at, value)).collect();
+                for (at, batches) in compressed_entries::within(bytes, changed.clone()) {
+                    found.extend(marks_in(&batches).map(|(_, value)| (at, value)));
+                }
+                found.sort_unstable();
+                for &(_, value) in &found {
                     *self.synced_by.entry(value).or_default() |= 1 << machine;
-                    (start + at, value)
-                });
+                }
                 let index = |position| marks.partition_point(|&(at, _)| at < position);
                 marks.splice(index(start)..index(changed.end), found);
             };

@@ -9,6 +9,7 @@
 mod clients;
 #[cfg(target_os = "linux")]
 mod cluster;
+mod compressed_entries;
 #[cfg(target_os = "linux")]
 mod damage;
 #[cfg(target_os = "linux")]
