@@ -79,6 +79,10 @@ impl Contents {
         count
     }
 
+    pub(super) fn overwrites_one_sector(&self, at: usize, len: usize) -> bool {
+        at + len <= self.len() && at % SECTOR + len <= SECTOR
+    }
+
     pub(super) fn lose_sector(&mut self, at: usize) {
         let start = at - at % SECTOR;
         self.bad_sector = start..self.len().min(start + SECTOR);

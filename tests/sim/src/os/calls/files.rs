@@ -236,7 +236,8 @@ pub(super) fn read_cached(fd: c_int, buffer: &mut [u8], at: Option<usize>) -> Re
     })
 }
 
-/// A write that fails may store a part of its bytes.
+/// A write that fails may store a part of its bytes, unless it overwrites bytes of only one sector. Linux copies to the page
+/// cache a page at a time, and reports an error only between pages.
 pub(super) fn write(fd: c_int, mut bytes: Vec<u8>, at: Option<usize>) -> Result<isize, Errno> {
     let result = operate(describe(fd)?.disk, DiskOperation::Write);
     kernel(|kernel| {
@@ -254,10 +255,16 @@ pub(super) fn write(fd: c_int, mut bytes: Vec<u8>, at: Option<usize>) -> Result<
             at.unwrap_or(file.position)
         };
         let room = contents.allocated().saturating_sub(start);
+        let is_atomic = contents.overwrites_one_sector(start, bytes.len());
         match disk.require_space(bytes.len().saturating_sub(room)) {
             Err(error) if room == 0 => return Err(error),
             Err(_) => bytes.truncate(room),
-            Ok(()) if result.is_err() => bytes.truncate(kernel.rng.random_range(0..=bytes.len())),
+            Ok(()) if result.is_err() => {
+                let stored = kernel.rng.random_range(0..=bytes.len());
+                if stored < bytes.len() {
+                    bytes.truncate(if is_atomic { 0 } else { stored });
+                }
+            }
             Ok(()) => {}
         }
         let count = bytes.len();
