@@ -12,6 +12,7 @@ use crate::{
     cluster::{Cluster, Node},
     damage,
     environment::scaled,
+    os::kernel,
     report,
 };
 
@@ -83,14 +84,28 @@ fn needs_restart(report: &str, broker: i32) -> bool {
 pub(crate) async fn expect_no_strays(cluster: &Cluster) {
     let timeout = scaled(TIMEOUT);
     let deadline = Instant::now() + timeout;
-    while let Some(stray) =
-        entries(cluster).find(|path| path.ends_with("-stray") && !path.contains("/page-cache-"))
-    {
+    let is_unexpected = |path: &String| {
+        path.ends_with("-stray") && !path.contains("/page-cache-") && !is_failed_replica(cluster, path)
+    };
+    while let Some(stray) = entries(cluster).find(is_unexpected) {
         if Instant::now() > deadline {
             report::fail("stray", format_args!("{stray} is still there after {timeout:?}"));
         }
         sleep(Duration::from_secs(1)).await;
     }
+}
+
+/// Whether a stray is a replica that was rebuilt after an error of its disk. The broker leaves its removal to the operator.
+fn is_failed_replica(cluster: &Cluster, stray: &str) -> bool {
+    let has_failed = cluster
+        .brokers()
+        .flat_map(|node| node.log_dirs().into_iter().zip(&node.disks))
+        .any(|(dir, disk)| {
+            stray.starts_with(&dir) && kernel(|kernel| kernel.disk(disk.get()).faults.has_failed)
+        });
+    has_failed
+        && fs::read_to_string(format!("{stray}/aside.properties"))
+            .is_ok_and(|note| note.lines().any(|line| line == "reason=damaged"))
 }
 
 /// Checks that recovery has taken nothing in a replica for damage.

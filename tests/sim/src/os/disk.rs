@@ -55,6 +55,8 @@ pub(crate) struct DiskFaults {
     pub(crate) failing: Option<DiskOperation>,
     /// The probability with which any operation fails with EIO.
     pub(crate) error_rate: f64,
+    /// Whether one of those two has ever failed an operation.
+    pub(crate) has_failed: bool,
     pub(crate) trap: Option<CrashTrap>,
     /// After this many operations of this kind, one takes this long, while others go on.
     pub(crate) stalled: Option<(DiskOperation, u32, Duration)>,

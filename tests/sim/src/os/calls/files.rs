@@ -184,6 +184,7 @@ pub(super) fn operate(disk: DiskId, operation: DiskOperation) -> Result<(), Errn
             || (disk.faults.error_rate > 0.0 && kernel.rng.random_bool(disk.faults.error_rate))
     });
     if fails {
+        kernel(|kernel| kernel.disk(disk).faults.has_failed = true);
         tracing::warn!("a disk operation fails: {operation:?}");
         return Err(libc::EIO);
     }
