@@ -9,6 +9,7 @@
 mod clients;
 #[cfg(target_os = "linux")]
 mod cluster;
+#[cfg(target_os = "linux")]
 mod compressed_entries;
 #[cfg(target_os = "linux")]
 mod damage;
