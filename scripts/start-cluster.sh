@@ -74,7 +74,7 @@ else
   elif [ "$profile" = release ]; then
     echo "building ottla (release). This happens once, and takes about 27 minutes on two 2 GHz cores; --debug is quicker." >&2
   else
-    echo "building ottla (debug, not optimised). This happens once, and takes about 10 minutes on two 2 GHz cores." >&2
+    echo "building ottla (debug, not optimised). This happens once, and takes 10 to 12 minutes on two 2 GHz cores." >&2
   fi
   "${build[@]}" >&2
 fi
