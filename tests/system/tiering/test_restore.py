@@ -81,6 +81,19 @@ class Restore(TieringTest):
         new.ottla("topics", "delete", "--purge", "orders")
         self.assertIn("deleted after an earlier restore", new.fails("tier", "restore"))
 
+    def test_verify_counts_a_missing_object_as_a_loss(self):
+        cluster = self.cluster()
+        cluster.create("orders", [1], TIERED)
+        cluster.write("orders", b"order")
+        cluster.ottla("tier", "upload")
+        self.assertIn("would lose no record", cluster.ottla("tier", "verify").stderr)
+        for segment in self.objects("segment"):
+            segment.unlink()
+        for flags in ([], ["--quick"]):
+            report = cluster.fails("tier", "verify", *flags)
+            self.assertIn("would lose:\n  whatever is missing", report)
+            self.assertNotIn("tier upload", report)
+
     def test_verify_and_restore_name_what_is_lost_and_the_rest_is_restored(self):
         old = self.cluster()
         for topic in ("intact", "damaged", "unlisted", "vanished"):

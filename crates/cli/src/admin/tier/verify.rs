@@ -93,13 +93,23 @@ fn losses_of(
         .collect()
 }
 
-/// `unlisted` has the cluster's tiered topics that the backup lacks.
-fn print_losses(backup: &TierBackup, mut losses: Vec<String>, unlisted: &BTreeMap<String, Backlog>) {
+/// `unlisted` has the cluster's tiered topics that the backup lacks. `problems` are the errors that follow the report.
+fn print_losses(
+    backup: &TierBackup,
+    mut losses: Vec<String>,
+    unlisted: &BTreeMap<String, Backlog>,
+    problems: &[String],
+) {
     losses.extend(
         unlisted
             .keys()
             .map(|name| format!("topic {name}: all records, because the topic is not uploaded yet")),
     );
+    // An upload does not replace missing or damaged objects.
+    let suggests_upload = backup.is_this_cluster && !losses.is_empty();
+    if !problems.is_empty() {
+        losses.push("whatever is missing, damaged or unreadable, as the errors below show".to_owned());
+    }
     if !backup.is_this_cluster {
         losses
             .push("whatever the backup's cluster has not uploaded, which only that cluster knows".to_owned());
@@ -112,7 +122,7 @@ fn print_losses(backup: &TierBackup, mut losses: Vec<String>, unlisted: &BTreeMa
     for loss in losses {
         eprint_line!("  {loss}");
     }
-    if backup.is_this_cluster {
+    if suggests_upload {
         eprint_line!("`ottla tier upload` brings the backup up to date");
     }
 }
@@ -245,7 +255,7 @@ impl VerifyArgs {
             .filter(|&name| name != super::restore::SCHEMAS_TOPIC)
             .collect();
         print_scope(backup, cluster, &untiered);
-        print_losses(backup, losses, &backlogs);
+        print_losses(backup, losses, &backlogs, &problems);
         for problem in &problems {
             eprint_line!("ottla: {problem}");
         }
