@@ -574,6 +574,11 @@ mod tests {
     }
 
     #[test]
+    fn a_configured_node_assumes_nothing_about_the_volumes_of_brokers() {
+        assert!(!node(&[]).expect("valid").shares_volume_with_brokers);
+    }
+
+    #[test]
     fn client_and_inter_broker_listeners_are_separated() {
         let broker = node(&[]).expect("valid").broker.expect("broker role");
         let names: Vec<&str> = broker

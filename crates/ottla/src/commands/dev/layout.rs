@@ -180,6 +180,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_controller_knows_that_the_brokers_share_its_volume() {
+        let data = tempfile::tempdir().expect("temp dir");
+        let layout = Layout::new(data.path(), 0, 3, &[], false).expect("free ports");
+        let controller = layout.own_node().expect("valid");
+        assert!(controller.broker.is_none());
+        assert!(controller.shares_volume_with_brokers);
+    }
+
+    #[test]
     fn a_node_can_listen_on_the_free_port_that_was_chosen_for_it() {
         let data = tempfile::tempdir().expect("temp dir");
         let layout = Layout::new(data.path(), 0, 3, &[], false).expect("free ports");
