@@ -45,6 +45,9 @@ def add_package(tree: Path) -> None:
     lines = ["[package]", 'name = "released-tests"', "edition.workspace = true", "[dependencies]"]
     lines += [f"{library}.workspace = true" for library in LIBRARIES]
     for name in RUST_TESTS:
+        # Since 0.5.0, these are modules of one binary. As a crate's root, NAME.rs would not look for its modules in NAME/.
+        if (tests / "main.rs").exists() and (tests / f"{name}.rs").exists() and (tests / name).is_dir():
+            (tests / f"{name}.rs").rename(tests / name / "mod.rs")
         (source,) = (path for path in (f"{name}.rs", f"{name}/main.rs", f"{name}/mod.rs") if (tests / path).exists())
         lines += ["[[test]]", f'name = "released_{name}"', f'path = "../ottla/tests/{source}"']
     (tree / "crates/released-tests").mkdir(exist_ok=True)

@@ -14,9 +14,9 @@ SHORT_LAG = "ottla.iceberg.target.lag.ms=50"
 
 
 @pytest.mark.slow
-@pytest.mark.release("OTTLA_LAST_RELEASE_BIN")
+@pytest.mark.release("OTTLA_0_4_BIN")
 def test_tables_go_on_through_an_upgrade_and_a_rollback():
-    old, new = os.environ["OTTLA_LAST_RELEASE_BIN"], os.environ["OTTLA_BIN"]
+    old, new = os.environ["OTTLA_0_4_BIN"], os.environ["OTTLA_BIN"]
     # With the short delay, each version also deletes the files that it takes for unused.
     with Lake(settings={"ottla.tier.delete.delay.ms": 3000}, binary=old) as lake, Engine("duckdb") as duckdb, Engine("pyiceberg") as pyiceberg:
         print()
