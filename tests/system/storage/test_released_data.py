@@ -26,6 +26,11 @@ TABLE_ROWS = 3
 ARCHIVES = sorted(RELEASED_DATA.glob("*.tar.gz"))
 # 0.2.0 and 0.3.0 had neither tables nor delays.
 WITH_TABLES = [archive for archive in ARCHIVES if not archive.name.startswith(("665a7520", "4a889361"))]
+# 0.5.0 added segment checkpoints, `append-times`, tables of the latest rows and the audit topic.
+WITH_CHECKPOINTS = [archive for archive in WITH_TABLES if not archive.name.startswith("b35c0d34")]
+# The first 300 fill enough of a small segment for a checkpoint within seconds, and the others follow it.
+CHECKPOINTED = [(b"%d" % number, bytes(1000)) for number in range(310)]
+LATEST_ROWS = {"ottla.iceberg.mode": "json", "ottla.iceberg.rows": "latest", "ottla.iceberg.target.lag.ms": 100}
 
 
 def new_cluster():
@@ -46,6 +51,20 @@ def append_row(cluster, rows):
 
     table = wait_for("the table's next row", committed)
     assert table["error_rows"] == 0, table
+
+
+def set_price(cluster, key, rows):
+    """Writes to the table of the latest rows, which then has `rows` rows."""
+    before = json.loads(cluster.ottla("tables", "describe", "prices", "--json", check=False).stdout or "{}")
+    cluster.produce("prices", [(key, b'{"price": %d}' % rows)])
+
+    def committed():
+        table = json.loads(cluster.ottla("tables", "describe", "prices", "--json", check=False).stdout or "{}")
+        is_new = table.get("metadata_location") != before.get("metadata_location")
+        return is_new and table.get("lag_offsets") == 0 and table["rows"] == rows and table
+
+    table = wait_for("the latest rows", committed)
+    assert (table["layout"], table["error_rows"], table["problem"]) == ("latest", 0, None), table
 
 
 def write(cluster):
@@ -84,9 +103,20 @@ def write(cluster):
     cluster.create("orders", [1, 2], TABLE)
     for rows in range(TABLE_ROWS):
         append_row(cluster, rows)
-    cluster.create("delayed", [1, 2], {"ottla.delivery.delay.ms": 123})
+    cluster.create("delayed", [1, 2], {"ottla.delivery.delay.ms": 456})
     cluster.produce("delayed", [(None, b"due")])
+    cluster.ottla("configs", "alter", "--topic", "delayed", "--set", "ottla.delivery.delay.ms=123")
     cluster.ottla("configs", "alter", "--group", "workers", "--set", "ottla.share.retry.backoff.ms=4567")
+
+    cluster.ottla("configs", "alter", "--cluster", "--set", "ottla.audit.topic.enable=true")
+    cluster.create("prices", [1, 2], COMPACTION | LATEST_ROWS)
+    for key, rows in ((b"tea", 1), (b"milk", 2), (b"tea", 2)):
+        set_price(cluster, key, rows)
+    cluster.create("checkpointed", [2, 1], {"segment.bytes": 1 << 20, "segment.ms": 2**62})
+    cluster.produce("checkpointed", CHECKPOINTED[:300])
+    for pattern in ("*.summary", "append-times"):
+        wait_for(pattern, lambda pattern=pattern: all(list(cluster.replica_dir(n, "checkpointed").glob(pattern)) for n in cluster.brokers))
+    cluster.produce("checkpointed", CHECKPOINTED[300:])
 
     for number in range(10):
         for topic in ("journaled-a", "journaled-b"):
@@ -123,6 +153,18 @@ def check_table_and_delays(cluster):
     assert "4567" in cluster.ottla("configs", "describe", "--group", "workers").stdout
 
 
+def check_checkpoint_and_audit_topic(cluster):
+    """Broker 2 has crashed, so it recovers from the checkpoint."""
+    cluster.wait_for_state("checkpointed", isr=[1, 2])
+    cluster.elect_preferred("checkpointed")
+    assert [(record.key, record.value) for record in cluster.read("checkpointed")] == CHECKPOINTED
+    assert [record.offset for record in cluster.read("checkpointed", 305)] == list(range(305, 310))
+    # Its older events expire, so the test makes a new one.
+    end = cluster.list_offset("__ottla_audit", -1)
+    cluster.ottla("configs", "alter", "--group", "audited", "--set", f"ottla.share.retry.backoff.ms={end + 1}")
+    wait_for("the audit event", lambda: any(b"audited" in record.value for record in cluster.read("__ottla_audit", end)))
+
+
 @pytest.mark.parametrize("archive", ARCHIVES, ids=lambda archive: archive.name)
 def test_everything_is_read_before_and_after_the_feature_upgrade(archive):
     with contextlib.ExitStack() as cleanup:
@@ -134,6 +176,8 @@ def test_everything_is_read_before_and_after_the_feature_upgrade(archive):
             check(cluster)
             if archive in WITH_TABLES:
                 check_table_and_delays(cluster)
+            if archive in WITH_CHECKPOINTS:
+                check_checkpoint_and_audit_topic(cluster)
             cluster.ottla("partitions", "verify")
             cluster.ottla("features", "upgrade")
             cluster.kill(1, 2, 101)
@@ -149,6 +193,9 @@ def test_a_table_is_continued(archive):
         # Brokers that run on copied files would otherwise write nothing to the store for three minutes.
         wait_for("the claim", lambda: cluster.ottla("tier", "claim", "--yes", check=False).returncode == 0)
         append_row(cluster, TABLE_ROWS)
+        if archive in WITH_CHECKPOINTS:
+            set_price(cluster, b"milk", 2)
+            set_price(cluster, b"bread", 3)
 
 
 def main():
@@ -159,6 +206,7 @@ def main():
         write(cluster)
         check(cluster)
         check_table_and_delays(cluster)
+        check_checkpoint_and_audit_topic(cluster)
         cluster.kill(2)
         cluster.stop(1)
         cluster.stop(101)
