@@ -10,20 +10,25 @@ The others:
   vanished-machine   what clients see when a machine stops without closing its connections
   no-controllers     what clients see while all controllers are down, and when they return
   saturated          elections and ISR changes while producers write as fast as they can
+
+These scenarios limit the brokers' volumes, need root, and check goals. `bench/faults.sh overload --help` has their options:
+  overload, overload-return, overload-hung-disk, overload-slow-disk
+  rolling-restart, return, drain, heal, add-broker, delete-topic, pause, demoted-failover
 """
 
 import argparse
 import json
 import os
-import shutil
+import signal
 import sys
-import tempfile
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
 from . import scenarios
+from .busy import command as busy
 from .cluster import Cluster, Environment, kafka, ottla
+from .folder import run_folder
 
 _PROMPT_RETENTION = ("log.retention.check.interval.ms=1000", "log.segment.delete.delay.ms=0")
 # The steps, the environment and the default of --watch.
@@ -39,6 +44,10 @@ _SCENARIOS = {
 
 
 def main() -> int:
+    # Process 1 ignores the signals for which it has no handler.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    if sys.argv[1:] and sys.argv[1] in busy.SCENARIOS:
+        return busy.main()
     parser = argparse.ArgumentParser("bench/faults.sh", None, __doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("scenario", choices=_SCENARIOS, metavar="SCENARIO")
     parser.add_argument("--kafka", action="store_true", help="run Apache Kafka instead of Ottla")
@@ -57,19 +66,14 @@ def main() -> int:
     environment = replace(environment, settings=[*environment.settings, *arguments.set])
     watch = default_watch if arguments.watch is None else arguments.watch
     options = scenarios.Options(watch, arguments.rounds, arguments.with_controller, arguments.lock)
-    with tempfile.TemporaryDirectory(prefix="ottla-faults-") as folder:
+    with run_folder(arguments.logs) as folder:
         try:
-            with closing(Cluster(kafka() if arguments.kafka else ottla(), environment, Path(folder))) as cluster:
+            with closing(Cluster(kafka() if arguments.kafka else ottla(), environment, folder)) as cluster:
                 for result in steps(cluster, options):
                     print(json.dumps(result), flush=True)
         except (TimeoutError, ChildProcessError) as error:
             print(json.dumps({"failed": str(error)}), flush=True)
             return 1
-        finally:
-            if arguments.logs:
-                arguments.logs.mkdir(parents=True, exist_ok=True)
-                for log in Path(folder).glob("*.log"):
-                    shutil.copy(log, arguments.logs)
     return 0
 
 

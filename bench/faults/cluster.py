@@ -1,12 +1,14 @@
-"""Three brokers and three controllers. Ottla and Kafka get the same configuration files."""
+"""The brokers and controllers of a run. Ottla and Kafka get the same configuration files."""
 
 import os
+import signal
 import subprocess
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from .network import MACHINES, Loopback, Switch, address, host_name, serve_names
+from .waiting import until
 
 CLIENT_PORT, _INTERNAL_PORT, _CONTROLLER_PORT = 9092, 9093, 9094
 BOOTSTRAP = ",".join(f"{address(machine)}:{CLIENT_PORT}" for machine in MACHINES)
@@ -35,8 +37,8 @@ def kafka() -> System:
     return System(storage, java("kafka.Kafka"), "Becoming the active controller at epoch", "Fencing broker")
 
 
-def ottla() -> System:
-    binary = os.environ["OTTLA_BIN"]
+def ottla(other_binary: Path | None = None) -> System:
+    binary = str(other_binary or os.environ["OTTLA_BIN"])
     return System([binary, "format"], [binary, "server", "--config"], ": active controller epoch=", "fencing a broker")
 
 
@@ -49,6 +51,12 @@ class Environment:
     can_unplug: bool = False
     separate_controllers: bool = False
     settings: Sequence[str] = ()
+    broker_machines: Sequence[int] = MACHINES
+    controller_machines: Sequence[int] = MACHINES
+    # By node. Other nodes keep their data in the run's folder.
+    log_dirs: Mapping[int, Sequence[Path]] = field(default_factory=dict)
+    # The nodes that run an earlier release. It formats every node, so that all of them support the feature levels.
+    earlier_release: Mapping[int, System] = field(default_factory=dict)
 
 
 class Cluster:
@@ -56,8 +64,8 @@ class Cluster:
 
     def __init__(self, system: System, environment: Environment, folder: Path) -> None:
         self.folder = folder
-        self.controllers = [machine + 100 * environment.separate_controllers for machine in MACHINES]
-        self.nodes = sorted({*MACHINES, *self.controllers})
+        self.controllers = [machine + 100 * environment.separate_controllers for machine in environment.controller_machines]
+        self.nodes = sorted({*environment.broker_machines, *self.controllers})
         needs_switch = environment.round_trip_ms or environment.can_unplug
         self.network = Switch(environment.round_trip_ms / 1000) if needs_switch else Loopback()
         self._system, self._environment = system, environment
@@ -66,16 +74,18 @@ class Cluster:
         serve_names(folder, environment.slow_lookups)
         if environment.sync_ms:
             library = folder / "slow-sync.so"
-            _run("cc", "-shared", "-fPIC", "-o", library, Path(__file__).parent.parent / "slow-sync.c")
+            run_command("cc", "-shared", "-fPIC", "-o", library, Path(__file__).parent.parent / "slow-sync.c")
             self._variables |= {"LD_PRELOAD": str(library), "SYNC_DELAY_US": str(environment.sync_ms * 1000)}
         security = self._set_up_security() if environment.tls_and_sasl else []
+        oldest = next(iter(environment.earlier_release.values()), system)
         for node in self.nodes:
             self._config(node).write_text("\n".join([*self._settings(node), *security, *environment.settings, ""]))
-            _run(*system.format, "--cluster-id", _CLUSTER_ID, "--config", self._config(node))
+            run_command(*oldest.format, "--cluster-id", _CLUSTER_ID, "--config", self._config(node))
 
     def start(self, *nodes: int) -> None:
         for node in nodes:
-            command = [*self.network.command_prefix(node % 100), *self._system.server, str(self._config(node))]
+            system = self._environment.earlier_release.get(node, self._system)
+            command = [*self.network.command_prefix(node % 100), *system.server, str(self._config(node))]
             with self._log(node).open("ab") as log:
                 # With autogroups, Linux shares the CPUs between sessions, so busy clients cannot starve a node.
                 self._processes[node] = subprocess.Popen(
@@ -89,6 +99,18 @@ class Cluster:
         for process in processes:
             process.wait()
 
+    def stop(self, node: int) -> None:
+        """Returns when the node has ended its controlled shutdown."""
+        process = self._processes.pop(node)
+        process.terminate()
+        try:
+            until(f"node {node} to stop", lambda: process.poll() is not None)
+        finally:
+            process.kill()
+
+    def send_signal(self, node: int, number: signal.Signals) -> None:
+        self._processes[node].send_signal(number)
+
     def close(self) -> None:
         self.kill(*self._processes)
 
@@ -99,7 +121,7 @@ class Cluster:
             if process.poll() is not None and node in self._processes:
                 errors = [line for line in self._log(node).read_text().splitlines() if "ERROR" in line]
                 raise ChildProcessError(f"node {node} ended with {process.returncode}; first errors: {errors[:2]}")
-        return [node for node in MACHINES if node in running]
+        return [node for node in self._environment.broker_machines if node in running]
 
     def elections(self) -> list[tuple[int, int]]:
         """The epoch and the node of each controller that has become active, in order."""
@@ -113,7 +135,15 @@ class Cluster:
         return self.elections()[-1][1]
 
     def fencings(self) -> int:
-        return sum(self._log(node).read_text().count(self._system.fenced) for node in self.controllers)
+        return self.count_logged(self._system.fenced, *self.controllers)
+
+    def count_logged(self, text: str, *nodes: int) -> int:
+        return sum(log.read_text().count(text) for log in map(self._log, nodes) if log.exists())
+
+    def http_address(self, node: int) -> str:
+        """Where an Ottla node serves its metrics and its readiness."""
+        port = _INTERNAL_PORT if node in self._environment.broker_machines else _CONTROLLER_PORT
+        return f"{address(node % 100)}:{port}"
 
     def _config(self, node: int) -> Path:
         return self.folder / f"node-{node}.properties"
@@ -124,7 +154,7 @@ class Cluster:
     def _settings(self, node: int) -> list[str]:
         roles = []
         ports: dict[str, int] = {}
-        if node in MACHINES:
+        if node in self._environment.broker_machines:
             roles.append("broker")
             ports.update(CLIENTS=CLIENT_PORT, INTERNAL=_INTERNAL_PORT)
         if node in self.controllers:
@@ -134,6 +164,7 @@ class Cluster:
         advertised = (f"{name}://{ip if name == 'CLIENTS' else host}:{port}" for name, port in ports.items())
         voters = (f"{voter}@{host_name(voter % 100)}:{_CONTROLLER_PORT}" for voter in self.controllers)
         protocol = "SASL_SSL" if self._environment.tls_and_sasl else "PLAINTEXT"
+        log_dirs = self._environment.log_dirs.get(node, [self.folder / f"data-{node}"])
         return [
             f"node.id={node}",
             "process.roles=" + ",".join(roles),
@@ -143,15 +174,15 @@ class Cluster:
             f"listener.security.protocol.map=CLIENTS:PLAINTEXT,INTERNAL:{protocol},CONTROLLER:{protocol}",
             "listeners=" + ",".join(f"{name}://{ip}:{port}" for name, port in ports.items()),
             "advertised.listeners=" + ",".join(advertised),
-            f"log.dirs={self.folder}/data-{node}",
+            "log.dirs=" + ",".join(map(str, log_dirs)),
         ]
 
     def _set_up_security(self) -> list[str]:
         authority, keystore = self.folder / "ca", self.folder / "nodes.pem"
         certificates = [os.environ["OTTLA_BIN"], "certificates"]
         hosts = (f"--host={host_name(machine)}" for machine in MACHINES)
-        _run(*certificates, "create-authority", "--authority", authority)
-        _run(*certificates, "issue", "--authority", authority, "--name=node", *hosts, "--out", keystore)
+        run_command(*certificates, "create-authority", "--authority", authority)
+        run_command(*certificates, "issue", "--authority", authority, "--name=node", *hosts, "--out", keystore)
         return [
             "ssl.keystore.type=PEM",
             f"ssl.keystore.location={keystore}",
@@ -165,7 +196,7 @@ class Cluster:
         ]
 
 
-def _run(*command: str | Path) -> None:
+def run_command(*command: str | Path) -> None:
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
         raise ChildProcessError(f"{command} ended with {done.returncode}: {done.stderr[-1000:]}")

@@ -14,6 +14,7 @@ from pathlib import Path
 from .waiting import in_background
 
 MACHINES = (1, 2, 3)
+SPARE_MACHINE = 4
 CLIENT_MACHINE = 250
 _TUNSETIFF, _IFF_TUN, _IFF_NO_PI = 0x400454CA, 0x1, 0x1000
 
@@ -35,7 +36,7 @@ class Loopback:
 
     def __init__(self) -> None:
         _run("ip link set lo up")
-        for machine in (*MACHINES, CLIENT_MACHINE):
+        for machine in (*MACHINES, SPARE_MACHINE, CLIENT_MACHINE):
             _run(f"ip address add {address(machine)} dev lo")
 
     def command_prefix(self, machine: int) -> list[str]:

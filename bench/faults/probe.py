@@ -21,6 +21,7 @@ _TIMEOUT_MS = 30_000
 @dataclass(frozen=True)
 class Partition:
     leader: int
+    replicas: frozenset[int]
     isr: frozenset[int]
 
 
@@ -67,16 +68,24 @@ def _batch() -> bytes:
     return struct.pack(">qiibI", 0, len(checked) + 9, -1, 2, _crc32c(checked)) + checked
 
 
+def produce(broker: int, topic: str, indexes: Iterable[int]) -> dict[int, int]:
+    """Sends each partition a record with acks=all, and returns their error codes. Empty if there is no response."""
+    batch = _batch()
+    data = _array([wire.string(topic) + _array(struct.pack(">ii", index, len(batch)) + batch for index in indexes)])
+    codes = {}
+    if response := _ask(broker, _PRODUCE, 7, struct.pack(">hhi", -1, -1, _TIMEOUT_MS) + data):
+        response.skip(4, str)
+        for _ in range(response.number()):
+            index = response.number()
+            codes[index] = response.number(2)
+            response.skip(8, 8, 8)
+    return codes
+
+
 def write(cluster: Cluster, topic: str, partition: int) -> bool:
     """Whether any broker acknowledges a record with acks=all."""
-    batch = _batch()
-    data = _array([wire.string(topic) + _array([struct.pack(">ii", partition, len(batch)) + batch])])
-    for broker in sorted(cluster.brokers(), key=lambda broker: broker != MACHINES[partition]):
-        if response := _ask(broker, _PRODUCE, 7, struct.pack(">hhi", -1, -1, _TIMEOUT_MS) + data):
-            response.skip(4, str, 4, 4)
-            if response.number(2) == 0:
-                return True
-    return False
+    brokers = sorted(cluster.brokers(), key=lambda broker: broker != MACHINES[partition])
+    return any(produce(broker, topic, [partition]).get(partition) == 0 for broker in brokers)
 
 
 def partitions(broker: int, topic: str) -> dict[int, Partition]:
@@ -90,8 +99,8 @@ def partitions(broker: int, topic: str) -> dict[int, Partition]:
         for _ in range(response.number()):
             response.skip(2)
             index, leader = response.number(), response.number()
-            _replicas, isr = response.numbers(), response.numbers()
-            found[index] = Partition(leader, frozenset(isr))
+            replicas, isr = response.numbers(), response.numbers()
+            found[index] = Partition(leader, frozenset(replicas), frozenset(isr))
     return found
 
 

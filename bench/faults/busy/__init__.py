@@ -1,0 +1,1 @@
+"""Overloads, operations and faults on brokers whose volumes have a limited throughput."""
