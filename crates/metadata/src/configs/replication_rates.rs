@@ -5,7 +5,7 @@ use protocol::{BrokerId, PartitionIndex, TopicName};
 use super::{
     def::list_items,
     node_keys,
-    resolve::{NodeDefaults, node_setting},
+    resolve::{NodeDefaults, is_node_key_set, node_setting},
     topic_keys,
 };
 use crate::{ClusterImage, ConfigResource};
@@ -40,19 +40,19 @@ pub struct ReplicationThrottleRates {
     /// `ottla.replica.recovery.max.bytes.per.second`: the limit for new replicas that the topic does not list as
     /// throttled. It applies separately to sending and receiving.
     pub recovery: u64,
+    /// Whether no operator has set `recovery`, not even to its default value. It then limits only a replica's backlog.
+    pub is_recovery_default: bool,
 }
 
 impl ReplicationThrottleRates {
     /// Resolves the node's replication throttles from the metadata `image` and its static configuration.
     pub fn resolve(image: &ClusterImage, node: &NodeDefaults) -> Self {
+        let recovery = node_keys::OTTLA_REPLICA_RECOVERY_MAX_BYTES_PER_SECOND;
         Self {
+            is_recovery_default: !is_node_key_set(image, node, recovery.name),
             leader: node_setting(image, node, node_keys::LEADER_REPLICATION_THROTTLED_RATE),
             follower: node_setting(image, node, node_keys::FOLLOWER_REPLICATION_THROTTLED_RATE),
-            recovery: node_setting(
-                image,
-                node,
-                node_keys::OTTLA_REPLICA_RECOVERY_MAX_BYTES_PER_SECOND,
-            ),
+            recovery: node_setting(image, node, recovery),
         }
     }
 }
@@ -106,8 +106,23 @@ mod tests {
             leader: 1000,
             follower: never,
             recovery: 1000,
+            is_recovery_default: false,
         };
         assert_eq!(ReplicationThrottleRates::resolve(&image, &node), expected);
+    }
+
+    #[test]
+    fn a_recovery_rate_that_equals_the_default_still_counts_as_set() {
+        let (image, unset) = (ClusterImage::default(), NodeDefaults::default());
+        let default = ReplicationThrottleRates::resolve(&image, &unset);
+        assert!(default.is_recovery_default);
+        let key = node_keys::OTTLA_REPLICA_RECOVERY_MAX_BYTES_PER_SECOND.name;
+        let value = default.recovery.to_string();
+        let in_file = NodeDefaults::new([(key.to_owned(), value.clone())].into());
+        assert!(!ReplicationThrottleRates::resolve(&image, &in_file).is_recovery_default);
+        let record = records::config_record(&ConfigResource::ClusterDefault, key, Some(value.as_str()));
+        let dynamic = image.speculate(&[record]).expect("fits");
+        assert!(!ReplicationThrottleRates::resolve(&dynamic, &unset).is_recovery_default);
     }
 
     #[test]

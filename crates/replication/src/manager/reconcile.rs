@@ -116,9 +116,8 @@ impl ReplicaManager {
         self.shared.tier.followers_skip.store(skip, Ordering::Relaxed);
         let wait_ms = remote_fetch_wait_ms(&newer, &self.node_defaults);
         self.shared.tier.fetch_wait_ms.store(wait_ms, Ordering::Relaxed);
-        self.shared
-            .throttles
-            .set(ReplicationThrottleRates::resolve(&newer, &self.node_defaults));
+        let rates = ReplicationThrottleRates::resolve(&newer, &self.node_defaults);
+        self.shared.throttles.set(rates, &newer);
         let first = applied.epoch.is_none();
         let affected = if (applied.epoch, applied.lease) == (Some(my_epoch), Some(lease)) {
             self.affected(&ImageDelta::between(older, &newer), &newer)

@@ -6,7 +6,8 @@ use metadata::configs::ThrottleSide;
 use protocol::BrokerId;
 
 use super::Partition;
-use crate::throttles::{ThrottleKind, WAIT_MAX};
+use crate::Role;
+use crate::throttles::{ThrottleKind, ThrottledCopy, WAIT_MAX, WritePosition};
 
 /// The metadata that decides which throttles apply to a partition.
 #[derive(Clone, Debug, Default)]
@@ -35,35 +36,60 @@ impl ThrottleConfig {
 }
 
 impl Partition {
-    /// Returns the throttle for sending to `follower`. Only followers outside the ISR are throttled.
-    fn sending_rate(&self, follower: BrokerId) -> Option<ThrottleKind> {
+    /// Returns the copy to `follower` if it is throttled. Only followers outside the ISR are.
+    fn throttled_sending(&self, follower: BrokerId) -> Option<ThrottledCopy> {
         let core = self.core.lock();
         let leader = core.state.leader().ok()?;
         let is_in_sync = leader.isr().committed().contains(&follower);
-        core.copying
-            .rate(ThrottleSide::Leader, follower)
-            .filter(|_| !is_in_sync)
+        let kind = core.copying.rate(ThrottleSide::Leader, follower);
+        Some(ThrottledCopy {
+            partition: self.tp,
+            to: follower,
+            leader_epoch: leader.epoch(),
+            side: ThrottleSide::Leader,
+            kind: kind.filter(|_| !is_in_sync)?,
+        })
     }
 
-    /// Returns the throttle for this replica's own fetching. It is throttled only while it is outside the ISR.
-    fn receiving_rate(&self) -> Option<ThrottleKind> {
+    /// Returns this replica's own copy if it is throttled. It is throttled only while it is outside the ISR.
+    fn throttled_receiving(&self) -> Option<ThrottledCopy> {
         let core = self.core.lock();
-        core.copying
-            .rate(ThrottleSide::Follower, self.shared.broker)
-            .filter(|_| !core.state.is_in_sync_follower())
+        let kind = core.copying.rate(ThrottleSide::Follower, self.shared.broker);
+        Some(ThrottledCopy {
+            kind: kind.filter(|_| !core.state.is_in_sync_follower())?,
+            partition: self.tp,
+            to: self.shared.broker,
+            leader_epoch: core.state.leader_epoch()?,
+            side: ThrottleSide::Follower,
+        })
+    }
+
+    /// Returns how long a throttled copy must pause, given what has been written to the partition by now.
+    fn copy_delay(&self, copy: ThrottledCopy) -> Duration {
+        let log = self.log.load();
+        let position = match self.core.lock().state.role() {
+            Role::Leader(_) => Some(WritePosition::of_leader(&log)),
+            Role::Follower(follower) => follower
+                .leader_high_watermark()
+                .map(|high_watermark| WritePosition::Follower { high_watermark }),
+            Role::Unassigned | Role::Resigned(_) | Role::Failed => None,
+        };
+        if let Some(position) = position {
+            self.shared.throttles.count_writes(copy, position, &log);
+        }
+        self.shared.throttles.wait(copy)
     }
 
     /// Returns how long this leader must wait before it sends more records to a follower that is catching up.
     pub(crate) fn send_delay(&self, follower: BrokerId) -> Duration {
-        self.sending_rate(follower).map_or(Duration::ZERO, |rate| {
-            self.shared.throttles.wait(ThrottleSide::Leader, rate)
-        })
+        self.throttled_sending(follower)
+            .map_or(Duration::ZERO, |copy| self.copy_delay(copy))
     }
 
     /// Charges the throttle for bytes that were read for a follower that is catching up.
     pub(crate) fn sent(&self, follower: BrokerId, bytes: u64) {
-        if let Some(rate) = self.sending_rate(follower) {
-            self.shared.throttles.copied(ThrottleSide::Leader, rate, bytes);
+        if let Some(copy) = self.throttled_sending(follower) {
+            self.shared.throttles.copied(copy, bytes);
         }
     }
 
@@ -73,17 +99,16 @@ impl Partition {
         if self.log.load().full_disk().is_some() && !self.core.lock().state.is_in_sync_follower() {
             return WAIT_MAX;
         }
-        self.receiving_rate().map_or(Duration::ZERO, |rate| {
-            self.shared.throttles.wait(ThrottleSide::Follower, rate)
-        })
+        self.throttled_receiving()
+            .map_or(Duration::ZERO, |copy| self.copy_delay(copy))
     }
 
     /// Counts bytes received from the leader against the throttle.
     pub(crate) fn received(&self, bytes: u64) {
         if bytes > 0
-            && let Some(rate) = self.receiving_rate()
+            && let Some(copy) = self.throttled_receiving()
         {
-            self.shared.throttles.copied(ThrottleSide::Follower, rate, bytes);
+            self.shared.throttles.copied(copy, bytes);
         }
     }
 }

@@ -43,8 +43,8 @@ config_keys! {
         long("ottla.replica.recovery.delay.ms").default("900000").valid(AtLeast(-1)).update(ClusterWide);
 
     /// The maximum bytes per second that a broker sends to new replicas on other brokers, and the maximum that it
-    /// receives for its own new replicas. It does not apply to replicas that their topic lists as throttled. 0 almost
-    /// stops their replication.
+    /// receives for its own new replicas. Unless this key is set, each partition's write rate is allowed on top. It does
+    /// not apply to replicas that their topic lists as throttled. 0 almost stops their replication.
     OTTLA_REPLICA_RECOVERY_MAX_BYTES_PER_SECOND: u64 = long("ottla.replica.recovery.max.bytes.per.second")
         .default("52428800")
         .valid(AtLeast(0))
