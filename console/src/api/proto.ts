@@ -1091,6 +1091,26 @@ export interface ReplicaSize {
   logEndOffset?: string;
   lastEpoch?: number;
   lacksRoom: boolean;
+  copies: ReplicaCopyReport[];
+}
+
+export interface ReplicaCopyReport {
+  to: number;
+  progress?: ReplicaCopyProgress;
+  limit?: ReplicaCopyLimit;
+  hasWaited: boolean;
+}
+
+export interface ReplicaCopyProgress {
+  backlogBytes: string;
+  gainBytesPerSecond: number;
+  writeBytesPerSecond: number;
+  hasStalled: boolean;
+}
+
+export interface ReplicaCopyLimit {
+  key: string;
+  bytesPerSecond: string;
 }
 
 export interface BrokerLogDirectory {
@@ -1149,6 +1169,8 @@ export interface Reassignment {
   leaderBytes?: string;
   copiedBytes?: string;
   lackRoom: number[];
+  gainBytesPerSecond?: number;
+  secondsLeft?: string;
 }
 
 export interface AdminDrainBrokerRequest {

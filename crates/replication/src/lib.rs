@@ -14,6 +14,7 @@
 //!                  leader epoch, from the first advance of that epoch on
 //! ```
 
+mod backlog_trend;
 mod bulk_queue;
 mod change_log;
 mod disk;
@@ -38,6 +39,7 @@ mod throttles;
 mod time;
 mod waiters;
 
+pub use backlog_trend::CopyProgress;
 pub use bulk_queue::LargeCopyQueue;
 pub use error::{
     FollowerFetchError, MirrorAppendError, PartitionAppendError, PartitionReadError, ReplicationError,
@@ -50,7 +52,7 @@ pub use exchange::{
 };
 pub use hand_off::{merge_hand_offs, merge_hand_offs_of, notify_after_hand_offs};
 pub use listeners::ListenerSubscription;
-pub use manager::{ReplicaManager, ReplicaManagerConfig};
+pub use manager::{CopyReport, ReplicaManager, ReplicaManagerConfig};
 pub use partition::{
     Acks, ClientReadRequest, DiskFullError, EndTransaction, EpochEndOffset, FetchAttempt, FetchIsolation,
     FetchedRecords, LeaderLogView, Leadership, MirrorCommit, MirrorEpochs, MirrorPosition, Partition,
@@ -71,5 +73,6 @@ pub use storage::{
     ReplicaLogDescription, TimestampedOffset, TombstoneRemovalBounds, TransactionVerification,
     TransactionVerificationStatus, VerificationGuard,
 };
+pub use throttles::OperatorLimit;
 pub use time::MonotonicTime;
 pub use waiters::AppendResult;

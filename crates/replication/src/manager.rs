@@ -2,6 +2,7 @@
 //! periodic work.
 
 mod confirmation;
+mod copies;
 mod directories;
 mod integrity;
 mod log_reports;
@@ -28,6 +29,7 @@ use crate::{
     IsrChannel, LeadershipLease, Partition, ReplicaFetcher, disk::DiskThreadPool,
     shared::SharedReplicaContext,
 };
+pub use copies::CopyReport;
 
 /// The maximum number of reads and one-off jobs that may wait for a disk thread.
 const WAITING_READS_MAX: usize = 16 * 1024;
@@ -73,6 +75,7 @@ pub struct ReplicaManager {
     /// Replicas whose log directory is being reported to the controller.
     reporting_directory: Mutex<HashSet<TopicPartition>>,
     stray_tracker: Mutex<stray_tracker::StrayTracker>,
+    copy_trends: Mutex<copies::CopyTrends>,
     moves: moves::LogDirMoves,
     stop: CancellationToken,
     /// The sorted names of the reassigned strays that are removed once the remaining replicas are verified.
@@ -125,6 +128,7 @@ impl ReplicaManager {
             next_log_report: AtomicUsize::new(0),
             reporting_directory: Mutex::default(),
             stray_tracker: Mutex::default(),
+            copy_trends: Mutex::default(),
             moves: moves::LogDirMoves::new(directories),
             stop: CancellationToken::new(),
             reassigned: watch::Sender::default(),

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use metadata::ClusterImage;
-use metadata::configs::{ReplicationThrottleRates, ThrottleSide};
+use metadata::configs::{ReplicationThrottleRates, ThrottleSide, node_keys};
 use parking_lot::Mutex;
 use protocol::{BrokerId, LeaderEpoch, TopicPartition};
 use storage::{IoThrottler, Log};
@@ -23,6 +23,18 @@ pub(crate) const WAIT_MAX: Duration = Duration::from_millis(500);
 /// The bytes that are charged when an administrator sets a rate. Reads are charged afterwards, so a partition that fits
 /// in one read would otherwise move even at a rate that is meant to hold the reassignment.
 const ADVANCE_BYTES: u64 = 1024;
+
+/// How long a copy counts as having waited for a throttle. It is several times [`WAIT_MAX`].
+const WAITED_WITHIN: Duration = Duration::from_secs(3);
+
+/// A limit that an operator has set, and that counts every copied byte.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OperatorLimit {
+    /// The configuration key.
+    pub key: &'static str,
+    /// Its value.
+    pub bytes_per_second: u64,
+}
 
 /// The kind of throttle that applies to a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +70,8 @@ pub(crate) struct ReplicationThrottles {
     recovery: SendReceiveThrottles,
     /// The accounts of the new replicas, or `None` if an operator has set the recovery rate, which then counts every byte.
     accounts: Mutex<Option<BTreeMap<(TopicPartition, BrokerId), CopyAccount>>>,
+    /// When each copy last had to wait.
+    waited_at: Mutex<BTreeMap<(TopicPartition, BrokerId), Instant>>,
 }
 
 #[derive(Debug)]
@@ -90,6 +104,7 @@ impl ReplicationThrottles {
         }
         self.recovery.sent.set_rate(bytes_per_second(rates.recovery));
         self.recovery.received.set_rate(bytes_per_second(rates.recovery));
+        self.waited_at.lock().retain(|_, at| at.elapsed() < WAITED_WITHIN);
         let mut accounts = self.accounts.lock();
         let mut open = accounts.take().unwrap_or_default();
         open.retain(|&(partition, to), _| is_being_copied(image, partition, to));
@@ -145,8 +160,31 @@ impl ReplicationThrottles {
         if is_admitted.unwrap_or(owed.is_zero()) {
             Duration::ZERO
         } else {
+            self.waited_at
+                .lock()
+                .insert((copy.partition, copy.to), Instant::now());
             owed.clamp(WAIT_MIN, WAIT_MAX)
         }
+    }
+
+    /// Whether the copy has recently had to wait.
+    pub(crate) fn has_waited(&self, copy: ThrottledCopy) -> bool {
+        let waited_at = self.waited_at.lock().get(&(copy.partition, copy.to)).copied();
+        waited_at.is_some_and(|at| at.elapsed() < WAITED_WITHIN)
+    }
+
+    /// Returns the copy's limit, unless it is the default recovery rate.
+    pub(crate) fn operator_limit(&self, copy: ThrottledCopy) -> Option<OperatorLimit> {
+        let key = match (copy.kind, copy.side) {
+            (ThrottleKind::Recovery, _) if self.accounts.lock().is_some() => return None,
+            (ThrottleKind::Recovery, _) => node_keys::OTTLA_REPLICA_RECOVERY_MAX_BYTES_PER_SECOND,
+            (ThrottleKind::Listed, ThrottleSide::Leader) => node_keys::LEADER_REPLICATION_THROTTLED_RATE,
+            (ThrottleKind::Listed, ThrottleSide::Follower) => node_keys::FOLLOWER_REPLICATION_THROTTLED_RATE,
+        };
+        Some(OperatorLimit {
+            key: key.name,
+            bytes_per_second: self.at(copy.side, copy.kind).rate() as u64,
+        })
     }
 
     /// Counts replicated bytes against a throttle.
@@ -163,7 +201,7 @@ impl ReplicationThrottles {
 }
 
 /// Whether a reassignment is adding the replica on broker `to`, and it is not in sync yet.
-pub(crate) fn is_being_copied(image: &ClusterImage, partition: TopicPartition, to: BrokerId) -> bool {
+fn is_being_copied(image: &ClusterImage, partition: TopicPartition, to: BrokerId) -> bool {
     let registration = image.partition(partition);
     registration.is_some_and(|known| known.adding.contains(&to) && !known.isr.contains(&to))
 }

@@ -291,6 +291,20 @@ async fn a_throttled_replica_keeps_to_its_rate_and_blocks_no_others() {
         wait_for_member(&nodes, other, TWO).await;
         let copied = nodes[1].broker.partition(slow).offsets().log_end.get();
         assert!(copied < 30, "{end}: all of it was copied");
+        let report_of = |node: &Node| node.broker.manager.copy_reports(slow).pop();
+        eventually("the leader's report of the backlog", || {
+            let progress = report_of(&nodes[0]).and_then(|report| report.progress);
+            progress.is_some_and(|progress| progress.backlog_bytes >= 500_000)
+        })
+        .await;
+        let limited = report_of(&nodes[usize::from(broker == TWO)]).expect("a copy");
+        let limit = limited.limit.map(|limit| (limit.key, limit.bytes_per_second));
+        assert_eq!((limit, limited.has_waited), (Some((rate.as_str(), 0)), true));
+        let other_side = report_of(&nodes[usize::from(broker == ONE)]).expect("a copy");
+        assert_eq!(
+            other_side.limit, None,
+            "{end}: the default is no operator's limit"
+        );
         cluster.set_broker_config(&rate, "1000000000");
         catch_up(&nodes).await;
         wait_for_member(&nodes, slow, TWO).await;

@@ -6,10 +6,11 @@ use std::collections::HashSet;
 
 use protocol::grpc::v1::{
     AsideReplica, AssignedTopic, BrokerLogDirectory, DescribeBrokerRequest, DescribeBrokerResponse,
-    RemoveAsideReplicaRequest, RemoveAsideReplicaResponse, ReplicaSize,
+    RemoveAsideReplicaRequest, RemoveAsideReplicaResponse, ReplicaCopyLimit, ReplicaCopyProgress,
+    ReplicaCopyReport, ReplicaSize,
 };
-use protocol::{BrokerId, LeaderEpoch, PartitionIndex};
-use replication::LogDirectory;
+use protocol::{BrokerId, LeaderEpoch, PartitionIndex, TopicPartition};
+use replication::{CopyReport, LogDirectory};
 use security::acl::Operation;
 use storage::StrayLog;
 use tonic::{Code, Status};
@@ -24,7 +25,7 @@ pub(super) async fn describe_broker(
     forwarding: ForwardingPolicy,
 ) -> Result<DescribeBrokerResponse, Status> {
     let id = BrokerId(request.broker_id);
-    service.authorize_cluster(Operation::Describe).map_err(denied)?;
+    let grant = service.authorize_cluster(Operation::Describe).map_err(denied)?;
     if !targets_this_broker(service, id, forwarding)? {
         let mut peer = service.peer(id, QUERY_TIMEOUT).await?;
         let described = peer.describe_broker(request).await;
@@ -39,7 +40,9 @@ pub(super) async fn describe_broker(
             .find(|broker| broker.broker_id == id.get()),
         log_directories: directories.iter().map(log_directory).collect(),
         integrity: Some(service.integrity().map_err(denied)?),
-        sizes: sizes(&directories, &request.sizes_of),
+        sizes: sizes(&directories, &request.sizes_of, |tp| {
+            service.copy_reports(grant, tp)
+        }),
         aside: service
             .stray_series()
             .map_err(denied)?
@@ -50,7 +53,11 @@ pub(super) async fn describe_broker(
 }
 
 /// The sizes of the named replicas that are on this broker.
-fn sizes(directories: &[LogDirectory], named: &[AssignedTopic]) -> Vec<ReplicaSize> {
+fn sizes(
+    directories: &[LogDirectory],
+    named: &[AssignedTopic],
+    copies: impl Fn(TopicPartition) -> Vec<CopyReport>,
+) -> Vec<ReplicaSize> {
     let named: HashSet<(&str, i32)> = named
         .iter()
         .flat_map(|topic| {
@@ -67,7 +74,9 @@ fn sizes(directories: &[LogDirectory], named: &[AssignedTopic]) -> Vec<ReplicaSi
         let lacks_room = directory.full.is_some();
         directory.logs.iter().map(move |log| (log, lacks_room))
     });
-    let sizes = logs.filter(|(log, _)| !log.is_future);
+    let sizes = logs.filter(|(log, _)| {
+        !log.is_future && named.contains(&(log.topic.as_str(), log.partition.partition.get()))
+    });
     let sizes = sizes.map(|(log, lacks_room)| ReplicaSize {
         topic: log.topic.to_string(),
         partition: log.partition.partition.get(),
@@ -76,10 +85,26 @@ fn sizes(directories: &[LogDirectory], named: &[AssignedTopic]) -> Vec<ReplicaSi
         log_end_offset: Some(log.log_end.get()),
         last_epoch: log.last_epoch.map(LeaderEpoch::get),
         lacks_room,
+        copies: copies(log.partition).into_iter().map(copy_to_wire).collect(),
     });
-    sizes
-        .filter(|size| named.contains(&(size.topic.as_str(), size.partition)))
-        .collect()
+    sizes.collect()
+}
+
+fn copy_to_wire(report: CopyReport) -> ReplicaCopyReport {
+    ReplicaCopyReport {
+        to: report.to.get(),
+        progress: report.progress.map(|progress| ReplicaCopyProgress {
+            backlog_bytes: progress.backlog_bytes,
+            gain_bytes_per_second: progress.gain_bytes_per_second,
+            write_bytes_per_second: progress.write_bytes_per_second,
+            has_stalled: progress.has_stalled,
+        }),
+        limit: report.limit.map(|limit| ReplicaCopyLimit {
+            key: limit.key.to_owned(),
+            bytes_per_second: limit.bytes_per_second,
+        }),
+        has_waited: report.has_waited,
+    }
 }
 
 /// Deletes a stray log (a partition directory that the metadata no longer assigns here) by name, unless its data may

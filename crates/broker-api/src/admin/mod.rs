@@ -7,6 +7,7 @@ mod acls;
 mod calls;
 mod connect;
 mod convert;
+mod copy_obstacles;
 mod describe;
 mod features;
 mod health;

@@ -262,7 +262,7 @@ async fn status(
             let is_it = |earlier: &&Reassignment| {
                 (&earlier.topic, earlier.partition) == (&moved.topic, moved.partition)
             };
-            let earlier = before.iter().find(is_it).and_then(|earlier| earlier.copied_bytes);
+            let earlier = before.iter().find(is_it);
             let progress = ReassignmentStatus::of(&moved, earlier);
             rows.push([
                 moved.topic.into(),
@@ -292,54 +292,76 @@ struct ReassignmentStatus {
 }
 
 impl ReassignmentStatus {
-    /// Computes the progress of a reassignment. `earlier` is the amount that had been copied at the previous sample.
-    fn of(moved: &Reassignment, earlier: Option<u64>) -> Self {
-        let new_copies = moved
-            .adding
-            .iter()
-            .filter(|id| !moved.removing.contains(id))
-            .count() as u64;
-        let of_bytes = moved.leader_bytes.map(|bytes| bytes * new_copies);
-        let copied = moved.copied_bytes.zip(earlier);
+    /// Computes the progress of a reassignment. `earlier` is its previous sample.
+    fn of(moved: &Reassignment, earlier: Option<&Reassignment>) -> Self {
+        let copied = moved
+            .copied_bytes
+            .zip(earlier.and_then(|earlier| earlier.copied_bytes));
         let rate = copied.map(|(now, earlier)| now.saturating_sub(earlier) / SAMPLE_INTERVAL.as_secs());
-        let left = of_bytes
-            .zip(moved.copied_bytes)
-            .map(|(all, copied)| all.saturating_sub(copied));
-        let seconds_left = left
-            .zip(rate.filter(|&rate| rate > 0))
-            .map(|(left, rate)| left.div_ceil(rate));
+        // The leader has watched the backlog for longer, unless it runs an earlier release.
+        let seconds_left = match moved.gain_bytes_per_second {
+            Some(_) => moved.seconds_left,
+            None => earlier.and_then(|earlier| seconds_left_between(earlier, moved)),
+        };
         Self {
-            of_bytes,
+            of_bytes: bytes_to_copy(moved),
             rate,
             seconds_left,
         }
     }
 }
 
+/// The size of all new replicas once they have caught up.
+fn bytes_to_copy(moved: &Reassignment) -> Option<u64> {
+    let new_copies = moved.adding.iter().filter(|id| !moved.removing.contains(id));
+    Some(moved.leader_bytes? * new_copies.count() as u64)
+}
+
+/// The time until the backlog is gone, if it has shrunk between two samples.
+fn seconds_left_between(earlier: &Reassignment, now: &Reassignment) -> Option<u64> {
+    let backlog = |moved: &Reassignment| Some(bytes_to_copy(moved)?.saturating_sub(moved.copied_bytes?));
+    let left = backlog(now)?;
+    let gain = backlog(earlier)?.saturating_sub(left) / SAMPLE_INTERVAL.as_secs();
+    (gain > 0).then(|| left.div_ceil(gain))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn time_left_is_remaining_bytes_at_the_current_rate() {
-        let moved = Reassignment {
+    fn sample(leader_bytes: u64, copied_bytes: u64) -> Reassignment {
+        Reassignment {
             adding: vec![4, 5],
             removing: vec![5],
-            leader_bytes: Some(1_000),
-            copied_bytes: Some(400),
+            leader_bytes: Some(leader_bytes),
+            copied_bytes: Some(copied_bytes),
             ..Reassignment::default()
-        };
+        }
+    }
+
+    #[test]
+    fn time_left_follows_the_trend_of_the_backlog() {
+        let mut moved = sample(1_000, 400);
         let known = ReassignmentStatus {
             of_bytes: Some(1_000),
             rate: Some(100),
             seconds_left: Some(6),
         };
-        assert_eq!(ReassignmentStatus::of(&moved, Some(300)), known);
-        assert_eq!(
-            ReassignmentStatus::of(&moved, Some(400)).seconds_left,
-            None,
-            "it stands still"
-        );
+        assert_eq!(ReassignmentStatus::of(&moved, Some(&sample(1_000, 300))), known);
+        for (earlier, expected) in [
+            (sample(950, 300), Some(12)),
+            (sample(850, 300), None),
+            (sample(1_000, 400), None),
+        ] {
+            assert_eq!(
+                ReassignmentStatus::of(&moved, Some(&earlier)).seconds_left,
+                expected
+            );
+        }
         assert_eq!(ReassignmentStatus::of(&moved, None).rate, None);
+
+        moved.gain_bytes_per_second = Some(-5.0);
+        let status = ReassignmentStatus::of(&moved, Some(&sample(1_000, 300)));
+        assert_eq!(status.seconds_left, None, "the leader has measured for longer");
     }
 }

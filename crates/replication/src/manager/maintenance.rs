@@ -58,6 +58,7 @@ pub(super) async fn run_maintenance(
             return;
         };
         manager.tick(&mut round);
+        manager.sample_copies();
         if tick.is_multiple_of(TICKS_PER_SAVE) {
             manager.report();
             manager.save_high_watermarks();

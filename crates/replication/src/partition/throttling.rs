@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use metadata::configs::ThrottleSide;
-use protocol::BrokerId;
+use protocol::{BrokerId, Offset};
 
 use super::Partition;
 use crate::Role;
@@ -62,6 +62,35 @@ impl Partition {
             leader_epoch: core.state.leader_epoch()?,
             side: ThrottleSide::Follower,
         })
+    }
+
+    /// Returns the copies to new replicas that this replica sends or receives.
+    pub(crate) fn copies_to_new_replicas(&self) -> Vec<ThrottledCopy> {
+        let adding = self.core.lock().copying.adding.clone();
+        let copies = adding.into_iter().filter_map(|to| {
+            if to == self.shared.broker {
+                self.throttled_receiving()
+            } else {
+                self.throttled_sending(to)
+            }
+        });
+        copies.collect()
+    }
+
+    /// Returns this leader's new followers that are not in sync yet, each with the offset below which it has the records.
+    pub(crate) fn new_followers(&self) -> Vec<(BrokerId, Offset)> {
+        let core = self.core.lock();
+        let Ok(leader) = core.state.leader() else {
+            return Vec::new();
+        };
+        let copying = core
+            .copying
+            .adding
+            .iter()
+            .filter(|id| !leader.isr().committed().contains(id));
+        copying
+            .filter_map(|&id| Some((id, leader.follower(id)?.durable().unwrap_or(Offset::ZERO))))
+            .collect()
     }
 
     /// Returns how long a throttled copy must pause, given what has been written to the partition by now.

@@ -162,6 +162,11 @@ impl Cluster {
         let record = Arc::make_mut(record.expect("the partition is there"));
         change(record);
         record.partition_epoch = record.partition_epoch.next();
+        if record.adding.is_empty() && record.removing.is_empty() {
+            image.reassigned.remove(&tp);
+        } else {
+            image.reassigned.insert(tp);
+        }
     }
 
     /// Restarts the partition with an empty log on `leader`, like `ottla partitions recover` when its brokers are gone.

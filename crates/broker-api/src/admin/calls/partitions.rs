@@ -136,8 +136,9 @@ pub(super) async fn admin_describe_balance(
 ) -> Result<Response<AdminDescribeBalanceResponse>, Status> {
     let service = admin.service(&request);
     let deadline = Instant::now() + QUERY_TIMEOUT;
-    let reply = service.describe_balance(deadline).await?;
-    Ok(Response::new(AdminDescribeBalanceResponse {
-        balance: reply.balance,
-    }))
+    let mut balance = service.describe_balance(deadline).await?.balance;
+    if let (Some(balance), Ok(image)) = (&mut balance, whole(&service)) {
+        reassignments::add_stalled_copies(&service, &image, &mut balance.stuck).await;
+    }
+    Ok(Response::new(AdminDescribeBalanceResponse { balance }))
 }

@@ -5,18 +5,23 @@ use std::sync::Arc;
 
 use metadata::ClusterImage;
 use protocol::{ErrorCode, PartitionIndex, TopicId, TopicName, TopicPartition};
-use replication::LogDirectory;
+use replication::{CopyReport, LogDirectory};
 use security::acl::Operation;
 use storage::{RemoveStrayError, StrayLog, StrayReason};
 use tokio::time::Instant;
 
-use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult, denied};
+use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ServiceError, ServiceResult, denied};
 
 impl CallerScopedBrokerService {
     /// This broker's log directories, with the logs in each.
     pub async fn log_directories(&self) -> Result<Vec<LogDirectory>, ErrorCode> {
         let grant = self.authorize_cluster(Operation::Describe)?;
         self.broker(grant).replicas.log_directories().await
+    }
+
+    /// The partition's copies to new replicas that this broker sends or receives.
+    pub fn copy_reports(&self, grant: AuthorizationGrant, tp: TopicPartition) -> Vec<CopyReport> {
+        self.broker(grant).replicas.copy_reports(tp)
     }
 
     /// Starts moving a replica to another directory. If the replica is not on this broker, the directory is remembered
