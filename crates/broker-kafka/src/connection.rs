@@ -251,6 +251,7 @@ async fn run(
             Some(started) = OptionFuture::from(starting.as_mut().as_pin_mut()) => {
                 starting.set(None);
                 let request = started?;
+                frames.set_overloading(starter.take_has_waited());
                 bytes_in_flight += request.bytes;
                 in_flight.push_back(request);
             }

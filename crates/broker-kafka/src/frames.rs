@@ -33,6 +33,8 @@ pub(crate) struct FrameReader<R> {
     /// The pending memory reservation for a large frame. Nothing is read until it is granted.
     turn: Option<BoxFuture<'static, MemoryReservation>>,
     coming: Option<PartialFrame>,
+    /// See [`ClientMemoryPool::for_request_of`].
+    is_overloading: bool,
 }
 
 /// An undecoded request.
@@ -62,12 +64,18 @@ impl<R: AsyncRead> FrameReader<R> {
             piece: None,
             turn: None,
             coming: None,
+            is_overloading: false,
         }
     }
 
     /// The underlying connection, for writing.
     pub(crate) fn stream(&mut self) -> &mut R {
         self.cut.get_mut()
+    }
+
+    /// Records whether the client's last request waited for overloaded disks.
+    pub(crate) fn set_overloading(&mut self, is_overloading: bool) {
+        self.is_overloading = is_overloading;
     }
 
     /// Applies these frame size limits from the next frame on.
@@ -125,7 +133,12 @@ impl<R: AsyncRead + Unpin> Stream for FrameReader<R> {
                 None => return Poll::Ready(None),
                 Some(DecodedFrame::PartialFrame(size)) => {
                     this.size = size;
-                    this.turn = Some(this.memory.clone().for_request(size).boxed());
+                    this.turn = Some(
+                        this.memory
+                            .clone()
+                            .for_request_of(size, this.is_overloading)
+                            .boxed(),
+                    );
                 }
                 Some(DecodedFrame::Whole(bytes)) => {
                     this.size = 0;

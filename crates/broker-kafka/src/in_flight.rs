@@ -1,7 +1,7 @@
 //! Starts a connection's requests, and accounts for each one's memory, metrics and quotas until its response is ready.
 
 use std::future::{poll_fn, ready};
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -85,6 +85,11 @@ impl RequestStarter {
             connection: Arc::default(),
             client_id: StrBytes::default(),
         }
+    }
+
+    /// Returns whether a request has waited for overloaded disks since the last call.
+    pub(super) fn take_has_waited(&self) -> bool {
+        self.connection.has_waited.swap(false, Ordering::Relaxed)
     }
 
     /// Starts a request, which holds `memory` until its response is ready. The returned future does the work that must

@@ -36,6 +36,8 @@ pub(crate) struct ConnectionState {
     /// The batches that failed with a retriable error.
     pub(crate) rejected_batches: Mutex<RejectedProduceBatches>,
     pub(crate) share_sessions: ConnectionShareSessions,
+    /// Whether a batch of the request that is starting has waited for overloaded disks.
+    pub(crate) has_waited: std::sync::atomic::AtomicBool,
 }
 
 /// An encoded response, including its length prefix. Record batches are separate chunks, so that they are written

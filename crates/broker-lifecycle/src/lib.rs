@@ -15,6 +15,7 @@ mod consoles;
 pub mod controller_admin;
 mod directory_runs;
 mod directory_state;
+mod disk_load;
 mod disks;
 mod min_isr_wait;
 mod monitors;
@@ -24,6 +25,7 @@ mod reconciler;
 mod recovered;
 mod replicas;
 mod serving;
+mod slow_catch_up;
 mod start;
 mod startup_ports;
 #[cfg(test)]

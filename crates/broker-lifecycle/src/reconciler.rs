@@ -21,6 +21,7 @@ use tracing::error;
 use transport::Dialer;
 
 use super::directory_state::LogDirBrokerEpochStates;
+use super::disk_load;
 use super::recovered::FailedReplicas;
 use broker::control_plane::clock::ClusterClock;
 use broker::control_plane::identity::NodeIdentity;
@@ -30,8 +31,6 @@ use broker::peers::confirmation::LeaderConfirmation;
 /// The maximum number of stray replicas that a heartbeat reports per log directory. The controller counts the others as
 /// used space.
 const REPORTED_STRAYS: usize = 100;
-/// How long one write or sync may take before the broker gives up its leaderships.
-const DISK_HANG_TIME: Duration = Duration::from_secs(20);
 /// How often a broker with a slow disk syncs on its own, so that it notices the recovery without any traffic.
 const SLOW_DISK_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -120,16 +119,11 @@ impl MetadataImageListener for ReplicaReconciler {
     }
 
     fn directory_syncs(&self) -> Vec<DirectorySyncs> {
-        let syncs = self
-            .logs
+        self.logs
             .sync_totals()
             .into_iter()
-            .map(|(id, totals)| DirectorySyncs {
-                directory_id: id.to_vec().into(),
-                count: totals.count,
-                total_micros: totals.time.as_micros() as u64,
-            });
-        syncs.collect()
+            .map(disk_load::report)
+            .collect()
     }
 
     fn on_slow_disks(&self, slow: SlowDisks) {
@@ -162,7 +156,15 @@ impl MetadataImageListener for ReplicaReconciler {
     }
 
     fn is_disk_hung(&self) -> bool {
-        storage::longest_pending_write() >= DISK_HANG_TIME && self.replicas.image().brokers.len() > 1
+        let directories = || {
+            self.logs
+                .sync_totals()
+                .into_iter()
+                .map(|(_, totals)| totals.writes)
+                .collect()
+        };
+        disk_load::is_hung(storage::longest_pending_write(), directories)
+            && self.replicas.image().brokers.len() > 1
     }
 
     fn directory_space(&self) -> Vec<DirectorySpace> {

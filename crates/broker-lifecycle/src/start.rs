@@ -337,6 +337,7 @@ impl CoreBrokerComponents {
         let client_memory = self.config.client_memory_bytes.unwrap_or_else(|| {
             memory_budget::client_bytes(memory_budget::limit(), self.config.object_store.is_some())
         });
+        let memory = ClientMemoryPool::new(client_memory);
         let groups = GroupCoordinator::start(groups, self.stop.child_token());
         let mirrors = MirrorDependencies {
             schemas: Arc::clone(&schemas),
@@ -364,7 +365,7 @@ impl CoreBrokerComponents {
             config: Arc::clone(&self.config),
             quotas: ClientQuotas::new(self.images.clone()),
             telemetry: ClientTelemetry::new(self.images.clone(), self.config.telemetry_max_bytes),
-            memory: ClientMemoryPool::new(client_memory),
+            memory: memory.clone(),
             fetch_sessions: FetchSessionCache::new(
                 self.config.fetch_session_slots,
                 memory_budget::fetch_session_bytes(client_memory),
@@ -399,6 +400,7 @@ impl CoreBrokerComponents {
                 Arc::clone(&replicas.manager),
                 self.clock.clone(),
                 schemas,
+                memory,
             ),
             controller: self.controller.clone(),
             broker_epoch: self.broker_epoch.clone(),

@@ -66,6 +66,7 @@ struct SerialExecutorState {
 
 /// A fixed number of threads for disk work.
 pub(crate) struct DiskThreadPool {
+    name: &'static str,
     shared: Arc<DiskThreadPoolInner>,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
@@ -80,12 +81,13 @@ pub(crate) struct SerialExecutor {
 impl DiskThreadPool {
     /// Starts `threads` threads (at least one), named `name-N`. At most `jobs_max` jobs may be queued, not counting the
     /// jobs of serial executors.
-    pub(crate) fn new(name: &str, threads: usize, jobs_max: usize) -> std::io::Result<Self> {
+    pub(crate) fn new(name: &'static str, threads: usize, jobs_max: usize) -> std::io::Result<Self> {
         let shared = Arc::new(DiskThreadPoolInner {
             ready: Mutex::default(),
             jobs_max,
         });
         let pool = Self {
+            name,
             shared: Arc::clone(&shared),
             threads: Mutex::default(),
         };
@@ -97,6 +99,12 @@ impl DiskThreadPool {
             pool.threads.lock().push(thread);
         }
         Ok(pool)
+    }
+
+    /// Starts a pool of the same size.
+    pub(crate) fn start_another(&self) -> std::io::Result<Self> {
+        let threads = self.threads.lock().len();
+        Self::new(self.name, threads, self.shared.jobs_max)
     }
 
     /// Creates a [`SerialExecutor`] with an empty queue that runs its jobs on this pool.
@@ -250,6 +258,11 @@ impl SerialExecutor {
     pub(crate) fn try_claim(&self) -> Option<SerialExecutorClaim<'_>> {
         let was_idle = !std::mem::replace(&mut self.queue.state.lock().scheduled, true);
         was_idle.then(|| SerialExecutorClaim(self))
+    }
+
+    /// Whether a [`SerialExecutorPauseGuard`] keeps jobs from starting.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.queue.state.lock().held
     }
 
     /// Queues a job. Fails if this executor's queue is full.

@@ -165,6 +165,11 @@ pub enum PartitionAppendError {
     /// The request timed out before enough replicas had the records. They may or may not be committed later.
     #[error("the records were appended, but the request timed out before they were acknowledged")]
     TimedOut,
+    /// The request timed out while it waited for overloaded or stalled disks. Nothing was appended.
+    #[error(
+        "the request timed out while it waited for the partition's disks; nothing was appended, so it can be retried"
+    )]
+    NoTurn,
     /// An idempotent producer's batch has an out-of-order sequence number.
     #[error("the batch has an out-of-order sequence number")]
     OutOfOrderSequence,
@@ -214,7 +219,7 @@ impl PartitionAppendError {
                 ErrorCode::NotEnoughReplicas
             }
             Self::NotEnoughReplicasAfterAppend => ErrorCode::NotEnoughReplicasAfterAppend,
-            Self::TimedOut | Self::Busy => ErrorCode::RequestTimedOut,
+            Self::TimedOut | Self::NoTurn | Self::Busy => ErrorCode::RequestTimedOut,
             Self::OutOfOrderSequence => ErrorCode::OutOfOrderSequenceNumber,
             Self::InvalidProducerEpoch => ErrorCode::InvalidProducerEpoch,
             Self::TransactionState => ErrorCode::InvalidTxnState,

@@ -72,6 +72,8 @@ pub struct FollowerSnapshot {
     pub position: LogPosition,
     /// How far the replica has compacted its log.
     pub compaction: CompactionProgress,
+    /// Set while the replica waits for its turn on a saturated disk: the limit on that disk's unsynced bytes.
+    pub awaited_write_limit: Option<u64>,
 }
 
 /// The status and capabilities that a follower reports in addition to its log position.

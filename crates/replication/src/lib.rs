@@ -14,8 +14,10 @@
 //!                  leader epoch, from the first advance of that epoch on
 //! ```
 
+mod append_pools;
 mod backlog_trend;
 mod bulk_queue;
+mod catch_up_pace;
 mod change_log;
 mod disk;
 mod error;
@@ -54,10 +56,11 @@ pub use hand_off::{merge_hand_offs, merge_hand_offs_of, notify_after_hand_offs};
 pub use listeners::ListenerSubscription;
 pub use manager::{CopyReport, ReplicaManager, ReplicaManagerConfig};
 pub use partition::{
-    Acks, ClientReadRequest, DiskFullError, EndTransaction, EpochEndOffset, FetchAttempt, FetchIsolation,
-    FetchedRecords, LeaderLogView, Leadership, MirrorCommit, MirrorEpochs, MirrorPosition, Partition,
-    PartitionOffsets, PartitionStatus, PendingAppendHandle, ProduceAppendRequest, ReplicaRole, SavedRecords,
-    StoredRecords, TIERED_SEGMENT_BYTES, TieredOutcomes, TrafficCounters, TrafficCounts,
+    Acks, AppendTurn, ClientReadRequest, DiskFullError, EndTransaction, EpochEndOffset, FetchAttempt,
+    FetchIsolation, FetchedRecords, LeaderLogView, Leadership, MirrorCommit, MirrorEpochs, MirrorPosition,
+    Partition, PartitionOffsets, PartitionStatus, PendingAppendHandle, ProduceAppendRequest, ReplicaRole,
+    SavedRecords, StoredRecords, TIERED_SEGMENT_BYTES, TieredOutcomes, TrafficCounters, TrafficCounts,
+    TurnRequest,
 };
 pub use remote::{RemoteLogReader, RemoteReadFailed, TierPeers, TieredEnd};
 pub use repair::{RepairService, RepairState, ReplicaDamage, ReplicaIntegrity, SkipError};

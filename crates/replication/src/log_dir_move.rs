@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The number of bytes that a log directory move copies in one step.
-const CHUNK: usize = 1 << 20;
+pub(crate) const CHUNK: usize = 1 << 20;
 /// The maximum number of copy steps for making the future log equal to the paused current log. It is enough for a log
 /// of one terabyte. Needing more means that the logs will never converge.
 const STEPS_MAX: usize = 1 << 20;
@@ -153,6 +153,35 @@ pub(crate) fn take_step(current: &Log, future: &Log) -> Result<FutureLogCopyProg
         FutureLogCopyStep::Copy(from) => copy(current, future, from, generation),
         FutureLogCopyStep::Same => Ok(FutureLogCopyProgress::Same),
     }
+}
+
+/// Takes steps until about `bytes` are copied or nothing more is, and syncs the copied bytes. They count against the
+/// target directory's bound until then. Blocks on the disk.
+pub(crate) fn take_synced_steps(
+    current: &Log,
+    future: &Log,
+    bytes: u64,
+) -> Result<FutureLogCopyProgress, LogDirMoveError> {
+    let mut total = 0;
+    let progress = loop {
+        match take_step(current, future) {
+            Ok(FutureLogCopyProgress::Copied {
+                bytes: copied,
+                whole_chunk,
+            }) => {
+                total += copied;
+                if !whole_chunk || total + CHUNK as u64 > bytes {
+                    break Ok(FutureLogCopyProgress::Copied {
+                        bytes: total,
+                        whole_chunk,
+                    });
+                }
+            }
+            other => break other,
+        }
+    };
+    future.flush()?;
+    progress
 }
 
 /// Reads one chunk of the future log back from its disk, and returns the offset at which to continue, or `None` at the

@@ -26,6 +26,8 @@ pub const THROTTLED_BYTES_OUT: &str = "ottla_leader_replication_bytes_total";
 pub const THROTTLED_BYTES_IN: &str = "ottla_follower_replication_bytes_total";
 /// Counter: reads and appends that were rejected because the disk queue was full.
 pub const DISK_BUSY: &str = "ottla_disk_busy_total";
+/// Counter: produced batches that waited for a follower that was falling behind or catching up.
+pub const FOLLOWER_WAITS: &str = "ottla_partition_follower_waits_total";
 /// Gauge: damaged ranges that are neither repaired nor skipped.
 pub const DAMAGED_RANGES: &str = "ottla_replica_damaged_ranges";
 /// Gauge: damaged ranges of which no intact copy was found.
@@ -67,6 +69,7 @@ pub fn describe() {
         metrics::Unit::Bytes,
         "Bytes received by throttled replicas that are not in sync"
     );
+    metrics::describe_counter!(FOLLOWER_WAITS, "Produced batches that waited for a follower");
     metrics::describe_counter!(DISK_BUSY, "Requests rejected because the disk queue was full");
     metrics::describe_gauge!(
         DAMAGED_RANGES,
@@ -87,6 +90,7 @@ pub fn describe() {
     // Alerts look for an increase, and Prometheus sees none in a series that begins at 1.
     for counter in [
         ISR_SHRINKS,
+        FOLLOWER_WAITS,
         DISK_BUSY,
         REPAIRS,
         REPAIR_BYTES,

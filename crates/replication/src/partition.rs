@@ -11,8 +11,8 @@
 //!                  ▼ after the mutex: produce responses, listeners, ISR proposals, flush requests
 //! ```
 //! Locks are taken in this order: the serial executor, the state lock (`Partition::core`), and the log's locks that are
-//! not held during disk I/O. Whatever changes the log end offset or applies a role runs on the executor. The listeners and
-//! the repair tracker have their own locks, which are not taken under the state lock.
+//! not held during disk I/O. Whatever changes the log end offset or applies a role runs on the executor. The listeners, the
+//! follower's turn and the repair tracker have their own locks, which are not taken under the state lock.
 
 mod append;
 mod brokers;
@@ -43,6 +43,7 @@ mod tiered_follower;
 mod tiered_mirror;
 mod traffic;
 mod transactions;
+mod turns;
 
 use std::sync::atomic::AtomicI32;
 use std::sync::{Arc, Weak};
@@ -68,6 +69,7 @@ pub use tiered::{LeaderLogView, StoredRecords, TIERED_SEGMENT_BYTES, TieredOutco
 pub use tiered_mirror::MirrorEpochs;
 pub use traffic::{TrafficCounters, TrafficCounts};
 pub use transactions::EndTransaction;
+pub use turns::{AppendTurn, TurnRequest};
 
 use crate::{
     AlterIsr, EpochLookup, LogPosition, PartitionEffects, PartitionEventInputs, PartitionState,
@@ -94,6 +96,7 @@ pub struct Partition {
     core: Mutex<PartitionMutableState>,
     listeners: Arc<ProgressListeners>,
     traffic: TrafficCounters,
+    follower_turn: turns::FollowerTurn,
     /// The last leader epoch in which this follower had no records below the leader's local log, or −1.
     aligned_epoch: AtomicI32,
     pub(crate) repair: RepairTracker,
@@ -246,7 +249,7 @@ impl Partition {
         Arc::new_cyclic(|me| Self {
             tp,
             topic,
-            strand: shared.writes.strand(),
+            strand: shared.writes.strand_for(&log),
             shared: Arc::clone(shared),
             core: Mutex::new(PartitionMutableState {
                 state,
@@ -265,6 +268,7 @@ impl Partition {
             }),
             listeners: Arc::default(),
             traffic: TrafficCounters::default(),
+            follower_turn: turns::FollowerTurn::default(),
             aligned_epoch: AtomicI32::new(-1),
             repair: RepairTracker::default(),
             me: Weak::clone(me),

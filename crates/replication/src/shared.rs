@@ -14,6 +14,8 @@ use tokio::sync::watch;
 
 use crate::{
     IsrChannel, LargeCopyQueue, LogDirAssignmentChannel, MonotonicTime, ReplicaFetcher,
+    append_pools::AppendPools,
+    catch_up_pace::CatchUpPaces,
     change_log::PartitionChangeLogLimiter,
     disk::{DiskQueueFull, DiskThreadPool},
     partition::TailCacheMemoryBudget,
@@ -32,8 +34,8 @@ pub struct LeadershipLease(u64);
 pub(crate) struct SharedReplicaContext {
     pub(crate) broker: BrokerId,
     pub(crate) logs: Arc<LogManager>,
-    /// The thread pool for appends, truncations and role changes, which run serially for each partition.
-    pub(crate) writes: DiskThreadPool,
+    /// The thread pools for appends, truncations and role changes, which run serially for each partition.
+    pub(crate) writes: AppendPools,
     /// The pool for reads. It is separate, so that slow cold reads never delay a write.
     pub(crate) reads: DiskThreadPool,
     /// The queue that lets large reads from the page cache run one at a time, so that they do not starve the tokio
@@ -46,6 +48,7 @@ pub(crate) struct SharedReplicaContext {
     pub(crate) tails: Arc<TailCacheMemoryBudget>,
     /// The replication throttles for out-of-sync replicas.
     pub(crate) throttles: ReplicationThrottles,
+    pub(crate) catch_up_paces: CatchUpPaces,
     /// How many bytes of a follower's log stay in the page cache (`ottla.follower.page.cache.bytes`).
     pub(crate) follower_cache_bytes: AtomicU64,
     /// The latest metadata image that was passed to the replica manager.
@@ -88,13 +91,14 @@ impl SharedReplicaContext {
         Self {
             broker,
             logs,
-            writes,
+            writes: AppendPools::new(writes),
             reads,
             bulk: LargeCopyQueue::default(),
             isr_channel,
             runtime,
             tails: Arc::default(),
             throttles: ReplicationThrottles::default(),
+            catch_up_paces: CatchUpPaces::default(),
             follower_cache_bytes: AtomicU64::new(u64::MAX),
             image: ArcSwap::default(),
             tier: SharedTierContext::default(),

@@ -5,6 +5,7 @@ mod directories;
 mod full_disks;
 mod network;
 mod one_broker;
+mod overload;
 mod reassignment;
 mod replaced_disks;
 mod strays;

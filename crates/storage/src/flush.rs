@@ -1,27 +1,27 @@
 //! The flusher, which makes appends durable so that many of them share one fdatasync.
 //!
 //! Small appends to several logs of a directory share a [group commit](group_commit) to its [journal](crate::journal).
-//! All other requests get a direct flush of the log's own files, on one of a few threads. Requests that arrive while a
+//! All other requests get a direct flush of the log's own files, on one of [its directory's threads](direct_pool). Requests that arrive while a
 //! log is being flushed are collected, and the next flush completes all of them. A log has at most one direct flush
 //! running and one queued, regardless of the number of requests. The same threads write full buffers to their
 //! segments, so that those writes do not delay the next group commit.
 
+mod direct_pool;
 mod direct_syncs;
 mod group_commit;
 mod pacing;
 mod write_policy;
 
 use std::{
-    collections::{HashMap, VecDeque},
     fmt, io,
     sync::{Arc, LazyLock},
     thread::{self, JoinHandle},
-    time::Instant,
 };
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use protocol::Offset;
 
+use self::direct_pool::DirectFlushPool;
 use self::group_commit::GroupCommitQueue;
 use crate::journal::{Journal, PerLog};
 use crate::{error::StorageError, log::Log, metric_names};
@@ -77,72 +77,72 @@ pub enum FlushFailed {
     ShutDown,
 }
 
+/// Counts a failed flush if the disk is at fault. A closed log and a full disk have not failed.
+pub(crate) fn count_failure(error: &StorageError) {
+    if is_disk_failure(error) {
+        metrics::counter!(metric_names::FLUSH_FAILURES_TOTAL).increment(1);
+    }
+}
+
+fn is_disk_failure(error: &StorageError) -> bool {
+    error.is_failing_disk() || matches!(error, StorageError::Failed { .. })
+}
+
 /// Threads that flush logs on request.
 pub struct Flusher {
     shared: Arc<FlusherInner>,
-    threads: Mutex<Vec<JoinHandle<()>>>,
     group_threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
 struct FlusherInner {
-    state: Mutex<FlusherState>,
-    wake: Condvar,
     /// One queue for each log directory.
     groups: Vec<GroupCommitQueue>,
-    group_scope: Mutex<fn(&mut dyn FnMut())>,
+    /// The pool of each of those directories, and at least one.
+    pools: Vec<Arc<DirectFlushPool>>,
+    group_scope: Arc<GroupScope>,
 }
 
-#[derive(Default)]
-struct FlusherState {
-    /// The serial numbers of the logs with a flush to begin, in the order of their requests.
-    queue: VecDeque<usize>,
-    /// The logs that are in `queue` or are being flushed.
-    logs: HashMap<usize, FlushJob>,
-    shut_down: bool,
-}
+/// See [`Flusher::set_group_scope`].
+struct GroupScope(Mutex<fn(&mut dyn FnMut())>);
 
-/// A flush to run and its listeners. Without listeners, it only writes the log's buffer.
-struct FlushJob {
-    log: Arc<Log>,
-    listeners: Vec<Arc<dyn FlushListener>>,
+impl GroupScope {
+    fn run(&self, notify: &mut dyn FnMut()) {
+        let scope = *self.0.lock();
+        scope(notify);
+    }
 }
 
 impl fmt::Debug for Flusher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Flusher")
-            .field("threads", &self.threads.lock().len())
+            .field("directories", &self.shared.groups.len())
             .finish_non_exhaustive()
     }
 }
 
 impl Flusher {
-    /// Starts `threads` threads named `ottla-flush-N`, at least one: that many direct flushes run at once.
+    /// Starts `threads` threads named `ottla-flush-N`, at least one: that many direct flushes run at once while none is slow.
     pub fn new(threads: usize) -> io::Result<Self> {
         Self::with_journals(threads, std::iter::empty())
     }
 
-    /// Like [`Flusher::new`], with another thread for the group commits of each journal.
+    /// Like [`Flusher::new`] for the directory of each journal, with another thread for its group commits.
     pub(crate) fn with_journals(
         threads: usize,
         journals: impl Iterator<Item = Arc<Journal>>,
     ) -> io::Result<Self> {
+        let groups: Vec<_> = journals.map(GroupCommitQueue::new).collect();
+        let group_scope = Arc::new(GroupScope(Mutex::new(|notify| notify())));
+        let pools = (0..groups.len().max(1)).map(|_| DirectFlushPool::new(threads, Arc::clone(&group_scope)));
         let flusher = Self {
             shared: Arc::new(FlusherInner {
-                state: Mutex::default(),
-                wake: Condvar::new(),
-                groups: journals.map(GroupCommitQueue::new).collect(),
-                group_scope: Mutex::new(|notify| notify()),
+                pools: pools.collect(),
+                groups,
+                group_scope,
             }),
-            threads: Mutex::default(),
             group_threads: Mutex::default(),
         };
-        for n in 0..threads.max(1) {
-            let shared = Arc::clone(&flusher.shared);
-            let thread = thread::Builder::new()
-                .name(format!("ottla-flush-{n}"))
-                .spawn(move || shared.run())?;
-            flusher.threads.lock().push(thread);
-        }
+        flusher.shared.pools.iter().try_for_each(DirectFlushPool::start)?;
         for n in 0..flusher.shared.groups.len() {
             let shared = Arc::clone(&flusher.shared);
             let thread = thread::Builder::new()
@@ -171,7 +171,7 @@ impl Flusher {
 
     /// Sets the function inside which all listeners of one group commit are notified. It must call its argument once.
     pub fn set_group_scope(&self, scope: fn(&mut dyn FnMut())) {
-        *self.shared.group_scope.lock() = scope;
+        *self.shared.group_scope.0.lock() = scope;
     }
 
     #[cfg(test)]
@@ -189,9 +189,7 @@ impl Flusher {
         // Group commits end first, because they pass requests on to the flush threads.
         self.shared.groups.iter().for_each(GroupCommitQueue::shut_down);
         join_all(self.group_threads.lock().drain(..));
-        self.shared.state.lock().shut_down = true;
-        self.shared.wake.notify_all();
-        join_all(self.threads.lock().drain(..));
+        self.shared.pools.iter().for_each(|pool| pool.shut_down());
     }
 }
 
@@ -212,115 +210,45 @@ impl Drop for Flusher {
     }
 }
 
-impl FlusherState {
-    /// Returns the listeners of the log's next job. A log whose job is running is queued again when that has ended.
-    fn schedule(&mut self, log: Arc<Log>, wake: &Condvar) -> &mut Vec<Arc<dyn FlushListener>> {
-        let key = log.serial;
-        let requests = self.logs.entry(key).or_insert_with(|| {
-            self.queue.push_back(key);
-            wake.notify_one();
-            let listeners = Vec::new();
-            FlushJob { log, listeners }
-        });
-        &mut requests.listeners
-    }
-
-    fn begin(&mut self, key: usize) -> FlushJob {
-        let requests = self.logs.get_mut(&key).expect("a queued log has requests");
-        FlushJob {
-            log: Arc::clone(&requests.log),
-            listeners: std::mem::take(&mut requests.listeners),
-        }
-    }
-}
-
 impl FlusherInner {
+    fn pool_of(&self, log: &Log) -> &Arc<DirectFlushPool> {
+        let directory = self.groups.iter().position(|group| group.holds(log));
+        &self.pools[directory.unwrap_or(0)]
+    }
+
     /// Queues direct flushes.
     fn enqueue(&self, requests: PerLog<FlushRequest>) {
         if requests.is_empty() {
             return;
         }
         FLUSH_REQUESTS.increment(requests.len() as u64);
-        let mut state = self.state.lock();
-        if state.shut_down {
-            drop(state);
-            for request in requests {
-                request.listener.flushed(Err(FlushFailed::ShutDown));
-            }
-            return;
-        }
-        for FlushRequest { log, listener } in requests {
-            let waiting = state.schedule(log, &self.wake);
-            if !waiting.iter().any(|other| Arc::ptr_eq(other, &listener)) {
-                waiting.push(listener);
-            }
+        for request in requests {
+            self.pool_of(&request.log).enqueue(request);
         }
     }
 
-    /// Queues a write of the log's buffer, unless the log already has a job. A flush writes the buffer too.
     fn enqueue_write(&self, log: Arc<Log>) {
-        self.state.lock().schedule(log, &self.wake);
+        self.pool_of(&log).enqueue_write(log);
     }
+}
 
-    fn in_group_scope(&self, notify: &mut dyn FnMut()) {
-        let scope = *self.group_scope.lock();
-        scope(notify);
-    }
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
 
-    fn run(&self) {
-        while let Some(turn) = self.next() {
-            self.flush(turn);
-        }
-    }
+    use rustix::io::Errno;
 
-    fn flush(&self, FlushJob { log, listeners }: FlushJob) {
-        let key = log.serial;
-        if listeners.is_empty() {
-            log.write_buffered();
-            return self.ended(key);
-        }
-        let began = Instant::now();
-        let result = log.flush().map_err(|error| FlushFailed::Storage(Arc::new(error)));
-        FLUSH_SECONDS.record(began.elapsed());
-        FLUSHES.increment(1);
-        if result.is_err() {
-            metrics::counter!(metric_names::FLUSH_FAILURES_TOTAL).increment(1);
-        }
-        // Do this before the listeners run, so that their appends and requests go into the next flush immediately.
-        self.ended(key);
-        self.in_group_scope(&mut || {
-            for listener in &listeners {
-                listener.flushed(result.clone());
-            }
-        });
-    }
+    use super::*;
 
-    /// Waits for a log to flush; `None` when there is none left after the shutdown.
-    fn next(&self) -> Option<FlushJob> {
-        let mut state = self.state.lock();
-        loop {
-            if let Some(key) = state.queue.pop_front() {
-                return Some(state.begin(key));
-            }
-            // A flush on another thread may still queue its log again.
-            if state.shut_down && state.logs.is_empty() {
-                return None;
-            }
-            self.wake.wait(&mut state);
-        }
-    }
-
-    fn ended(&self, key: usize) {
-        let mut state = self.state.lock();
-        let requests = state.logs.get(&key).expect("a running log has requests");
-        if requests.listeners.is_empty() {
-            state.logs.remove(&key);
-            if state.shut_down && state.logs.is_empty() {
-                self.wake.notify_all();
-            }
-        } else {
-            state.queue.push_back(key);
-            self.wake.notify_one();
-        }
+    #[test]
+    fn only_an_error_of_the_disk_counts_as_a_failed_flush() {
+        let path = Path::new("orders-0");
+        let io = |errno: Errno| StorageError::io("sync", path)(io::Error::from(errno));
+        let closed = StorageError::Closed { path: path.into() };
+        let errors = [io(Errno::IO), io(Errno::NOSPC), io(Errno::MFILE), closed];
+        assert_eq!(
+            errors.map(|error| is_disk_failure(&error)),
+            [true, false, false, false]
+        );
     }
 }

@@ -14,6 +14,7 @@ use crate::{
     error::StorageError,
     manager::DirectorySpace,
     space::{FreeSpaceMonitor, FullDisk, SpaceLevel},
+    write_limit::WriteLimiter,
 };
 
 /// A callback for when a directory goes offline or its disk space level changes. It runs on the thread that detected
@@ -50,6 +51,7 @@ pub(crate) struct DirectoryHealth {
     path: PathBuf,
     failure: OnceLock<String>,
     space: FreeSpaceMonitor,
+    pub(crate) write_limiter: Arc<WriteLimiter>,
     /// `None` once the directory is offline.
     probe: Mutex<Option<DiskProbe>>,
     notifier: Arc<LogDirHealthChangeNotifier>,
@@ -61,6 +63,7 @@ impl DirectoryHealth {
             path: path.to_owned(),
             failure: OnceLock::new(),
             space: FreeSpaceMonitor::default(),
+            write_limiter: Arc::default(),
             probe: Mutex::new(Some(DiskProbe::register(path, &[]))),
             notifier,
         }

@@ -51,7 +51,7 @@ use self::space::{JournalFileWithSize, JournalSpaceAllocator, NextGroupCommitPos
 use self::unsynced_marker::TokenState;
 use self::volume::JournalVolume;
 use crate::error::StorageError;
-use crate::flush::{FLUSH_SECONDS, FLUSHES};
+use crate::flush::{FLUSH_SECONDS, FLUSHES, count_failure};
 use crate::fs::{disk, syncfs};
 use crate::health::DirectoryHealth;
 use crate::log::{AddToGroupCommitResult, Log};
@@ -223,6 +223,11 @@ impl Journal {
         (space.total_bytes(), space.used_bytes())
     }
 
+    /// The bound on the directory's unsynced bytes.
+    pub(crate) fn write_limiter(&self) -> &Arc<crate::WriteLimiter> {
+        &self.health.write_limiter
+    }
+
     /// The memory budget of the directory's write buffers.
     pub(crate) fn write_buffers(&self) -> &Arc<WriteBufferBudget> {
         &self.write_buffers
@@ -324,17 +329,20 @@ impl Journal {
         let began = Instant::now();
         let file = file.as_ref().expect("opened with the slot");
         let written = file.write_group(group, header, slot.position);
-        FLUSH_SECONDS.record(began.elapsed());
+        let took = began.elapsed();
+        FLUSH_SECONDS.record(took);
         FLUSHES.increment(1);
         let bytes = match written {
             Ok(bytes) => bytes,
             Err(error) => {
-                metrics::counter!(metric_names::FLUSH_FAILURES_TOTAL).increment(1);
+                count_failure(&error);
                 self.fail(&error);
                 outcomes[first..].fill(CommitOutcome::NeedsFlush);
                 return;
             }
         };
+        let stored = taken.iter().map(|(log, entry)| log.release_unsynced(entry.mark));
+        self.write_limiter().on_stored(stored.sum(), took);
         COMMITS.increment(1);
         WRITTEN_BYTES.increment(bytes);
         let new = taken.iter().filter(|(_, entry)| entry.is_first_in_file);

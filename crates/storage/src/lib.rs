@@ -71,6 +71,7 @@ mod scan;
 mod segment;
 mod space;
 mod verify;
+mod write_limit;
 
 pub use append_times::AppendTimes;
 pub use compaction::{
@@ -89,14 +90,14 @@ pub use fs::name_collision::{NameCollision, ignores_case};
 pub use fs::paced_file::IncrementallySyncedFile;
 pub use fs::pending_writes::longest_pending_write;
 pub use fs::read::{FileContents, read_verifiable};
-pub use fs::sync_times::{LongSyncShares, SyncTotals};
+pub use fs::sync_times::{DirectorySyncTotals, LongSyncShares, SyncTotals};
 pub use journal::kept::{KeptJournalReplay, replay_kept_journals};
 pub use journal::location::{give_up_journals, has_journal_files};
 pub use log::{
     AbortedTransaction, AppendError, AppendInfo, AppendMode, AppendOutcome, CompactError,
     CompactionRunOptions, CompactionStats, FileRange, LeaderAppend, Log, OpenOptions, PreparedLogRead,
-    ReadCommittedResult, ReadOutcome, ReadRequest, Records, ScrubProgress, SegmentSpan, TimestampedOffset,
-    TransferMode,
+    QueuedAppend, ReadCommittedResult, ReadOutcome, ReadRequest, Records, ScrubProgress, SegmentSpan,
+    TimestampedOffset, TransferMode,
 };
 pub use log_config::LogConfig;
 pub use manager::{
@@ -112,6 +113,7 @@ pub use producers::{
 pub use recovery::RecoveryReport;
 pub use space::FullDisk;
 pub use verify::offline::{stored_damaged_ranges, verify_closed_log};
+pub use write_limit::{PendingWrite, WriteLimitStatus, WriteLimiter, WriteTicket, WriterKind};
 
 // Unit tests share the integration tests' support, which names this crate from outside.
 #[cfg(test)]

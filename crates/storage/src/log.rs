@@ -44,6 +44,7 @@ mod tiered;
 mod timestamps;
 mod transactions;
 mod truncate;
+mod unsynced;
 mod verified;
 mod window;
 mod write;
@@ -71,6 +72,7 @@ pub(crate) use segment_checkpoint::{CheckpointBacklog, CheckpointPosition};
 pub use tiered::SegmentSpan;
 pub use timestamps::TimestampedOffset;
 pub use transactions::{AbortedTransaction, ReadCommittedResult};
+pub use unsynced::QueuedAppend;
 
 use self::checkpoint_override::{CheckpointOffsets, LogOffsetsCheckpoint};
 use crate::error::StorageError;
@@ -124,6 +126,7 @@ pub struct Log {
     status: status::LogStatus,
     own_checkpoint: LogOffsetsCheckpoint,
     journal: journaled::LogJournalState,
+    unsynced: unsynced::UnsyncedBytes,
     deleted: retention::DeletedSegments,
     pending: pending::PendingWork,
     recovered: loss::RecoveredEnd,

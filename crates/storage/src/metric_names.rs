@@ -6,7 +6,7 @@ pub const FLUSH_SECONDS: &str = "ottla_log_flush_seconds";
 pub const FLUSHES_TOTAL: &str = "ottla_log_flushes_total";
 /// The number of flush requests. Divided by the number of flushes, it shows how many share one.
 pub const FLUSH_REQUESTS_TOTAL: &str = "ottla_log_flush_requests_total";
-/// Flushes that failed.
+/// Flushes that failed because of an error of the disk. A full disk and a deleted log do not count.
 pub const FLUSH_FAILURES_TOTAL: &str = "ottla_log_flush_failures_total";
 /// Group commits that were written to a journal. They also count as flushes.
 pub const JOURNAL_COMMITS_TOTAL: &str = "ottla_log_journal_commits_total";
@@ -56,6 +56,12 @@ pub const LOG_DIRECTORY_TOTAL_BYTES: &str = "ottla_log_directory_total_bytes";
 pub const LOG_DIRECTORY_FULL: &str = "ottla_log_directory_full";
 /// Gauge for each log directory of the bytes that can still be written there.
 pub const LOG_DIRECTORY_USABLE_BYTES: &str = "ottla_log_directory_usable_bytes";
+/// Gauge for each log directory of the bytes that wait for their append or their sync.
+pub const LOG_DIRECTORY_UNSYNCED_BYTES: &str = "ottla_log_dir_unsynced_bytes";
+/// Gauge for each log directory of the unsynced bytes from which heavy producers wait. It follows the disk's throughput.
+pub const LOG_DIRECTORY_UNSYNCED_LIMIT_BYTES: &str = "ottla_log_dir_unsynced_limit_bytes";
+/// Counter for each log directory of the seconds in which a writer waited for its disk. A rate near 1 means that the disk is saturated.
+pub const LOG_DIRECTORY_WRITE_WAIT_SECONDS_TOTAL: &str = "ottla_log_dir_write_wait_seconds_total";
 
 /// Registers the help texts with the metrics recorder.
 pub(crate) fn describe() {
@@ -65,7 +71,10 @@ pub(crate) fn describe() {
     );
     metrics::describe_counter!(FLUSHES_TOTAL, "Segment flushes and group commits of the journal");
     metrics::describe_counter!(FLUSH_REQUESTS_TOTAL, "Requests to make a log durable");
-    metrics::describe_counter!(FLUSH_FAILURES_TOTAL, "Flushes that failed");
+    metrics::describe_counter!(
+        FLUSH_FAILURES_TOTAL,
+        "Flushes that failed because of an error of the disk"
+    );
     metrics::describe_counter!(JOURNAL_COMMITS_TOTAL, "Group commits written to journals");
     metrics::describe_counter!(
         JOURNAL_WRITTEN_BYTES_TOTAL,
@@ -123,4 +132,16 @@ pub(crate) fn describe() {
         "1 while the log directory rejects records because its disk is full"
     );
     metrics::describe_gauge!(LOG_DIRECTORY_USABLE_BYTES, "Free bytes in the log directory");
+    metrics::describe_gauge!(
+        LOG_DIRECTORY_UNSYNCED_BYTES,
+        "Bytes that wait for their append or their sync"
+    );
+    metrics::describe_gauge!(
+        LOG_DIRECTORY_UNSYNCED_LIMIT_BYTES,
+        "Unsynced bytes from which heavy producers wait"
+    );
+    metrics::describe_counter!(
+        LOG_DIRECTORY_WRITE_WAIT_SECONDS_TOTAL,
+        "Time in which a writer waited for the log directory's disk"
+    );
 }

@@ -79,6 +79,8 @@ pub struct RecordsService {
     partitioner: Arc<Partitioner>,
     /// The memory budget for produced records that are not acknowledged yet, as one permit per byte.
     unacknowledged: Arc<Semaphore>,
+    /// The part of that budget which only small requests use, so that they do not queue behind those that wait for a disk.
+    small_unacknowledged: Arc<Semaphore>,
     /// The read-ahead budget of fetch streams.
     ahead: PrefetchBudget,
     searches: RecordSearchLimits,
@@ -95,7 +97,10 @@ impl RecordsService {
             broker,
             listener: Arc::default(),
             partitioner: Arc::default(),
-            unacknowledged: Arc::new(Semaphore::new(Share::GrpcProduces.bytes())),
+            unacknowledged: Arc::new(Semaphore::new(large_request_budget())),
+            small_unacknowledged: Arc::new(Semaphore::new(
+                Share::GrpcProduces.bytes() - large_request_budget(),
+            )),
             ahead: PrefetchBudget::new(),
             searches: RecordSearchLimits::new(),
             open,
@@ -131,7 +136,12 @@ impl RecordsService {
 
     /// Reserves `bytes` of the budget for unacknowledged records, waiting until `deadline`.
     async fn room(&self, bytes: usize, deadline: Instant) -> Result<OwnedSemaphorePermit, Status> {
-        let permits = bytes.clamp(1, Share::GrpcProduces.bytes()) as u32;
+        let permits = bytes.clamp(1, large_request_budget()) as u32;
+        if bytes < broker::clients::memory::PAGE
+            && let Ok(room) = Arc::clone(&self.small_unacknowledged).try_acquire_many_owned(permits)
+        {
+            return Ok(room);
+        }
         let room = Arc::clone(&self.unacknowledged).acquire_many_owned(permits);
         match timeout_at(deadline, room).await {
             Ok(Ok(room)) => Ok(room),
@@ -214,6 +224,10 @@ impl RecordsService {
             .record(began.elapsed().as_secs_f64());
         outcome.map(Response::new)
     }
+}
+
+fn large_request_budget() -> usize {
+    Share::GrpcProduces.bytes() / 8 * 7
 }
 
 /// Waits until the caller is within its produce quota, then charges these bytes.

@@ -1,11 +1,12 @@
 //! Produce (key 0), versions 3–13: appends record batches. Versions 0–2 are advertised, as Kafka 4 does for old
 //! librdkafka, but they close the connection.
 //!
-//! A request has two phases. [`begin`] validates and queues every append, so pipelined requests keep their order if
+//! A request has two phases. [`begin`] validates and queues every append, each in its turn, so pipelined requests keep their order if
 //! each starts after the previous one. It returns a future that waits for the acknowledgements. If a batch starts a
 //! transaction in its partition, the first phase also contacts the transaction coordinator. From version 12, that adds
 //! the partition to the transaction (KIP-890).
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,7 +33,7 @@ use crate::dispatch::{FatalRequestError, ResponseFuture, decode};
 use crate::rejected_batches::BatchSequenceRange;
 use crate::topic_ref::TopicRef;
 use crate::{EncodedResponse, RequestContext, cluster_view, known_codes, topic_ref};
-use broker::partitions::append::AppendError;
+use broker::partitions::append::{AppendError, StartedAppend};
 use broker::service::{
     CooperativeYieldBudget, PartitionRecordsToProduce, ProduceOptions, ProducerTransaction,
 };
@@ -139,9 +140,13 @@ impl ProducePartitionEntry {
         })
     }
 
-    fn validated(&mut self, request: &RequestContext, validated: Result<PendingAppendHandle, AppendError>) {
-        let queued =
-            validated.and_then(|ticket| ticket.not_queued().map_or(Ok(ticket), |why| Err(why.into())));
+    fn validated(&mut self, request: &RequestContext, validated: Result<StartedAppend, AppendError>) {
+        let queued = validated.and_then(|StartedAppend { handle, has_waited }| {
+            if has_waited {
+                request.connection.has_waited.store(true, Ordering::Relaxed);
+            }
+            handle.not_queued().map_or(Ok(handle), |why| Err(why.into()))
+        });
         self.state = match queued {
             Ok(ticket) => PartitionProduceState::Appending(ticket),
             Err(rejection) => PartitionProduceState::Done(reject(request, self.sequences, rejection)),
@@ -207,6 +212,7 @@ async fn begin(
     };
     let options = acks.map(|acks| ProduceOptions {
         acks,
+        deadline,
         // Zstandard requires version 7 (KIP-110).
         zstd: request.version >= 7,
     });

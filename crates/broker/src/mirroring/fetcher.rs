@@ -14,7 +14,7 @@ use metadata::mirrors::WriteAccess;
 use mirror::link::copy::{CopyFailure, gap_batch};
 use protocol::grpc::v1::{BeginTruncationChange, StoreCopyStateChange, mirror_change::Change};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, wall_ms};
-use replication::{MirrorAppendError, MirrorCommit, MirrorPosition, Partition};
+use replication::{MirrorAppendError, MirrorCommit, MirrorPosition, Partition, TurnRequest};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -506,21 +506,21 @@ impl Fetcher {
         accepted: Vec<(&PendingFetch<'_>, FetchedRecords)>,
         sent_ms: i64,
     ) -> Vec<MirrorCommit> {
-        let queue = |(fetch, records): &(&PendingFetch<'_>, FetchedRecords)| {
-            let has_batches = !records.batches.is_empty();
-            has_batches.then(|| {
-                fetch
-                    .replica
-                    .append_mirrored(fetch.position, records.batches.clone())
-            })
+        let append = |(fetch, records): &(&PendingFetch<'_>, FetchedRecords)| {
+            append_in_turn(
+                Arc::clone(&fetch.replica),
+                fetch.position,
+                records.batches.clone(),
+            )
         };
-        let appends: Vec<_> = accepted.iter().map(queue).collect();
+        let appends: Vec<_> = accepted.iter().map(append).collect();
+        let appends = join_all(appends).await;
         let (mut commits, mut deletions) = (Vec::new(), Vec::new());
         for ((fetch, records), append) in accepted.into_iter().zip(appends) {
             let (partition, before) = (&fetch.route.partition, fetch.position);
             let mut log_end = before.log_end;
             if let Some(append) = append {
-                match append.await {
+                match append {
                     Ok(commit) => commits.push(commit),
                     Err(error) => {
                         self.on_append_error(partition, &error);
@@ -570,6 +570,29 @@ impl Fetcher {
         let is_transient = !matches!(error, MirrorAppendError::InvalidBatch(_));
         partition.on_error(error.to_string(), is_transient, backoff(is_transient));
     }
+}
+
+/// Appends the batches, if there are any, when the disk has room for them.
+async fn append_in_turn(
+    replica: Arc<Partition>,
+    position: MirrorPosition,
+    batches: bytes::Bytes,
+) -> Option<Result<MirrorCommit, MirrorAppendError>> {
+    if batches.is_empty() {
+        return None;
+    }
+    let request = TurnRequest {
+        bytes: batches.len(),
+        records: 0,
+        deadline: None,
+        is_memory_needed: &|| false,
+    };
+    let Ok(turn) = replica.wait_for_turn(request).await else {
+        return Some(Err(MirrorAppendError::Outdated));
+    };
+    let appended = replica.append_mirrored(position, batches);
+    drop(turn);
+    Some(appended.await)
 }
 
 fn backoff(is_transient: bool) -> Duration {

@@ -1,4 +1,4 @@
-//! Appends a produced batch: looks up the replica, validates the batch and queues it.
+//! Appends a produced batch: looks up the replica, validates the batch, waits for its turn and queues it.
 
 use std::{
     sync::{Arc, LazyLock},
@@ -17,9 +17,11 @@ use protocol::{
 };
 use replication::{
     Acks, AppendOrigin, DiskFullError, Partition, PartitionAppendError, PendingAppendHandle,
-    ProduceAppendRequest, ReplicaManager, TransactionVerificationStatus,
+    ProduceAppendRequest, ReplicaManager, TransactionVerificationStatus, TurnRequest,
 };
+use tokio::time::Instant;
 
+use crate::clients::memory::ClientMemoryPool;
 use crate::config::BrokerConfig;
 use crate::control_plane::clock::ClusterClock;
 use crate::metric_names;
@@ -37,6 +39,8 @@ static RECORDS_IN: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counte
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AppendOptions {
     pub(crate) acks: Acks,
+    /// When a wait for overloaded disks fails. It does not apply to `acks=0`, whose producer could not retry.
+    pub(crate) deadline: Instant,
     /// Whether the request version supports Zstandard (KIP-110).
     pub(crate) zstd: bool,
     /// Whether it may write to internal topics.
@@ -100,17 +104,45 @@ pub(crate) struct ValidatedBatch {
     /// The size of the batch as the producer sent it.
     bytes: u64,
     record_count: i32,
+    deadline: Instant,
+    has_delivery_delay: bool,
+}
+
+/// A batch whose append has started.
+#[derive(Debug)]
+pub struct StartedAppend {
+    pub handle: PendingAppendHandle,
+    /// Whether the batch had to wait for overloaded disks.
+    pub has_waited: bool,
 }
 
 impl ValidatedBatch {
-    /// Queues the batch. Appends are made in the order of these calls.
-    pub(crate) fn append(self, permit: TransactionVerificationStatus) -> PendingAppendHandle {
+    /// Waits for the batch's turn, and queues it. Appends are made in the order in which these calls complete.
+    pub(crate) async fn append(
+        mut self,
+        appender: &ProduceAppender,
+        permit: TransactionVerificationStatus,
+    ) -> Result<StartedAppend, AppendError> {
+        let records = self.record_count.unsigned_abs();
+        let request = TurnRequest {
+            bytes: self.append.batches.len(),
+            records,
+            deadline: (self.append.acks != Acks::None).then_some(self.deadline),
+            is_memory_needed: &|| appender.memory.is_contended(),
+        };
+        let turn = self.replica.wait_for_turn(request).await?;
+        if let Some(time) = self.append.log_append_time.as_mut().filter(|_| turn.has_waited()) {
+            *time = appender.append_time(self.has_delivery_delay);
+        }
         BYTES_IN.increment(self.bytes);
-        let records = self.record_count.unsigned_abs().into();
-        RECORDS_IN.increment(records);
-        self.replica.traffic().took(records, self.bytes);
-        self.replica
-            .append_from(AppendOrigin::Client(permit), self.append)
+        RECORDS_IN.increment(records.into());
+        self.replica.traffic().took(records.into(), self.bytes);
+        Ok(StartedAppend {
+            handle: self
+                .replica
+                .append_from(AppendOrigin::Client(permit), self.append),
+            has_waited: turn.has_waited(),
+        })
     }
 
     /// The producer id and epoch, or `None` if the batch is not transactional.
@@ -134,6 +166,7 @@ pub struct ProduceAppender {
     clock: ClusterClock,
     topic_settings: TopicSettingsCache,
     schemas: Arc<SchemaCache>,
+    memory: ClientMemoryPool,
     pub(crate) validator: BatchValidator,
 }
 
@@ -143,14 +176,25 @@ impl ProduceAppender {
         replicas: Arc<ReplicaManager>,
         clock: ClusterClock,
         schemas: Arc<SchemaCache>,
+        memory: ClientMemoryPool,
     ) -> Self {
         Self {
+            memory,
             schemas,
             config,
             replicas,
             clock,
             topic_settings: TopicSettingsCache::default(),
             validator: BatchValidator::new(),
+        }
+    }
+
+    /// The time of an append, in ms since 1970.
+    fn append_time(&self, has_delivery_delay: bool) -> i64 {
+        if has_delivery_delay {
+            self.clock.wait_start_ms()
+        } else {
+            self.clock.stamp_ms()
         }
     }
 
@@ -212,9 +256,11 @@ impl TopicAppender<'_> {
         &self,
         partition: PartitionIndex,
         batches: Option<Bytes>,
-    ) -> Result<PendingAppendHandle, AppendError> {
+    ) -> Result<StartedAppend, AppendError> {
         let validated = self.validate(partition, batches).await?;
-        Ok(validated.append(TransactionVerificationStatus::Inside))
+        validated
+            .append(self.appender, TransactionVerificationStatus::Inside)
+            .await
     }
 
     /// Validates `batches`, of which there must be one.
@@ -259,6 +305,8 @@ impl TopicAppender<'_> {
             },
             bytes,
             record_count: valid.record_count,
+            deadline: self.producing.deadline,
+            has_delivery_delay: !self.settings.delivery_delay.is_zero(),
         })
     }
 
@@ -278,11 +326,7 @@ impl TopicAppender<'_> {
             header_only: self.appender.config.batch_validation_header_only,
             zstd: producing.zstd,
             transactional: producing.transactional,
-            now_ms: if settings.delivery_delay.is_zero() {
-                self.appender.clock.stamp_ms()
-            } else {
-                self.appender.clock.wait_start_ms()
-            },
+            now_ms: self.appender.append_time(!settings.delivery_delay.is_zero()),
         }
     }
 }

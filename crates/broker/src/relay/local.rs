@@ -56,13 +56,14 @@ async fn append_batch(
     })?;
     let producing = AppendOptions {
         acks,
+        deadline,
         zstd: true,
         internal_topics: false,
         audit_events,
         transactional: false,
     };
     let appender = broker.appender.for_topic(&image, topic, producing)?;
-    let mut ticket = appender.append(tp.partition, Some(batch)).await?;
+    let mut ticket = appender.append(tp.partition, Some(batch)).await?.handle;
     let result = match acks {
         Acks::None => ticket.appended().await?,
         Acks::Leader | Acks::All => ticket.committed(deadline).await?,

@@ -1,21 +1,21 @@
-//! Finds the disks whose syncs are lastingly much slower than those of the other brokers.
+//! Finds the disks that are lastingly much slower than those of the other brokers: their syncs take much longer, or they are
+//! saturated at a fraction of what the others have stored.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use metadata::SlowDisks;
-use protocol::grpc::v1::{DirectorySyncs, Heartbeat};
+use protocol::grpc::v1::Heartbeat;
 use protocol::{BrokerId, DirectoryId};
 
 use super::MonotonicTime;
+use super::disk_measurement::DiskMeasurement;
 
 /// A disk is slow if a sync takes longer than this, and [`SLOW_FACTOR`] times as long as on the other brokers.
 const SLOW_SYNC: Duration = Duration::from_millis(500);
 const SLOW_FACTOR: u32 = 4;
-/// The shortest period over which the mean time of a sync is measured.
-const PERIOD_MS: u64 = 5_000;
 /// How long every measurement must contradict a disk's state before it changes. Older measurements say nothing.
-const LASTING_MS: u64 = 25_000;
+pub(super) const LASTING_MS: u64 = 25_000;
 
 type Disk = (BrokerId, DirectoryId);
 
@@ -24,17 +24,6 @@ type Disk = (BrokerId, DirectoryId);
 pub struct DiskSpeeds {
     measured: BTreeMap<Disk, DiskMeasurement>,
     slow: SlowDisks,
-}
-
-#[derive(Clone, Debug)]
-struct DiskMeasurement {
-    /// The broker's totals at the end of the last period.
-    totals: (u64, u64),
-    ended_at: MonotonicTime,
-    /// The mean time of a sync in the last period, unless that is too long ago.
-    mean: Option<Duration>,
-    /// Since when every period has contradicted the disk's state.
-    differs_since: Option<MonotonicTime>,
 }
 
 impl DiskSpeeds {
@@ -70,13 +59,15 @@ impl DiskSpeeds {
         let exists = |disk: &Disk| disk.0 != broker || reports.contains_key(disk);
         self.slow.directories.retain(|disk, _| exists(disk));
         self.measured.retain(|disk, measured| {
-            if measured.ended_at.plus(LASTING_MS) <= now {
-                (measured.mean, measured.differs_since) = (None, None);
-            }
+            measured.expire(now);
             exists(disk)
         });
         for (&disk, syncs) in &reports {
-            if let Some(mean) = self.end_period(disk, syncs, now) {
+            let measured = self
+                .measured
+                .entry(disk)
+                .or_insert_with(|| DiskMeasurement::new(syncs, now));
+            if let Some(mean) = measured.on_report(syncs, now) {
                 self.judge(disk, mean, now);
             }
         }
@@ -88,48 +79,33 @@ impl DiskSpeeds {
 
     /// Whether `disk` is slow compared with `other` by their last measurements.
     pub(super) fn is_much_slower(&self, disk: Disk, other: Disk) -> bool {
-        let mean = |disk| self.measured.get(&disk)?.mean;
-        mean(disk)
-            .zip(mean(other))
-            .is_some_and(|(own, other)| own > limit(other))
-    }
-
-    /// Returns the mean time of a sync, if a period with syncs has ended.
-    fn end_period(&mut self, disk: Disk, syncs: &DirectorySyncs, now: MonotonicTime) -> Option<Duration> {
-        let totals = (syncs.count, syncs.total_micros);
-        let last = self.measured.entry(disk).or_insert(DiskMeasurement {
-            totals,
-            ended_at: now,
-            mean: None,
-            differs_since: None,
-        });
-        let (Some(count), Some(micros)) = (
-            totals.0.checked_sub(last.totals.0),
-            totals.1.checked_sub(last.totals.1),
-        ) else {
-            // The broker has restarted.
-            last.totals = totals;
-            return None;
+        let (Some(own), Some(other)) = (self.measured.get(&disk), self.measured.get(&other)) else {
+            return false;
         };
-        if count == 0 || now < last.ended_at.plus(PERIOD_MS) {
-            return None;
-        }
-        (last.totals, last.ended_at) = (totals, now);
-        last.mean = Some(Duration::from_micros(micros / count));
-        last.mean
+        let means = own.mean().zip(other.mean());
+        let rates = own.saturated_rate().zip(other.shown_rate());
+        means.is_some_and(|(own, other)| own > limit(other))
+            || rates.is_some_and(|(own, other)| own.saturating_mul(SLOW_FACTOR.into()) < other)
     }
 
     fn judge(&mut self, disk: Disk, mean: Duration, now: MonotonicTime) {
         let was_slow = self.slow.directories.contains_key(&disk);
-        let others = self.median_without(disk.0);
-        let is_slow = if was_slow {
-            // The lower limit keeps a disk that is close to the limit from changing back and forth.
-            mean > limit(others.unwrap_or_default()) / 4 * 3
-        } else {
-            others.is_some_and(|others| mean > limit(others))
-        };
+        let others = self.median_without(disk.0, DiskMeasurement::mean);
+        let shown = self.median_without(disk.0, DiskMeasurement::shown_rate);
         let Some(measured) = self.measured.get_mut(&disk) else {
             return;
+        };
+        let stores_less = |factor: u32| {
+            let rates = measured.saturated_rate().zip(shown);
+            rates.is_some_and(|(own, shown)| own.saturating_mul(factor.into()) < shown)
+        };
+        let is_slow = if was_slow {
+            // The lower limits keep a disk that is close to a limit from changing back and forth.
+            mean > limit(others.unwrap_or_default()) / 4 * 3 || stores_less(SLOW_FACTOR - 1)
+        } else {
+            // Any disk is saturated while it copies a backlog, and no producer waits for that.
+            others.is_some_and(|others| mean > limit(others))
+                || (stores_less(SLOW_FACTOR) && !measured.mostly_copies())
         };
         if is_slow != was_slow {
             if now < measured.differs_since.get_or_insert(now).plus(LASTING_MS) {
@@ -137,7 +113,8 @@ impl DiskSpeeds {
             }
             let (broker, directory, sync_ms) = (disk.0, disk.1, mean.as_millis());
             if is_slow {
-                tracing::warn!(%broker, %directory, sync_ms, "a log directory is much slower than those of the other brokers");
+                let (bytes_per_second, others_bytes_per_second) = (measured.saturated_rate(), shown);
+                tracing::warn!(%broker, %directory, sync_ms, bytes_per_second, others_bytes_per_second, "a log directory is much slower than those of the other brokers");
             } else {
                 tracing::info!(%broker, %directory, sync_ms, "a log directory is no longer much slower than the others");
             }
@@ -150,12 +127,16 @@ impl DiskSpeeds {
         }
     }
 
-    /// The median time of a sync on the other brokers' disks that are in use.
-    fn median_without(&self, broker: BrokerId) -> Option<Duration> {
+    /// The median of a figure over the other brokers' disks that have it.
+    fn median_without<T: Copy + Ord>(
+        &self,
+        broker: BrokerId,
+        figure: fn(&DiskMeasurement) -> Option<T>,
+    ) -> Option<T> {
         let others = self.measured.iter().filter(|(disk, _)| disk.0 != broker);
-        let mut means: Vec<_> = others.filter_map(|(_, measured)| measured.mean).collect();
-        means.sort_unstable();
-        means.get(means.len() / 2).copied()
+        let mut figures: Vec<_> = others.filter_map(|(_, measured)| figure(measured)).collect();
+        figures.sort_unstable();
+        figures.get(figures.len() / 2).copied()
     }
 }
 

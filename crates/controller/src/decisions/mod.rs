@@ -24,6 +24,7 @@ mod cluster_clock;
 mod configs;
 mod delegation_tokens;
 mod directories;
+mod disk_measurement;
 mod disk_speeds;
 mod disk_usage;
 mod drain;

@@ -1,10 +1,35 @@
 //! Brokers whose disks are slow.
 
 use controller::decisions::{self, DiskUsage, MonotonicTime};
-use protocol::grpc::v1::{DirectorySyncs, Heartbeat, Register};
+use protocol::grpc::v1::{DirectorySyncs, Heartbeat, Register, VolumeSyncs};
 use protocol::{ErrorCode, TopicPartition};
 
 use super::cluster::{Cluster, b, code, dir};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Load {
+    Light,
+    /// The disk has a queue, but no writer waits.
+    Busy,
+    Saturated,
+    CatchingUp,
+}
+
+fn add_syncs(syncs: &mut DirectorySyncs, of_journal: bool, count: u64, ms: u64, bytes: u64) {
+    let volume = if of_journal {
+        &mut syncs.journal
+    } else {
+        &mut syncs.logs
+    };
+    let volume: &mut VolumeSyncs = volume.get_or_insert_default();
+    let micros = count * ms * 1000;
+    volume.count += count;
+    volume.total_micros += micros;
+    volume.busy_micros += micros.min(1_000_000);
+    volume.bytes += bytes;
+    syncs.count += count;
+    syncs.total_micros += micros;
+}
 
 /// A cluster whose brokers sync and send a heartbeat once per second.
 struct Syncing {
@@ -40,11 +65,28 @@ impl Syncing {
 
     /// `sync_ms` has each broker's sync time. A broker with 0 is idle.
     fn pass(&mut self, seconds: u64, sync_ms: &[u64]) {
+        self.pass_with(seconds, sync_ms, |syncs, &ms| {
+            syncs.count += ms.min(1);
+            syncs.total_micros += ms * 1000;
+        });
+    }
+
+    /// Each broker has the MB that it stores per second, and the load of its disk.
+    fn store(&mut self, seconds: u64, brokers: &[(u64, Load)]) {
+        self.pass_with(seconds, brokers, |syncs, &(mb, load)| {
+            let (bytes, is_light) = (mb * 1_000_000, load == Load::Light);
+            add_syncs(syncs, false, 10, if is_light { 1 } else { 100 }, bytes);
+            syncs.write_wait_micros +=
+                u64::from(matches!(load, Load::Saturated | Load::CatchingUp)) * 1_000_000;
+            syncs.copied_bytes += u64::from(load == Load::CatchingUp) * bytes;
+        });
+    }
+
+    fn pass_with<T>(&mut self, seconds: u64, brokers: &[T], add: impl Fn(&mut DirectorySyncs, &T)) {
         for _ in 0..seconds {
             self.now = self.now.plus(1000);
-            for ((heartbeat, &ms), id) in self.heartbeats.iter_mut().zip(sync_ms).zip(1..) {
-                heartbeat.log_dir_syncs[0].count += ms.min(1);
-                heartbeat.log_dir_syncs[0].total_micros += ms * 1000;
+            for ((heartbeat, work), id) in self.heartbeats.iter_mut().zip(brokers).zip(1..) {
+                add(&mut heartbeat.log_dir_syncs[0], work);
                 if self
                     .cluster
                     .disks
@@ -162,4 +204,44 @@ fn with_demotion_turned_off_a_slow_disk_is_only_reported() {
     world.pass(60, &[2000, 5, 5]);
     assert_eq!(world.leader_and_isr(tp), (1, vec![1, 2, 3]));
     assert_eq!(world.cluster.disks.speeds.slow().directories.len(), 1);
+}
+
+#[test]
+fn fast_syncs_of_the_logs_do_not_hide_a_slow_journal_volume() {
+    let (mut world, tp) = Syncing::new(3);
+    world.pass_with(40, &[1, 1, 1000], |syncs, &journal_ms| {
+        add_syncs(syncs, true, 1, journal_ms, 4096);
+        add_syncs(syncs, false, 100, 1, 4096);
+    });
+    assert_eq!(world.leader_and_isr(tp).1, [1, 2]);
+}
+
+#[test]
+fn a_saturated_disk_is_demoted_for_storing_far_less_than_its_peers_have() {
+    use Load::{CatchingUp, Light, Saturated};
+    let (mut world, tp) = Syncing::new(3);
+    world.store(20, &[(60, Light); 3]);
+    world.store(40, &[(12, Light), (12, Light), (12, Saturated)]);
+    assert_eq!(world.leader_and_isr(tp).1, [1, 2]);
+    world.store(120, &[(60, Light), (60, Light), (12, CatchingUp)]);
+    assert!(!world.accepts_isr(tp, &[1, 2, 3]));
+    world.store(40, &[(60, Light), (60, Light), (125, CatchingUp)]);
+    assert!(world.accepts_isr(tp, &[1, 2, 3]));
+}
+
+#[test]
+fn neither_a_backlog_nor_an_overload_demotes_a_disk() {
+    use Load::{Busy, CatchingUp, Light, Saturated};
+    let cases = [
+        (500, [(1, Light), (1, Light), (25, CatchingUp)]),
+        (500, [(15, Saturated); 3]),
+        (500, [(15, Saturated), (15, Busy), (15, Busy)]),
+        (14, [(15, Saturated), (14, Light), (14, Light)]),
+    ];
+    for (earlier, brokers) in cases {
+        let (mut world, tp) = Syncing::new(3);
+        world.store(20, &[(earlier, Light); 3]);
+        world.store(120, &brokers);
+        assert_eq!(world.leader_and_isr(tp), (1, vec![1, 2, 3]), "{brokers:?}");
+    }
 }

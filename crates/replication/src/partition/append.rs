@@ -185,6 +185,7 @@ impl Partition {
         }
         let (sender, appended) = oneshot::channel();
         let partition = self.this();
+        let counted = self.log().queue_append(job.request.batches.len());
         let queued = self.strand.submit(move || {
             let mut after = ActionsAfterUnlock::default();
             // An earlier job may have changed the role.
@@ -192,6 +193,7 @@ impl Partition {
                 Ok(admission) => partition.append_now(AppendMode::Blocking, admission, job, &mut after),
                 Err(why) => reject(job.done, why),
             };
+            drop(counted);
             if let ControlFlow::Break(result) = appended {
                 CompletedProduceResponse::new(sender, result).send();
             }

@@ -77,10 +77,12 @@ impl Partition {
     ) -> impl Future<Output = Result<MirrorCommit, MirrorAppendError>> + Send + use<> {
         let (done, result) = oneshot::channel();
         let partition = self.this();
+        let counted = self.log().queue_append(batches.len());
         // If the queue is full, the job and its sender are dropped.
         let _ = self.strand.submit(move || {
             let mut after = ActionsAfterUnlock::default();
             let appended = partition.append_mirrored_now(position, batches, &mut after);
+            drop(counted);
             partition.run_deferred(after);
             // The fetcher may have stopped.
             let _ = done.send(appended);

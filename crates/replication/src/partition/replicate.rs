@@ -43,6 +43,7 @@ impl ReplicatedAppendOutcome {
 impl Partition {
     /// Returns the replica's leader and log position, or `None` if it has no leader to fetch from now.
     pub fn following(&self) -> Option<FollowerSnapshot> {
+        let awaited_write_limit = self.awaited_write_limit();
         let core = self.core.lock();
         let (leader, leader_epoch) = core.state.following().filter(|_| !core.is_checking_last_batch)?;
         Some(FollowerSnapshot {
@@ -52,6 +53,7 @@ impl Partition {
             lacks_room: core.room.is_lacking() || self.log.load().full_disk().is_some(),
             position: self.including_remote(core.position(&self.log.load())),
             compaction: core.state.compaction_progress(),
+            awaited_write_limit,
         })
     }
 
@@ -124,6 +126,7 @@ impl Partition {
         } else {
             batches
         };
+        let counted = self.log().queue_append(batches.len());
         let job = move || {
             let mut after = ActionsAfterUnlock::default();
             let mut appended = partition.append_sent(
@@ -134,6 +137,7 @@ impl Partition {
                 high_watermark,
                 &mut after,
             );
+            drop(counted);
             // A follower can free space on a full disk only by advancing its log start offset.
             if deletes_records && matches!(appended, Ok(()) | Err(ReplicationError::Exhausted)) {
                 let followed = partition.follow_log_start(log_start);

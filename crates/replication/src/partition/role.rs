@@ -190,11 +190,7 @@ impl Partition {
             core.durable_moved(&self.log.load(), after);
             core.event(self, after, PartitionState::on_log_progress);
         });
-    }
-
-    /// Whether the replica is a follower that has reached its leader's high watermark in this leader epoch.
-    pub fn has_caught_up(&self) -> bool {
-        matches!(self.core.lock().state.role(), Role::Follower(follower) if follower.has_caught_up())
+        self.follower_turn.cancel();
     }
 
     /// Whether the replica has not been given a role yet.

@@ -441,6 +441,23 @@ impl LeaderState {
         self.followers.values()
     }
 
+    /// Whether a member of the ISR would fall out of it if records kept arriving at their rate.
+    pub fn has_overloaded_member(&self, now: MonotonicTime) -> bool {
+        let members = self.isr.committed().iter();
+        members
+            .filter_map(|id| self.followers.get(id))
+            .any(|progress| progress.is_overloaded(now, self.lag_max))
+    }
+
+    /// Returns the followers outside the ISR that have fetched, and lack committed records.
+    pub fn followers_behind(&self, high_watermark: Offset) -> impl Iterator<Item = BrokerId> {
+        let is_complete = self.isr.committed().len() == self.replicas.len();
+        let followers = (!is_complete).then_some(&self.followers).into_iter().flatten();
+        followers
+            .filter(move |(_, progress)| progress.log_end().is_some_and(|end| end < high_watermark))
+            .map(|(&id, _)| id)
+    }
+
     /// Whether any assigned follower has reported that it cannot take more records.
     pub fn has_follower_without_room(&self) -> bool {
         self.followers().any(FollowerProgress::lacks_room)

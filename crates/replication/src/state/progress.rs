@@ -31,6 +31,8 @@ pub struct FollowerProgress {
     compaction: CompactionProgress,
     mark: LeaderEndOffsetAtTime,
     caught_up_at: Option<MonotonicTime>,
+    /// When the durable offset last increased.
+    advanced_at: Option<MonotonicTime>,
     /// Since when a follower outside the ISR has had all committed records, and has only had to sync them.
     about_to_join_since: Option<MonotonicTime>,
 }
@@ -48,6 +50,7 @@ impl FollowerProgress {
             compaction: CompactionProgress::default(),
             mark: LeaderEndOffsetAtTime { at: now, end },
             caught_up_at: in_sync.then_some(now),
+            advanced_at: None,
             about_to_join_since: None,
         }
     }
@@ -71,6 +74,9 @@ impl FollowerProgress {
             self.compaction = compaction;
             self.broker_epoch = Some(broker_epoch);
             self.caught_up_at = if in_sync { caught_up_at } else { None };
+        }
+        if self.durable.is_some_and(|earlier| earlier < durable) {
+            self.advanced_at = Some(now);
         }
         // The offsets may decrease. A follower that has lost the end of its log must not be credited with it.
         self.durable = Some(durable);
@@ -130,6 +136,14 @@ impl FollowerProgress {
     /// Whether the follower was caught up within the last `lag_max`.
     pub(super) fn keeps_up(&self, now: MonotonicTime, lag_max: Duration) -> bool {
         self.caught_up_at.is_some_and(|at| now.since(at) <= lag_max)
+    }
+
+    /// Whether the follower is storing records, but more slowly than they arrive. One that has stopped is not overloaded:
+    /// it has a fault, for which it leaves the ISR.
+    pub(super) fn is_overloaded(&self, now: MonotonicTime, lag_max: Duration) -> bool {
+        self.durable < Some(self.mark.end)
+            && now.since(self.mark.at) > lag_max / 12
+            && self.advanced_at.is_some_and(|at| now.since(at) <= lag_max / 6)
     }
 
     pub(super) fn set_about_to_join(&mut self, is_about_to_join: bool, now: MonotonicTime) {

@@ -169,7 +169,7 @@ impl Replication for LeaderService {
             last_received: Instant::now(),
             sent: Instant::now(),
             resume_at: None,
-            reads_max: READS_MAX,
+            throttled_at: None,
         };
         let stop = self.stop.clone();
         tokio::spawn(async move {
@@ -268,10 +268,9 @@ struct LeaderStreamTask {
     sent: Instant,
     /// The time at which throttled partitions are checked again, if there are any.
     resume_at: Option<Instant>,
-    /// The limit on concurrent log reads. It drops to 1 when a replication throttle is hit, and stays there until the
-    /// stream is idle. Reads that start together would all pass the throttle, and their burst would delay producers'
-    /// flushes on the follower.
-    reads_max: usize,
+    /// When a replication throttle was last hit, unless that is long ago. Only one read then runs at a
+    /// time, because reads that start together would all pass the throttle.
+    throttled_at: Option<Instant>,
 }
 
 impl LeaderStreamTask {
@@ -339,7 +338,6 @@ impl LeaderStreamTask {
         if self.outbox.is_empty() && now >= self.sent + HEARTBEAT {
             self.view.follower.check(&self.view.partitions.image())?;
             self.outbox.push_heartbeat();
-            self.reads_max = READS_MAX;
         }
         if self.resume_at.take_if(|at| *at <= now).is_some() {
             self.state.resume();
@@ -404,7 +402,10 @@ impl LeaderStreamTask {
     /// Starts the log reads and queues the updates that the stream's state machine requests, as long as the limits on
     /// concurrent reads and on unsent data allow.
     fn serve(&mut self) {
-        while self.reads.len() < self.reads_max
+        self.throttled_at
+            .take_if(|at| self.resume_at.is_none() && at.elapsed() >= 2 * HEARTBEAT);
+        let reads_max = if self.throttled_at.is_some() { 1 } else { READS_MAX };
+        while self.reads.len() < reads_max
             && self.outbox.bytes() < OUTBOX_BYTES
             && self.outbox.update_count() < OUTBOX_UPDATES / 2
         {
@@ -426,7 +427,7 @@ impl LeaderStreamTask {
             }
         }
         if let Some(wait) = self.state.take_wait() {
-            self.reads_max = 1;
+            self.throttled_at = Some(Instant::now());
             let at = Instant::now() + wait;
             self.resume_at = Some(self.resume_at.map_or(at, |earlier| earlier.min(at)));
         }

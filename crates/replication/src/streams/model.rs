@@ -70,6 +70,7 @@ impl PartitionModel {
     /// Returns a snapshot of the simulated follower's state, with `leader` as its leader.
     pub(crate) fn following(&self, leader: BrokerId) -> FollowerSnapshot {
         FollowerSnapshot {
+            awaited_write_limit: None,
             leader,
             leader_epoch: self.follower_epoch,
             in_sync: true,

@@ -75,8 +75,14 @@ impl LeaderPartitions for ReplicaManager {
     }
 
     fn throttled_for(&self, follower: BrokerId, partition: TopicPartition) -> Duration {
-        self.partition(partition)
-            .map_or(Duration::ZERO, |replica| replica.send_delay(follower))
+        let Ok(replica) = self.partition(partition) else {
+            return Duration::ZERO;
+        };
+        let delay = replica.send_delay(follower);
+        if !delay.is_zero() {
+            replica.shared().catch_up_paces.on_throttled(follower);
+        }
+        delay
     }
 
     fn share_of_heartbeat(&self, partitions: usize) -> usize {
@@ -86,6 +92,7 @@ impl LeaderPartitions for ReplicaManager {
     fn sent(&self, follower: BrokerId, partition: TopicPartition, bytes: u64) {
         if let Ok(replica) = self.partition(partition) {
             replica.sent(follower, bytes);
+            replica.shared().catch_up_paces.on_sent(follower, bytes);
         }
     }
 
@@ -141,22 +148,26 @@ impl FollowerPartitions for ReplicaManager {
         if let Some(times) = append.append_times.as_deref().and_then(AppendTimes::from_bytes) {
             replica.on_leader_append_times(append.leader_epoch, &times);
         }
-        replica.received(append.batches.len() as u64);
-        replica.append_replicated_then(
-            append.leader_epoch,
-            append.previous,
-            append.batches,
-            append.high_watermark,
-            append.log_start,
-            move |outcome| match outcome {
-                ReplicatedAppendOutcome::NeedsNoWakeUp => completion.succeed_without_wake_up(),
-                ReplicatedAppendOutcome::Finished(Ok(())) => completion.finish(true),
-                ReplicatedAppendOutcome::Finished(Err(error)) => {
-                    tracing::debug!(%partition, %error, "failed to append replicated batches");
-                    completion.finish(false);
-                }
-            },
-        );
+        let bytes = append.batches.len();
+        replica.received(bytes as u64);
+        // If the batches are discarded, dropping `completion` makes the stream fetch them again.
+        replica.in_follower_turn(bytes, append.previous, append.high_watermark, || {
+            replica.append_replicated_then(
+                append.leader_epoch,
+                append.previous,
+                append.batches,
+                append.high_watermark,
+                append.log_start,
+                move |outcome| match outcome {
+                    ReplicatedAppendOutcome::NeedsNoWakeUp => completion.succeed_without_wake_up(),
+                    ReplicatedAppendOutcome::Finished(Ok(())) => completion.finish(true),
+                    ReplicatedAppendOutcome::Finished(Err(error)) => {
+                        tracing::debug!(%partition, %error, "failed to append replicated batches");
+                        completion.finish(false);
+                    }
+                },
+            )
+        });
     }
 
     fn repair(&self, work: FollowerTruncationJob) -> BoxFuture<'static, bool> {

@@ -16,6 +16,7 @@
 //! [`LeaderStream`] and [`FollowerStream`] each hold the sessions of one stream. They reach partitions through
 //! [`LeaderPartitionLookup`] and [`FollowerPartitionLookup`].
 
+mod appending;
 mod followed;
 mod follower;
 mod leader;

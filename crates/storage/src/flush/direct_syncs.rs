@@ -77,7 +77,7 @@ impl DirectSyncs {
     }
 
     /// Waits for the syncs, because an entry for a log that is being synced would repeat the bytes of that sync. The wait
-    /// is limited, so that a busy log or another directory's slow disk does not stop the journal.
+    /// is limited, so that a busy log does not stop the journal.
     pub(super) fn wait(&self) {
         let _ = self.0.recv_timeout(TIMEOUT);
     }

@@ -48,6 +48,12 @@ impl GroupCommitQueue {
         }
     }
 
+    /// Whether the log is in this journal's directory.
+    pub(super) fn holds(&self, log: &crate::Log) -> bool {
+        log.write_limiter()
+            .is_some_and(|limiter| Arc::ptr_eq(limiter, self.journal.write_limiter()))
+    }
+
     /// Moves the requests that should go through this journal from `requests` to the queue.
     pub(super) fn submit(&self, requests: &mut PerLog<FlushRequest>) {
         if !self.journal.is_enabled() {
@@ -163,7 +169,7 @@ impl GroupCommitQueue {
                 listener: Arc::new(NoopFlushListener),
             }));
             flusher.enqueue(direct);
-            flusher.in_group_scope(&mut || {
+            flusher.group_scope.run(&mut || {
                 for FlushRequest { log, listener } in &durable {
                     listener.flushed(Ok(log.durable_offset()));
                 }

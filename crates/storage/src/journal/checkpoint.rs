@@ -139,11 +139,7 @@ impl Journal {
         let covered: Vec<_> = open
             .filter_map(|log| Some((log.sync_target()?, Arc::downgrade(&log))))
             .collect();
-        if !covered
-            .iter()
-            .filter_map(|(_, log)| log.upgrade())
-            .all(|log| log.write_buffered())
-        {
+        if !self.write_back(covered.iter().filter_map(|(_, log)| log.upgrade())) {
             return false;
         }
         if let Err(error) = disk::sync_file_system(dir, &self.dir) {
@@ -155,6 +151,31 @@ impl Journal {
             if let Some(log) = log.upgrade() {
                 log.publish_checkpointed(target);
             }
+        }
+        true
+    }
+
+    /// Writes the logs to their files, and returns whether that worked. Large amounts also go to the disk, in steps, because
+    /// every other sync would wait for a `syncfs` that finds them all in the page cache.
+    fn write_back(&self, logs: impl Iterator<Item = Arc<Log>>) -> bool {
+        let (mut step, mut bytes) = (Vec::new(), 0);
+        for log in logs {
+            if !log.write_buffered() {
+                return false;
+            }
+            bytes += log.journaled_bytes();
+            if bytes < self.write_limiter().limit() {
+                step.push(log);
+                continue;
+            }
+            for earlier in step.drain(..) {
+                earlier.start_writeback();
+            }
+            // This sync queues behind the others' pages, so it ends at about the same time.
+            if log.sync_journaled().is_err() {
+                return false;
+            }
+            bytes = 0;
         }
         true
     }

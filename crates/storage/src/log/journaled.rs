@@ -22,7 +22,7 @@ use std::{
 use parking_lot::{Mutex, MutexGuard};
 use protocol::{LeaderEpoch, Offset};
 
-use super::{Log, LogWriterState};
+use super::{Log, LogWriterState, unsynced::AppendedMark};
 use crate::error::StorageError;
 use crate::fs::disk;
 use crate::journal::format::{EntryHeader, GroupBuffer, JournalToken};
@@ -99,6 +99,7 @@ pub(crate) enum AddToGroupCommitResult {
 pub(crate) struct JournaledEntry {
     token: JournalToken,
     end: Offset,
+    pub(crate) mark: AppendedMark,
     /// Whether the log has no earlier entry in this journal file.
     pub(crate) is_first_in_file: bool,
 }
@@ -213,7 +214,10 @@ impl Log {
         }
         // The durable offset cannot be used here: with `flush.messages` above 1 it also counts the page cache.
         let persisted = member.journaled.max(self.recovery_point());
+        let mark = self.appended_mark();
         if persisted >= member.appended {
+            drop(membership);
+            self.forget_unsynced_below(mark);
             return AddToGroupCommitResult::Nothing;
         }
         let push = |position, batches: &mut dyn Iterator<Item = &[u8]>| {
@@ -242,6 +246,7 @@ impl Log {
         AddToGroupCommitResult::Entry(JournaledEntry {
             token: member.token,
             end: member.appended,
+            mark,
             is_first_in_file: member.activation.replace(activation) != Some(activation),
         })
     }

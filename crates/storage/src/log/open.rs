@@ -116,6 +116,7 @@ impl Log {
             ages: Mutex::new(super::ages::LogAges::load(dir)),
             status: status::LogStatus::default(),
             journal: journaled::LogJournalState::default(),
+            unsynced: super::unsynced::UnsyncedBytes::default(),
             deleted: retention::DeletedSegments::default(),
             pending: pending::PendingWork::default(),
             recovered: loss::RecoveredEnd::new(end, opened.report.lost),
@@ -199,6 +200,7 @@ impl Log {
             self.flush()?;
         }
         self.mark_closed(&self.writer.lock());
+        self.forget_unsynced();
         // The caller may keep the files, or read them by their names.
         self.write_buffered();
         self.close_journal(clean)

@@ -11,6 +11,7 @@ use super::{Log, LogWriterState, sync_failure::SyncFailure};
 use crate::error::StorageError;
 use crate::health::DirectoryHealth;
 use crate::space::{FullDisk, SpaceLevel};
+use crate::write_limit::WriteLimiter;
 
 /// Each field is set at most once, so no reader needs a lock.
 #[derive(Debug, Default)]
@@ -39,6 +40,11 @@ impl Log {
     /// keep the cluster running are still accepted until the disk is even fuller.
     pub fn full_disk(&self) -> Option<FullDisk> {
         self.status.home.get()?.full()
+    }
+
+    /// The bound on the unsynced bytes of the log's directory. `None` for a log without a manager. Not blocking.
+    pub fn write_limiter(&self) -> Option<&Arc<WriteLimiter>> {
+        Some(&self.status.home.get()?.write_limiter)
     }
 
     /// Rejects an append if the disk is so full that the remaining space is needed by operations that free space, such
@@ -114,6 +120,7 @@ impl Log {
             SyncFailure::note(&path, self.recovery_point());
             error.to_string()
         });
+        self.forget_unsynced();
         self.freeze_journal(error);
         self.note_error(error);
         StorageError::Failed {

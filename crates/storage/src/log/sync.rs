@@ -1,6 +1,6 @@
 //! Flushing: runs fdatasync on dirty files outside the writer lock, and advances the durable offset.
 
-use std::{path::Path, sync::Arc};
+use std::{path::Path, sync::Arc, time::Instant};
 
 use protocol::Offset;
 
@@ -39,16 +39,23 @@ impl Log {
     /// the log.
     pub fn flush(&self) -> Result<Offset, StorageError> {
         let _turn = self.flushing.lock();
-        let work = {
+        let (work, mark) = {
             let mut writer = self.writer.lock();
             self.check_usable(&writer)?;
             self.before_direct_flush(&mut writer);
             match self.take_work(&mut writer)? {
-                Some(work) => work,
-                None => return self.publish_synced(self.log_end_offset(), self.layout()),
+                Some(work) => (work, self.appended_mark()),
+                None => {
+                    self.forget_unsynced();
+                    return self.publish_synced(self.log_end_offset(), self.layout());
+                }
             }
         };
+        let began = Instant::now();
         let synced = self.sync(&work);
+        if synced.is_ok() {
+            self.on_flushed(mark, began.elapsed());
+        }
         let mut writer = self.writer.lock();
         match synced {
             Ok(()) if self.generation() == work.generation => self.publish_synced(work.end, work.layout),
@@ -62,7 +69,7 @@ impl Log {
     }
 
     /// Whether a flush is due, because of `flush.messages` or `flush.ms`, or because it would advance the recovery
-    /// point.
+    /// point or free a part of the directory's bound.
     pub fn flush_due(&self, now_ms: i64) -> bool {
         let writer = self.writer.lock();
         let config = self.config.load();
@@ -73,7 +80,9 @@ impl Log {
             i64::try_from(limit.as_millis()).is_ok_and(|limit| waited >= limit)
         });
         let records_due = writer.unflushed_records >= config.flush_messages || too_long;
-        (records_due && !self.is_journaled_to_end()) || !writer.unsynced.is_empty()
+        (records_due && !self.is_journaled_to_end())
+            || !writer.unsynced.is_empty()
+            || self.has_unawaited_bytes()
     }
 
     fn take_work(&self, writer: &mut LogWriterState) -> Result<Option<FlushPlan>, StorageError> {

@@ -201,6 +201,7 @@ impl Log {
 
     /// Drops the state that describes offsets above `end`, the new log end offset.
     fn forget_above(&self, writer: &mut LogWriterState, end: Offset) -> Result<(), StorageError> {
+        self.forget_unsynced();
         self.first_dirty.lower(end);
         writer.marker_end = writer.marker_end.min(end);
         writer.epochs_dirty |= self.epochs.write().truncate_from_end(end);

@@ -10,8 +10,8 @@ use crate::format::FileKind;
 use crate::fs::disk;
 use crate::segment::{FileWrite, Segment};
 
-/// A log that acknowledges from the page cache is still flushed after this many bytes. Flushing a whole segment at roll
-/// time would fill the disk queue and stall appends for tenths of a second, and only flushed pages can be evicted.
+/// A log that acknowledges from the page cache is flushed after this many bytes, if its directory's bound has not caused that
+/// sooner. One large sync would delay the others, and only flushed pages can be evicted.
 const WRITE_BEHIND_BYTES: u64 = 16 << 20;
 
 impl Log {
@@ -150,13 +150,18 @@ impl Log {
         active.set_size(position + len);
         self.offsets.advance_end(next_offset);
         self.check_offsets()?;
-        self.note_appended(active, len);
         let flush_messages = config.flush_messages;
         // The coordinator never writes an acknowledged marker again, so its loss would leave the transaction open.
         if batches.iter().any(|batch| batch.marker.is_some()) {
             writer.marker_end = next_offset;
         }
         let awaits_sync = flush_messages <= 1 || self.durable_offset() < writer.marker_end;
+        let needs_flush = awaits_sync
+            || writer.unflushed_records >= flush_messages
+            || position % WRITE_BEHIND_BYTES + len >= WRITE_BEHIND_BYTES;
+        // The bytes are counted before a group commit can take them.
+        let flush_due = self.count_appended(len, needs_flush);
+        self.note_appended(active, len);
         if !awaits_sync {
             self.offsets.mark_durable(next_offset);
         }
@@ -167,9 +172,7 @@ impl Log {
             log_start_offset: self.log_start_offset(),
             next_offset,
             bytes: len,
-            flush_due: awaits_sync
-                || writer.unflushed_records >= flush_messages
-                || position % WRITE_BEHIND_BYTES + len >= WRITE_BEHIND_BYTES,
+            flush_due,
         })
     }
 }

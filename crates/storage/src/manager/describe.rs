@@ -135,6 +135,13 @@ impl LogManager {
             let is_unused = self.is_journal_volume_unused(home);
             metrics::gauge!(metric_names::JOURNAL_VOLUME_UNUSED, "directory" => label.clone())
                 .set(f64::from(u8::from(is_unused)));
+            let writes = home.health().write_limiter.status();
+            metrics::gauge!(metric_names::LOG_DIRECTORY_UNSYNCED_BYTES, "directory" => label.clone())
+                .set(writes.unsynced as f64);
+            metrics::gauge!(metric_names::LOG_DIRECTORY_UNSYNCED_LIMIT_BYTES, "directory" => label.clone())
+                .set(writes.limit as f64);
+            metrics::counter!(metric_names::LOG_DIRECTORY_WRITE_WAIT_SECONDS_TOTAL, "directory" => label.clone())
+                .absolute(writes.waited.as_secs());
             let Ok(space) = space_of(home) else {
                 continue;
             };

@@ -48,17 +48,17 @@ impl LogManager {
         space.collect()
     }
 
-    /// The syncs of each online log directory, including those of its journal. Not blocking.
-    pub fn sync_totals(&self) -> Vec<(DirectoryId, crate::SyncTotals)> {
+    /// The syncs of each online log directory. Not blocking.
+    pub fn sync_totals(&self) -> Vec<(DirectoryId, crate::DirectorySyncTotals)> {
         let online = self.directories.iter().filter(|home| !home.is_offline());
         online
             .map(|home| {
-                let mut totals = sync_times::totals(home.path());
-                if let Some(volume) = home.journal().used_volume() {
-                    let of_journal = sync_times::totals(&volume.folder);
-                    totals.count += of_journal.count;
-                    totals.time += of_journal.time;
-                }
+                let volume = home.journal().used_volume();
+                let totals = crate::DirectorySyncTotals {
+                    logs: sync_times::totals(home.path()),
+                    journal: volume.map(|volume| sync_times::totals(&volume.folder)),
+                    writes: home.health().write_limiter.status(),
+                };
                 (home.id(), totals)
             })
             .collect()

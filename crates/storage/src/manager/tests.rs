@@ -33,6 +33,7 @@ mod new_logs;
 mod restart;
 mod retry;
 mod strays;
+mod write_limit;
 
 const BOOT: &str = "boot-1";
 

@@ -1,7 +1,7 @@
 //! Accounts for the memory that large client requests and responses occupy, and limits how long each may hold it.
 //!
 //! Anything smaller than a [`PAGE`] is not counted, so healthy clients with small records never wait for clients that
-//! hold a lot of memory.
+//! hold a lot of memory. Requests can wait for a disk while they hold memory, so they cannot take all of it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,11 +37,52 @@ const MEASUREMENT_INTERVAL: Duration = Duration::from_secs(5);
 pub struct ClientMemoryPool {
     free: Arc<Semaphore>,
     pages: usize,
+    /// The part that requests may hold. The rest is always there for responses.
+    requests: PoolPart,
+    /// The part that may be held by connections whose last request waited for overloaded disks.
+    overloading: PoolPart,
+}
+
+/// A limit on the pages that one kind of reservation holds. A larger reservation counts as the whole part.
+#[derive(Clone, Debug)]
+struct PoolPart {
+    free: Arc<Semaphore>,
+    pages: u32,
+}
+
+impl PoolPart {
+    fn new(pages: usize) -> Self {
+        Self {
+            free: Arc::new(Semaphore::new(pages)),
+            pages: pages as u32,
+        }
+    }
+
+    async fn take(&self, pages: u32) -> Option<OwnedSemaphorePermit> {
+        // The semaphore is never closed.
+        Arc::clone(&self.free)
+            .acquire_many_owned(pages.min(self.pages))
+            .await
+            .ok()
+    }
 }
 
 /// A memory reservation, released on drop.
 #[derive(Debug, Default)]
-pub struct MemoryReservation(Option<OwnedSemaphorePermit>);
+pub struct MemoryReservation {
+    held: Option<OwnedSemaphorePermit>,
+    /// Its place in the parts of the pool that limit it.
+    _parts: [Option<OwnedSemaphorePermit>; 2],
+}
+
+impl From<Option<OwnedSemaphorePermit>> for MemoryReservation {
+    fn from(held: Option<OwnedSemaphorePermit>) -> Self {
+        Self {
+            held,
+            _parts: [None, None],
+        }
+    }
+}
 
 impl ClientMemoryPool {
     /// Creates a budget of `bytes` for all clients together.
@@ -53,6 +94,8 @@ impl ClientMemoryPool {
         Self {
             free: Arc::new(Semaphore::new(pages)),
             pages,
+            requests: PoolPart::new(pages / 4 * 3),
+            overloading: PoolPart::new(pages / 4),
         }
     }
 
@@ -76,7 +119,30 @@ impl ClientMemoryPool {
     /// Reserves memory for a request, waiting in FIFO order. A request that is larger than the budget reserves all of
     /// it.
     pub async fn for_request(self, bytes: usize) -> MemoryReservation {
-        self.take(bytes).await
+        self.for_request_of(bytes, false).await
+    }
+
+    /// Like [`Self::for_request`]. `is_overloading` says that the client's last request waited for overloaded disks. This
+    /// one will probably wait too, which it should do in the socket rather than in memory that others need.
+    pub async fn for_request_of(self, bytes: usize, is_overloading: bool) -> MemoryReservation {
+        let Some(pages) = self.pages_of(bytes) else {
+            return MemoryReservation::default();
+        };
+        let overloading = if is_overloading {
+            self.overloading.take(pages).await
+        } else {
+            None
+        };
+        let parts = [overloading, self.requests.take(pages).await];
+        MemoryReservation {
+            _parts: parts,
+            ..self.take(bytes).await
+        }
+    }
+
+    /// Whether a request may be waiting for memory.
+    pub(crate) fn is_contended(&self) -> bool {
+        self.is_short() || self.overloading.free.available_permits() == 0
     }
 
     /// How long a client that holds reserved memory may currently stall before it is disconnected. The time shrinks as
@@ -99,10 +165,10 @@ impl ClientMemoryPool {
     /// Reserves memory for a response if it is available immediately.
     pub fn try_to_read(&self, bytes: usize) -> Option<MemoryReservation> {
         let Some(pages) = self.pages_of(bytes) else {
-            return Some(MemoryReservation(None));
+            return Some(MemoryReservation::default());
         };
         let held = Arc::clone(&self.free).try_acquire_many_owned(pages);
-        held.ok().map(|held| MemoryReservation(Some(held)))
+        held.ok().map(|held| Some(held).into())
     }
 
     /// Waits to reserve memory for a response. Returns `None` on timeout.
@@ -119,10 +185,10 @@ impl ClientMemoryPool {
 
     async fn take(&self, bytes: usize) -> MemoryReservation {
         let Some(pages) = self.pages_of(bytes) else {
-            return MemoryReservation(None);
+            return MemoryReservation::default();
         };
         // The semaphore is never closed.
-        MemoryReservation(Arc::clone(&self.free).acquire_many_owned(pages).await.ok())
+        Arc::clone(&self.free).acquire_many_owned(pages).await.ok().into()
     }
 }
 
@@ -130,11 +196,11 @@ impl MemoryReservation {
     /// Shrinks the reservation to the size of `bytes`, and keeps it until the last reference to the result is dropped.
     pub fn count(mut self, bytes: Bytes) -> Bytes {
         let pages = bytes.len() / PAGE;
-        if let Some(held) = &mut self.0 {
+        if let Some(held) = &mut self.held {
             let unneeded = held.num_permits().saturating_sub(pages);
             drop(held.split(unneeded));
         }
-        match self.0 {
+        match self.held {
             Some(held) if held.num_permits() > 0 => Bytes::from_owner(ReservedBuffer { bytes, _held: held }),
             _ => bytes,
         }
@@ -178,6 +244,22 @@ mod tests {
         assert_eq!(largest_response(50 * MIB, 500, 1000), 50 * MIB / 4);
         assert_eq!(largest_response(50 * MIB, 0, 1000), SMALLEST_RESPONSE);
         assert_eq!(largest_response(1000, 0, 1000), 1000, "never more than is wanted");
+    }
+
+    #[test]
+    fn requests_that_wait_for_a_disk_leave_memory_for_others() {
+        use futures::FutureExt;
+
+        let memory = ClientMemoryPool::new(40 * MIB);
+        let take_all = |is_overloading| {
+            let next = || memory.clone().for_request_of(MIB, is_overloading).now_or_never();
+            std::iter::from_fn(next).collect::<Vec<_>>()
+        };
+        let overloading = take_all(true);
+        assert!(memory.is_contended());
+        let others = take_all(false);
+        assert_eq!((overloading.len(), others.len()), (10, 20));
+        assert!(memory.try_to_read(10 * MIB).is_some());
     }
 
     #[test]

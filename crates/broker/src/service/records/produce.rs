@@ -9,11 +9,11 @@ use bytes::Bytes;
 use coordinator::transaction::{ProducerIdAndEpoch, TransactionPartitions, TransactionalId};
 use metadata::configs::verifies_partitions;
 use protocol::{ErrorCode, PartitionIndex, TopicName, batch::TransactionVersion};
-use replication::{Acks, PendingAppendHandle, TransactionVerification, TransactionVerificationStatus};
+use replication::{Acks, TransactionVerification, TransactionVerificationStatus};
 use security::acl::{Operation, ResourceType};
 
 use crate::coordinators::transactions_served;
-use crate::partitions::append::{AppendError, AppendOptions, TopicAppender, ValidatedBatch};
+use crate::partitions::append::{AppendError, AppendOptions, StartedAppend, TopicAppender, ValidatedBatch};
 use crate::relay::{AddOrVerifyPartitions, join};
 use crate::service::access::AuthorizationGrant;
 use crate::service::{AuthorizedMetadataView, AuthorizedTopic, CallerScopedBrokerService, TopicRef};
@@ -28,6 +28,8 @@ const TURN_BYTES: usize = 64 << 10;
 #[derive(Clone, Copy, Debug)]
 pub struct ProduceOptions {
     pub acks: Acks,
+    /// When the request times out.
+    pub deadline: tokio::time::Instant,
     /// Whether the client supports Zstandard (KIP-110).
     pub zstd: bool,
 }
@@ -97,7 +99,7 @@ impl CallerScopedBrokerService {
         transaction: ProducerTransaction,
         produced: Vec<PartitionRecordsToProduce<'_>>,
         options: ProduceOptions,
-    ) -> Vec<Result<PendingAppendHandle, AppendError>> {
+    ) -> Vec<Result<StartedAppend, AppendError>> {
         let reject = |error, why: &str| {
             produced
                 .iter()
@@ -121,14 +123,18 @@ impl CallerScopedBrokerService {
             pending_batch.push(self.enter(produced, options, transaction.version).await);
         }
         let refused = self.ask_coordinator(transaction, &pending_batch).await;
-        let appended = pending_batch.into_iter().map(|pending_batch| {
-            let pending_batch = pending_batch?;
-            match refused.why(&pending_batch) {
-                Some(why) => Err(why),
-                None => Ok(pending_batch.validated.append(pending_batch.permit)),
-            }
-        });
-        appended.collect()
+        // Each partition was authorized when its batch was validated.
+        let appender = &self.broker(AuthorizationGrant::FREE).appender;
+        let mut appended = Vec::with_capacity(pending_batch.len());
+        for batch in pending_batch {
+            appended.push(
+                match batch.and_then(|batch| refused.why(&batch).map_or(Ok(batch), Err)) {
+                    Ok(batch) => batch.validated.append(appender, batch.permit).await,
+                    Err(why) => Err(why),
+                },
+            );
+        }
+        appended
     }
 
     /// Validates one partition's records, and determines whether the transaction coordinator must first confirm that
@@ -219,6 +225,7 @@ impl CallerScopedBrokerService {
     fn producing(&self, options: ProduceOptions) -> AppendOptions {
         AppendOptions {
             acks: options.acks,
+            deadline: options.deadline,
             zstd: options.zstd,
             // As in Kafka, the admin tools' client id may write to internal topics.
             internal_topics: self.caller().client_id.as_str() == ADMIN_CLIENT,

@@ -37,7 +37,7 @@ config_keys! {
     OTTLA_DISK_RESERVE_BYTES: i64 =
         long("ottla.disk.reserve.bytes").default("-1").valid(DefaultOr(0, i64::MAX)).update(PerBroker);
 
-    /// The number of logs that are flushed to disk in parallel.
+    /// The number of logs that each log directory flushes to disk in parallel. Flushes that have taken 250 ms make room for more.
     OTTLA_FLUSH_THREADS: usize = int("ottla.flush.threads").default("8").valid(AtLeast(1));
 
     /// How many bytes at the end of each segment a follower keeps in the page cache when it flushes, which leaves the

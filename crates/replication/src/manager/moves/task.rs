@@ -9,20 +9,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::{DirectoryId, ErrorCode};
-use storage::Log;
+use storage::{Log, WriteTicket, WriterKind};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::{LogDirMoveCancellationTokens, ReplicaManager};
-use crate::log_dir_move::{FutureLogCopyProgress, LogDirMoveError, settle, take_step, verify_step};
+use crate::log_dir_move::{
+    CHUNK, FutureLogCopyProgress, LogDirMoveError, settle, take_synced_steps, verify_step,
+};
 use crate::{DirectoryAssignmentError, Partition};
 
 /// The delay before a retry when disk space, file descriptors or disk threads are exhausted.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The delay before a request to the controller is retried. The replica stays paused in the meantime.
 const ASSIGN_RETRY_DELAY: Duration = Duration::from_millis(200);
-/// The number of chunks copied between two flushes of the future log. It limits how much must be flushed while the
-/// replica is paused.
-const CHUNKS_PER_FLUSH: u32 = 64;
 /// How often a throttled move checks whether the rate limit has changed.
 const THROTTLE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -89,7 +89,6 @@ impl LogDirMoveTask {
     }
 
     async fn fill_and_swap(&self) -> LogDirMoveOutcome {
-        let mut unsynced: u32 = 0;
         loop {
             let turn = tokio::select! {
                 biased;
@@ -100,7 +99,7 @@ impl LogDirMoveTask {
                 return LogDirMoveOutcome::Cancelled;
             };
             // Other moves can use the permit during the pause.
-            let pause = match self.fill_and_verify(&mut unsynced).await {
+            let pause = match self.fill_and_verify().await {
                 Ok(()) if self.signals.cancel.is_cancelled() => return LogDirMoveOutcome::Cancelled,
                 Ok(()) => match self.swap().await {
                     Some(end) => return end,
@@ -119,8 +118,8 @@ impl LogDirMoveTask {
 
     /// Fills the future log, reads it back, and copies what has arrived meanwhile. A move can take days and span
     /// restarts, and the scrubber does not read future logs.
-    async fn fill_and_verify(&self, unsynced: &mut u32) -> Result<(), LogDirMoveError> {
-        self.fill(unsynced).await?;
+    async fn fill_and_verify(&self) -> Result<(), LogDirMoveError> {
+        self.fill().await?;
         let mut next = Some(self.future.log_start_offset());
         while let Some(from) = next.filter(|_| !self.signals.cancel.is_cancelled()) {
             let future = Arc::clone(&self.future);
@@ -133,47 +132,60 @@ impl LogDirMoveTask {
         if self.future.log_end_offset() == self.replica.log().log_end_offset() {
             return Ok(());
         }
-        self.fill(unsynced).await
+        self.fill().await
     }
 
-    /// Copies records to the future log until only a small remainder is not yet copied or flushed, or until the log
+    /// Copies records to the future log until only a small remainder is not yet copied, or until the log
     /// directory move is cancelled.
-    async fn fill(&self, unsynced: &mut u32) -> Result<(), LogDirMoveError> {
+    async fn fill(&self) -> Result<(), LogDirMoveError> {
         loop {
             if let Some(full) = self.future.full_disk() {
                 return Err(LogDirMoveError::Full(full));
             }
             self.wait_for_throttle().await;
+            let (bytes, _ticket) = self.wait_for_disk().await;
             if self.signals.cancel.is_cancelled() {
                 return Ok(());
             }
             let (current, future) = (self.replica.log(), Arc::clone(&self.future));
-            let flush = *unsynced >= CHUNKS_PER_FLUSH;
-            let step = self.manager.shared.reads.run(move || {
-                if flush {
-                    future.flush()?;
+            let steps = move || take_synced_steps(&current, &future, bytes);
+            match self.manager.shared.reads.run(steps).await?? {
+                FutureLogCopyProgress::Copied { bytes, whole_chunk } => {
+                    self.manager.moves.copied(bytes);
+                    if let Some(limiter) = self.future.write_limiter() {
+                        limiter.on_copied(bytes);
+                    }
+                    if !whole_chunk {
+                        return Ok(());
+                    }
                 }
-                take_step(&current, &future)
-            });
-            let progress = step.await??;
-            if flush {
-                *unsynced = 0;
-            }
-            if let FutureLogCopyProgress::Copied { bytes, .. } = progress {
-                self.manager.moves.copied(bytes);
-            }
-            match progress {
-                FutureLogCopyProgress::Copied {
-                    whole_chunk: true, ..
-                } => *unsynced += 1,
                 FutureLogCopyProgress::Truncated => {}
-                // Flush once more. Few records arrive during that flush.
-                FutureLogCopyProgress::Copied { .. } | FutureLogCopyProgress::Same if *unsynced > 0 => {
-                    *unsynced = CHUNKS_PER_FLUSH;
-                }
-                FutureLogCopyProgress::Copied { .. } | FutureLogCopyProgress::Same => return Ok(()),
+                FutureLogCopyProgress::Same => return Ok(()),
             }
         }
+    }
+
+    /// Waits for the move's turn on the target disk, or until the move is cancelled. Returns the bytes that it may copy.
+    async fn wait_for_disk(&self) -> (u64, Option<WriteTicket>) {
+        let Some(limiter) = self.future.write_limiter() else {
+            return (CHUNK as u64, None);
+        };
+        let bytes = if self.manager.moves.throttle.rate().is_finite() {
+            CHUNK
+        } else {
+            CHUNK.max(limiter.limit() as usize / 2)
+        };
+        let write = self.future.pending_write(WriterKind::Copy, bytes);
+        if limiter.admits(write) {
+            return (write.bytes, None);
+        }
+        let granted = Arc::<Notify>::default();
+        let wake = Arc::clone(&granted);
+        let ticket = limiter.wait(write, move || wake.notify_one());
+        while !ticket.poll() && !self.signals.cancel.is_cancelled() && !self.future.has_failed() {
+            let _ = tokio::time::timeout(WriteTicket::POLL_INTERVAL, granted.notified()).await;
+        }
+        (write.bytes, Some(ticket))
     }
 
     /// Waits until the rate limit allows another chunk, or until the move is cancelled. The wait comes before each

@@ -289,3 +289,22 @@ fn a_follower_on_a_slow_disk_neither_joins_nor_delays_commits() {
     assert_eq!(replica.ack(TWO, 30).high_watermark, Some(Offset(30)));
     assert_eq!(replica.ack(THREE, 30).propose_isr, None);
 }
+
+#[test]
+fn producers_wait_for_a_member_that_is_slow_but_not_for_one_that_has_stopped() {
+    let mut replica = Replica::leading(10, &[1, 2, 3]);
+    replica.ack(TWO, 10);
+    replica.ack(THREE, 0);
+    replica.appended(100, 100);
+    let mut overloaded_after = |seconds, acknowledged| {
+        replica.now = replica.now.after(Duration::from_secs(seconds));
+        replica.ack(TWO, 100);
+        replica.ack(THREE, acknowledged);
+        replica.state.leader().unwrap().has_overloaded_member(replica.now)
+    };
+    assert!(!overloaded_after(1, 2));
+    assert!(overloaded_after(2, 4));
+    assert!(!overloaded_after(6, 4));
+    assert!(overloaded_after(1, 6));
+    assert!(!overloaded_after(1, 100));
+}

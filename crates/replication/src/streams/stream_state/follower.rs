@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::{BrokerId, LeaderEpoch, StreamGeneration, TopicPartition};
+use storage::WriteTicket;
 
 use super::PartitionMap;
+use super::appending::OperationsInFlight;
 use super::followed::{ActionAfterPendingAppends, FollowedPartition, FollowerFetchSessionPhase};
 use super::work::{
     FollowerAppendJob, FollowerPartitionLookup, FollowerTruncationJob, LogOperation, ReplicationStreamKind,
@@ -21,6 +23,8 @@ use crate::streams::{HEARTBEAT, IDLE_TIMEOUT};
 /// The maximum number of fetches in one message, about 30 KiB. The leader counts only complete messages as a sign of
 /// life.
 const FETCHES_MAX: usize = 512;
+/// How long the window stays small after a partition was last seen waiting for its disk.
+const SMALL_WINDOW_TIME: Duration = Duration::from_millis(300);
 
 /// The follower's state machine for one stream.
 ///
@@ -28,17 +32,17 @@ const FETCHES_MAX: usize = 512;
 /// - An append's `previous` is the log end offset after all appends that were started before it.
 /// - No position is reported while the log is being truncated.
 /// - Credit is granted only as far as the unused credit and the bytes that are being appended fit in the window.
+///   Appends that have stalled do not count.
 #[derive(Debug)]
 pub struct FollowerStream {
     leader: BrokerId,
     lane: ReplicationStreamKind,
     window: u64,
     partitions: PartitionMap<FollowedPartition>,
-    /// The number of log operations in flight for each partition. An operation can outlive a restart of the partition's
-    /// replication, and the partition's assignment to this stream.
-    in_flight: PartitionMap<u32>,
-    /// The total size of the appends in flight.
-    appending_bytes: u64,
+    /// A smaller window and its expiry. A partition that waits for its disk gets the stream's whole credit when it resumes,
+    /// which must fit within the disk's bound.
+    small_window: Option<(u64, MonotonicTime)>,
+    in_flight: OperationsInFlight,
     to_report: VecDeque<TopicPartition>,
     stop: Vec<TopicPartition>,
     backing_off: BTreeSet<(MonotonicTime, TopicPartition)>,
@@ -66,8 +70,8 @@ impl FollowerStream {
             lane,
             window,
             partitions: PartitionMap::default(),
-            in_flight: PartitionMap::default(),
-            appending_bytes: 0,
+            small_window: None,
+            in_flight: OperationsInFlight::default(),
             to_report: VecDeque::new(),
             stop: Vec::new(),
             backing_off: BTreeSet::new(),
@@ -194,7 +198,9 @@ impl FollowerStream {
 
     /// The bytes that were granted to the leader and are not appended yet.
     pub fn outstanding_bytes(&self) -> u64 {
-        self.appending_bytes.saturating_add_signed(self.unused_credit)
+        self.in_flight
+            .held_credit()
+            .saturating_add_signed(self.unused_credit)
     }
 
     /// Records that data has arrived from the leader.
@@ -235,7 +241,7 @@ impl FollowerStream {
                 previous, batches, ..
             } => (previous, batches),
             // An update without batches waits for the earlier appends. Only the latest one is kept.
-            _ if self.in_flight.contains_key(&partition) => {
+            _ if self.in_flight.contains(partition) => {
                 followed.held = Some((update.high_watermark, update.log_start));
                 return;
             }
@@ -257,8 +263,8 @@ impl FollowerStream {
     }
 
     fn begin(&mut self, append: FollowerAppendJob) {
-        *self.in_flight.entry(append.partition).or_insert(0) += 1;
-        self.appending_bytes += append.batches.len() as u64;
+        self.in_flight
+            .begin(append.partition, append.batches.len() as u64);
         self.work.push_back(LogOperation::Append(append));
     }
 
@@ -272,8 +278,7 @@ impl FollowerStream {
         appended: bool,
         now: MonotonicTime,
     ) {
-        self.appending_bytes = self.appending_bytes.saturating_sub(bytes as u64);
-        let last = self.ended(partition);
+        let last = self.in_flight.end(partition, bytes as u64);
         let Some(followed) = self.partitions.get_mut(&partition) else {
             return;
         };
@@ -316,20 +321,9 @@ impl FollowerStream {
         }
     }
 
-    /// Counts a log operation as finished, and returns whether it was the partition's last one.
-    fn ended(&mut self, partition: TopicPartition) -> bool {
-        match self.in_flight.get_mut(&partition) {
-            Some(count) if *count > 1 => {
-                *count -= 1;
-                false
-            }
-            _ => self.in_flight.remove(&partition).is_some(),
-        }
-    }
-
     /// Handles a finished truncation or restart.
     pub fn on_repaired(&mut self, partition: TopicPartition, repaired: bool, now: MonotonicTime) {
-        self.ended(partition);
+        self.in_flight.end(partition, 0);
         if let Some(followed) = self.partitions.get_mut(&partition) {
             if followed.phase == FollowerFetchSessionPhase::Repairing {
                 followed.phase = FollowerFetchSessionPhase::Draining(if repaired {
@@ -360,6 +354,7 @@ impl FollowerStream {
 
     /// Ends the pauses and backoffs that have expired.
     pub fn on_tick(&mut self, now: MonotonicTime) {
+        self.in_flight.release_stalled(now);
         while let Some(&(at, partition)) = self.paused.first().filter(|(at, _)| *at <= now) {
             self.paused.pop_first();
             if let Some(followed) = self.partitions.get_mut(&partition)
@@ -389,7 +384,10 @@ impl FollowerStream {
         let silence = self.connected.then(|| self.last_received.after(IDLE_TIMEOUT));
         let rest = self.backing_off.first().map(|&(until, _)| until);
         let paused = self.paused.first().map(|&(until, _)| until);
-        [heartbeat, silence, rest, paused].into_iter().flatten().min()
+        [heartbeat, silence, rest, paused, self.in_flight.next_check()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Returns the next log operation.
@@ -429,8 +427,12 @@ impl FollowerStream {
         }
         // Grant credit a few times per window: often enough not to starve the leader, and rarely enough to add little
         // traffic.
-        let credit = (self.window as i64 - self.appending_bytes as i64 - self.unused_credit).max(0);
-        let due = credit as u64 >= self.window.div_ceil(4);
+        self.small_window.take_if(|(_, expiry)| *expiry <= now);
+        let window = self
+            .small_window
+            .map_or(self.window, |(small, _)| small.min(self.window));
+        let credit = (window as i64 - self.in_flight.held_credit() as i64 - self.unused_credit).max(0);
+        let due = credit as u64 >= window.div_ceil(4);
         let empty = message.fetches.is_empty() && message.stop.is_empty() && !message.heartbeat;
         if empty && !due {
             return None;
@@ -462,7 +464,7 @@ impl FollowerStream {
             followed.phase,
             FollowerFetchSessionPhase::Starting | FollowerFetchSessionPhase::Open
         );
-        let pause = match self.lane {
+        let mut pause = match self.lane {
             ReplicationStreamKind::CatchingUp => view.paused_for(partition),
             // The disk is full and the replica is outside the ISR, so it moves to the other lane and pauses there.
             ReplicationStreamKind::InSync
@@ -476,6 +478,10 @@ impl FollowerStream {
             }
             ReplicationStreamKind::InSync => Duration::ZERO,
         };
+        if let Some(limit) = following.and_then(|at| at.awaited_write_limit) {
+            pause = WriteTicket::POLL_INTERVAL;
+            self.small_window = Some((limit / 2, now.after(SMALL_WINDOW_TIME)));
+        }
         let paused = !pause.is_zero();
         if paused && followed.recheck_at.is_none() {
             let at = now.after(pause);
@@ -538,7 +544,7 @@ impl FollowerStream {
     }
 
     fn settle(&mut self, partition: TopicPartition, now: MonotonicTime) {
-        if self.in_flight.contains_key(&partition) {
+        if self.in_flight.contains(partition) {
             return;
         }
         let Some(followed) = self.partitions.get_mut(&partition) else {
@@ -562,7 +568,7 @@ impl FollowerStream {
             }
             ActionAfterPendingAppends::Repair(repair) => {
                 followed.phase = FollowerFetchSessionPhase::Repairing;
-                self.in_flight.insert(partition, 1);
+                self.in_flight.begin(partition, 0);
                 self.work.push_back(LogOperation::Repair(FollowerTruncationJob {
                     partition,
                     leader_epoch,

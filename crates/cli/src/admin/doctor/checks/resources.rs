@@ -125,7 +125,12 @@ fn slow_disk_finding(node: NodeRole, disk: &DiskDiagnosis) -> Option<Finding> {
         level: FindingSeverity::Warning,
         check: CheckKind::Disk,
         subject: format!("the speed of {path} of {node}"),
-        problem: format!("The disk under {path} of {node} takes {sync_ms} ms for a sync, many times longer than the other brokers' disks."),
+        // The controller demotes a disk with shorter syncs only for its throughput.
+        problem: if disk.slow_sync_ms? > 500 {
+            format!("The disk under {path} of {node} takes {sync_ms} ms for a sync, many times longer than the other brokers' disks.")
+        } else {
+            format!("The disk under {path} of {node} stores far less than the other brokers' disks have, and takes {sync_ms} ms for a sync.")
+        },
         next_step: "Check the kernel log, the disk's load and the volume's limits. Replicas that have left the ISR for this \
                     reason rejoin when the disk is fast again."
             .to_owned(),

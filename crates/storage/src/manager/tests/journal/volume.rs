@@ -385,11 +385,17 @@ fn a_volume_that_fails_under_a_running_broker_is_not_needed_again() {
 }
 
 #[test]
-fn a_full_volume_only_delays_the_growth_and_its_syncs_count_for_the_log_directory() {
+fn a_full_volume_only_delays_the_growth_and_its_syncs_are_counted() {
     let volume = scratch();
     let fixture = running(&volume, JOURNAL_VOLUME);
     fixture.journal().set_capacity(8 << 20);
-    let syncs = || fixture.manager.sync_totals()[0].1.count;
+    let syncs = || {
+        fixture.manager.sync_totals()[0]
+            .1
+            .journal
+            .expect("a volume")
+            .count
+    };
     assert_eq!((syncs(), fixture.write("counted"), syncs()), (0, 0, 1));
     for _ in 0..12 {
         append(&fixture.logs[0], &"x".repeat(100_000));

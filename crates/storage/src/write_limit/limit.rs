@@ -1,0 +1,80 @@
+//! Sizes a log directory's bound from the syncs that it has finished. This module does no I/O.
+//!
+//! The limit is what the disk has stored in the last [`HORIZON`], plus a minimum. A disk with capacity to spare finishes
+//! its syncs sooner than that, so the limit grows with every sync. On a saturated disk, it settles where a byte waits for
+//! about that long.
+
+use std::time::{Duration, Instant};
+
+/// The limit of an idle disk. It admits a batch of the default maximum size beside the one that is being synced.
+pub(super) const MIN_LIMIT: u64 = 1 << 20;
+/// More would not make any disk faster, and would take long to store if the disk slowed down.
+const MAX_LIMIT: u64 = 128 << 20;
+
+const HORIZON: Duration = Duration::from_millis(100);
+/// A byte waits for the running sync and then for its own. So on a disk whose syncs are slow even without a queue, the
+/// limit can grow only if the horizon covers more than two of them.
+const HORIZON_SYNCS: u32 = 3;
+const MAX_HORIZON: Duration = Duration::from_secs(10);
+/// With fewer unsynced bytes in the directory, a sync's duration is the disk's latency rather than the time in its queue.
+const UNLOADED_BYTES: u64 = 128 << 10;
+/// A smaller sync counts as this many bytes. If the number of syncs is what limits a disk, more bytes per log raise its
+/// throughput without making a sync longer.
+const MIN_SYNC_BYTES: u64 = 32 << 10;
+
+#[derive(Clone, Debug)]
+pub(super) struct UnsyncedLimit {
+    /// The stored bytes as of `updated`, weighted by their age.
+    recent: f64,
+    updated: Instant,
+    /// The durations of the last syncs without a queue, oldest first. The shortest one counts.
+    latencies: [Duration; 4],
+}
+
+impl UnsyncedLimit {
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            recent: 0.0,
+            updated: now,
+            latencies: Default::default(),
+        }
+    }
+
+    /// Records a sync of `bytes`, before whose end the directory had `unsynced` bytes.
+    pub(super) fn on_sync(&mut self, bytes: u64, took: Duration, unsynced: u64, now: Instant) {
+        // The bytes were stored throughout the sync. If they all counted as new, a long sync would raise the limit.
+        let horizons = took.div_duration_f64(self.horizon());
+        let weight = if horizons > 0.0 {
+            -(-horizons).exp_m1() / horizons
+        } else {
+            1.0
+        };
+        self.recent = self.recent_at(now) + weight * bytes.max(MIN_SYNC_BYTES) as f64;
+        self.updated = now;
+        if unsynced <= UNLOADED_BYTES {
+            self.latencies.rotate_left(1);
+            self.latencies[self.latencies.len() - 1] = took;
+        } else if took < self.latency() {
+            self.latencies.fill(took);
+        }
+    }
+
+    pub(super) fn at(&self, now: Instant) -> u64 {
+        MIN_LIMIT
+            .saturating_add(self.recent_at(now) as u64)
+            .min(MAX_LIMIT)
+    }
+
+    fn recent_at(&self, now: Instant) -> f64 {
+        let age = now.saturating_duration_since(self.updated);
+        self.recent * (-age.div_duration_f64(self.horizon())).exp()
+    }
+
+    fn latency(&self) -> Duration {
+        self.latencies.into_iter().min().unwrap_or_default()
+    }
+
+    fn horizon(&self) -> Duration {
+        (self.latency() * HORIZON_SYNCS).clamp(HORIZON, MAX_HORIZON)
+    }
+}
