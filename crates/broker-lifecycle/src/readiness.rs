@@ -11,6 +11,7 @@ use metadata::{ClusterImage, PartitionRegistration};
 use protocol::{BrokerId, DirectoryId, TopicPartition};
 use tokio::sync::watch;
 
+use super::slow_catch_up::{SlowCatchUp, SlowReplica};
 use broker::context::BrokerContext;
 use broker::control_plane::session::SessionStatus;
 use server::http::Readiness;
@@ -66,6 +67,7 @@ pub(super) async fn follow_initial_sync(
     open.wait_for(|open| *open).await?;
     let (mut images, mut failures) = (broker.images.subscribe(), broker.replicas.failures());
     let mut pending = CatchingUpReplicas::of(broker.config.node_id, &broker.images.current());
+    let mut slow_catch_up = SlowCatchUp::default();
     loop {
         let image = Arc::clone(&images.borrow_and_update());
         let faults = DiskFaults {
@@ -77,12 +79,16 @@ pub(super) async fn follow_initial_sync(
                 .collect(),
             full_directories: broker.replicas.full_directories(),
         };
-        let behind = pending.advance(&image, &faults).into_iter();
-        let behind = behind.filter(|&tp| !is_only_slow(&broker, &image, tp)).count();
+        let slow = replicas_on_slow_disks(&broker, &image, &faults);
+        let on_slow_disks: BTreeSet<_> = slow.iter().map(|replica| replica.partition).collect();
+        let mut awaited = pending.advance(&image, &faults);
+        awaited.retain(|tp| !on_slow_disks.contains(tp));
+        let behind = awaited.len() + slow_catch_up.advance(&slow, tokio::time::Instant::now());
         if behind == 0 {
             let after_ms = broker.started.elapsed().as_millis() as u64;
             tracing::info!(
                 after_ms,
+                outside_isr_on_slow_disks = slow.len(),
                 "startup catch-up is complete: every replica that can catch up is in sync"
             );
             sync.send_replace(StartupReplicaCatchUpState::Done);
@@ -92,23 +98,36 @@ pub(super) async fn follow_initial_sync(
         tokio::select! {
             changed = images.changed() => changed?,
             changed = failures.changed() => changed?,
-            // Nothing announces that a follower has begun to wait for the object store.
-            () = tokio::time::sleep(std::time::Duration::from_secs(1)) => {}
+            // Nothing announces a slow replica's progress, or that a follower waits for the object store.
+            () = tokio::time::sleep(std::time::Duration::from_millis(500)) => {}
         }
     }
 }
 
-/// Whether a replica has caught up, and stays out of the ISR only because its disk is slow.
-fn is_only_slow(broker: &BrokerContext, image: &ClusterImage, tp: TopicPartition) -> bool {
-    let (Ok(replica), Some(partition)) = (broker.replicas.partition(tp), image.partition(tp)) else {
-        return false;
-    };
-    let min_isr = metadata::configs::min_insync_replicas(image, replica.topic(), partition);
-    replica.has_caught_up()
-        && broker
-            .replicas
-            .slow_disks()
-            .excludes(partition, broker.config.node_id, min_isr)
+/// The replicas on slow disks that are outside the ISR and can catch up. That includes those that were in sync before
+/// their disk was demoted, because they may have fallen far behind since.
+fn replicas_on_slow_disks(
+    broker: &BrokerContext,
+    image: &ClusterImage,
+    faults: &DiskFaults,
+) -> Vec<SlowReplica> {
+    let (me, slow) = (broker.config.node_id, broker.replicas.slow_disks());
+    if !slow.directories.keys().any(|(id, _)| *id == me) {
+        return Vec::new();
+    }
+    let outside = CatchingUpReplicas::of(me, image).advance(image, faults);
+    let replicas = outside.into_iter().filter_map(|tp| {
+        let (replica, partition) = (broker.replicas.partition(tp).ok()?, image.partition(tp)?);
+        let is_slow = slow.directories.contains_key(&(me, partition.directory_of(me)?));
+        let min_isr = metadata::configs::min_insync_replicas(image, replica.topic(), partition);
+        is_slow.then(|| SlowReplica {
+            partition: tp,
+            durable: replica.offsets().durable,
+            leader_high_watermark: replica.leader_high_watermark(),
+            is_excluded: slow.excludes(partition, me, min_isr),
+        })
+    });
+    replicas.collect()
 }
 
 /// The failed replicas and full log directories that this broker knows about locally, which the metadata may not show

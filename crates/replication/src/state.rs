@@ -97,15 +97,9 @@ pub struct FollowerState {
     leader_high_watermark: Offset,
     /// Whether `leader_high_watermark` comes from the leader of this epoch.
     has_heard_leader: bool,
-    has_caught_up: bool,
 }
 
 impl FollowerState {
-    /// Whether the log has reached a high watermark that the leader of this epoch sent.
-    pub fn has_caught_up(&self) -> bool {
-        self.has_caught_up
-    }
-
     /// Returns the high watermark of this epoch's leader, once it has sent one.
     pub fn leader_high_watermark(&self) -> Option<Offset> {
         self.has_heard_leader.then_some(self.leader_high_watermark)
@@ -256,7 +250,6 @@ impl PartitionState {
             in_sync,
             leader_high_watermark: self.high_watermark,
             has_heard_leader: false,
-            has_caught_up: false,
         });
         RoleTransition::BecameFollower {
             leader,
@@ -355,7 +348,6 @@ impl PartitionState {
         if let Role::Follower(follower) = &mut self.role {
             follower.leader_high_watermark = follower.leader_high_watermark.max(high_watermark);
             follower.has_heard_leader = true;
-            follower.has_caught_up |= facts.log.end >= high_watermark;
         }
         self.on_log_progress(facts)
     }

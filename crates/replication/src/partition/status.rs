@@ -123,6 +123,14 @@ impl Partition {
         self.core.lock().state.leader_epoch()
     }
 
+    /// The leader's high watermark, if this replica follows a leader that has sent one.
+    pub fn leader_high_watermark(&self) -> Option<Offset> {
+        match self.core.lock().state.role() {
+            Role::Follower(follower) => follower.leader_high_watermark(),
+            Role::Unassigned | Role::Leader(_) | Role::Resigned(_) | Role::Failed => None,
+        }
+    }
+
     /// Whether the replica leads.
     pub fn is_leader(&self) -> bool {
         self.core.lock().state.leader().is_ok()
