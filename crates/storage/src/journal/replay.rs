@@ -18,6 +18,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use protocol::Offset;
@@ -38,6 +39,9 @@ use crate::manager::in_parallel;
 const THREADS: usize = 16;
 /// The number of logs from which one `syncfs` replaces an fdatasync of each.
 const SYNCFS_FROM_LOGS: usize = 128;
+
+/// The pauses in milliseconds before a journal file with an unreadable block is read again.
+const REREAD_DELAYS_MS: [u64; 4] = [50, 150, 400, 1400];
 
 /// The result of a replay.
 #[derive(Debug, Default)]
@@ -475,12 +479,26 @@ pub(crate) fn tokens_in(log: &Path) -> Result<Vec<JournalToken>, StorageError> {
         .collect())
 }
 
+/// Reads a journal file, and again after each of a few pauses while a block is unreadable. No later startup replays
+/// what this one gives up, so an error that passes must not count as damage.
+fn read_patiently(path: &Path, mut pause: impl FnMut(Duration)) -> Result<FileContents, StorageError> {
+    let mut contents = file::read(path)?;
+    for delay in REREAD_DELAYS_MS {
+        if contents.is_complete {
+            break;
+        }
+        pause(Duration::from_millis(delay));
+        contents = file::read(path)?;
+    }
+    Ok(contents)
+}
+
 fn scan(files: &[FoundFile], last_synced: Option<u64>) -> Result<JournalContents, StorageError> {
     let mut contents = JournalContents::default();
     let (mut sequences, mut replay_from) = (Vec::new(), 1);
     let mut last_begun = last_synced.map_or(0, |synced| synced.saturating_add(1));
     for (index, &FoundFile { id, ref path }) in files.iter().enumerate() {
-        let FileContents { bytes, is_complete } = file::read(path)?;
+        let FileContents { bytes, is_complete } = read_patiently(path, std::thread::sleep)?;
         contents.has_unreadable |= !is_complete;
         last_begun = format::last_begun(id, &bytes).unwrap_or(0).max(last_begun);
         for group in format::groups(id, &bytes) {
@@ -527,4 +545,66 @@ fn write_and_sync(dir: &Path, paths: &[PathBuf], plan: &ReplayPlan<'_>) -> Resul
         }
         Ok(fits)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::batch::BatchBuilder;
+
+    use super::*;
+    use crate::format::FileKind;
+    use crate::fs::bad_sector::BadSector;
+
+    /// A directory with an empty segment, and a file that stands for a journal with one batch.
+    fn journal_and_segment() -> (tempfile::TempDir, PathBuf, Vec<u8>) {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let batch = BatchBuilder::default().build_records(&[(None, Some(b"acknowledged".as_slice()))]);
+        let journal = dir.path().join("entries");
+        std::fs::write(&journal, &batch).expect("write");
+        std::fs::write(FileKind::Log.path(dir.path(), Offset::ZERO), []).expect("write");
+        (dir, journal, batch.to_vec())
+    }
+
+    #[test]
+    fn only_a_block_that_stays_unreadable_is_damage() {
+        for (failed_reads, is_complete) in [(REREAD_DELAYS_MS.len(), true), (usize::MAX, false)] {
+            let (_dir, journal, batch) = journal_and_segment();
+            let (mut sector, mut pauses) = (Some(BadSector::at(&journal, 0)), 0);
+            let read = read_patiently(&journal, |_| {
+                pauses += 1;
+                sector.take_if(|_| pauses == failed_reads);
+            });
+            let read = read.expect("the disk works");
+            assert_eq!(
+                (read.is_complete, read.bytes == batch),
+                (is_complete, is_complete)
+            );
+        }
+    }
+
+    #[test]
+    fn an_entry_that_becomes_unreadable_after_the_scan_fails_the_replay_until_it_is_readable() {
+        let (dir, journal, batch) = journal_and_segment();
+        let entry = JournalEntryWithPosition {
+            header: EntryHeader {
+                token: JournalToken(1),
+                segment: Offset::ZERO,
+                position: 0,
+                end: Offset(1),
+            },
+            sequence: 1,
+            file: 0,
+            at: 0,
+            len: batch.len() as u32,
+            compressed_len: None,
+        };
+        let files = [(disk::open(&journal).expect("open"), journal.clone())];
+        let replay = || replay_segment(&files, dir.path(), &[entry], 0, false);
+        let sector = BadSector::at(&journal, 0);
+        assert!(replay().is_err_and(|error| error.is_unreadable()));
+        drop(sector);
+        assert!(replay().expect("replays"));
+        let segment = std::fs::read(FileKind::Log.path(dir.path(), Offset::ZERO));
+        assert_eq!(segment.expect("read"), batch);
+    }
 }

@@ -10,6 +10,7 @@ use std::{
 };
 
 use protocol::{Offset, batch::BatchHeader};
+use rustix::io::Errno;
 
 use super::compression::decompress;
 use super::replay::JournalEntryWithPosition;
@@ -23,7 +24,7 @@ use crate::scan::BatchScanner;
 const WRITE_BYTES: usize = 1 << 20;
 
 /// Writes `entries`, which all belong to one segment of `log`. Returns `false` if some of them do not fit it, or meet an
-/// unreadable block. The segment may lack `max_hole` bytes before an entry.
+/// unreadable block of it. The segment may lack `max_hole` bytes before an entry.
 pub(super) fn replay_segment(
     journal: &[(File, PathBuf)],
     log: &Path,
@@ -51,28 +52,28 @@ pub(super) fn replay_segment(
     Ok(fits)
 }
 
-/// Appends the entry's batches to `bytes`. Returns `false` if they have become unreadable since the journal was scanned.
+/// Appends the entry's batches to `bytes`. The scan has found them intact, so a failure fails the replay instead of giving
+/// them up. If it lasts, the next startup's scan finds the damage.
 fn read_batches(
     journal: &[(File, PathBuf)],
     entry: &JournalEntryWithPosition,
     bytes: &mut Vec<u8>,
-) -> Result<bool, StorageError> {
+) -> Result<(), StorageError> {
     let (file, path) = &journal[entry.file as usize];
     let start = bytes.len();
     bytes.resize(start + entry.compressed_len.unwrap_or(entry.len) as usize, 0);
-    let read = read::with_filler(file, &mut bytes[start..], entry.at.into());
-    if !read.map_err(StorageError::io("read", path))? {
-        read::check_disk(path).map_err(StorageError::io("read", path))?;
-        return Ok(false);
+    let unreadable = || StorageError::io("read", path)(Errno::IO.into());
+    let read = read::prefix(file, &mut bytes[start..], entry.at.into());
+    if read.map_err(StorageError::io("read", path))? < bytes.len() - start {
+        return Err(unreadable());
     }
     if entry.compressed_len.is_some() {
-        let Some(batches) = decompress(&bytes[start..]) else {
-            return Ok(false);
-        };
+        let batches = decompress(&bytes[start..]).filter(|batches| batches.len() == entry.len as usize);
+        let batches = batches.ok_or_else(unreadable)?;
         bytes.truncate(start);
         bytes.extend_from_slice(&batches);
     }
-    Ok(bytes.len() - start == entry.len as usize)
+    Ok(())
 }
 
 struct ReplayedSegment {
@@ -97,9 +98,7 @@ impl ReplayedSegment {
         for run in entries.chunk_by(is_adjacent) {
             let mut position = u64::from(run[0].header.position);
             for (index, entry) in run.iter().enumerate() {
-                if !read_batches(journal, entry, &mut bytes)? {
-                    return Ok(false);
-                }
+                read_batches(journal, entry, &mut bytes)?;
                 if bytes.len() >= WRITE_BYTES || index + 1 == run.len() {
                     if !self.fits(boundary, position, &bytes)? || !self.overwrite(position, &bytes)? {
                         return Ok(false);
