@@ -25,7 +25,14 @@ pub struct BrokerStatsCache {
     pub(crate) here: CachedResult<TopicStatsByName>,
     /// Statistics of the whole cluster.
     pub(crate) everywhere: CachedResult<TopicStatsByName>,
-    pub(crate) health: CachedResult<Result<DescribeHealthResponse, tonic::Status>>,
+    pub(crate) health: CachedResult<CachedHealth>,
+}
+
+/// A health report, and the broker processes that it describes.
+#[derive(Debug)]
+pub(crate) struct CachedHealth {
+    pub(crate) live_brokers: Vec<(protocol::BrokerId, protocol::BrokerEpoch)>,
+    pub(crate) report: Result<DescribeHealthResponse, tonic::Status>,
 }
 
 /// Topic statistics by topic name.

@@ -22,9 +22,19 @@ impl<T> Default for CachedResult<T> {
 impl<T> CachedResult<T> {
     /// Returns the cached result, or awaits `make` if there is no fresh one.
     pub(crate) async fn get(&self, make: impl Future<Output = T>) -> Arc<T> {
+        self.get_if(|_| true, make).await
+    }
+
+    /// Like [`Self::get`], but does not reuse a result that `is_current` rejects.
+    pub(crate) async fn get_if(
+        &self,
+        is_current: impl FnOnce(&T) -> bool,
+        make: impl Future<Output = T>,
+    ) -> Arc<T> {
         let mut last = self.0.lock().await;
         if let Some((at, response)) = &*last
             && at.elapsed() < CACHE_TTL
+            && is_current(response)
         {
             return Arc::clone(response);
         }
@@ -51,5 +61,13 @@ mod tests {
         assert_eq!((*one, *other), (0, 0));
         tokio::time::sleep(Duration::from_millis(1100)).await;
         assert_eq!(*shared.get(make()).await, 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_result_that_is_outdated_within_the_second_is_made_again() {
+        let shared = CachedResult::default();
+        assert_eq!(*shared.get(async { 1 }).await, 1);
+        assert_eq!(*shared.get_if(|known| *known == 1, async { 2 }).await, 1);
+        assert_eq!(*shared.get_if(|known| *known == 2, async { 2 }).await, 2);
     }
 }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use crate::context::BrokerContext;
-use crate::monitoring::stats::TopicStatsByName;
+use crate::monitoring::stats::{CachedHealth, TopicStatsByName};
 use crate::service::access::AuthorizationGrant;
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy, ServiceError, ServiceResult, fan_out};
 
@@ -34,7 +34,23 @@ impl CallerScopedBrokerService {
         look: impl Future<Output = Result<DescribeHealthResponse, Status>>,
     ) -> Result<DescribeHealthResponse, Status> {
         let broker = self.broker(AuthorizationGrant::FREE);
-        (*broker.figures.health.get(look).await).clone()
+        let image = broker.images.current();
+        let live_brokers: Vec<_> = image.live_brokers().map(|live| (live.id, live.epoch)).collect();
+        let make = async {
+            CachedHealth {
+                live_brokers: live_brokers.clone(),
+                report: look.await,
+            }
+        };
+        // A broker can restart within the second, and the report of its previous process lacks what its startup found.
+        let is_current = |cached: &CachedHealth| cached.live_brokers == live_brokers;
+        broker
+            .figures
+            .health
+            .get_if(is_current, make)
+            .await
+            .report
+            .clone()
     }
 }
 
