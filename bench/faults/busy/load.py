@@ -70,6 +70,7 @@ def _connect(plan: Plan, number: int) -> Producer:
             "bootstrap.servers": BOOTSTRAP,
             "client.id": f"heavy-{number}",
             "acks": plan.acks,
+            "allow.auto.create.topics": False,
             "enable.idempotence": plan.acks == "all",
             "delivery.timeout.ms": 30_000,
             # The Java producer's buffer sizes. Many producers share the first, so that the backlog is the same.

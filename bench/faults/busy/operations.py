@@ -4,7 +4,7 @@ import os
 import signal
 import time
 from collections.abc import Collection, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from .. import probe
 from ..cluster import BOOTSTRAP, run_command
@@ -142,15 +142,23 @@ def demoted_failover(run: Run) -> None:
     """It has no heavy load. Broker 1 leads every partition, and broker 2 is the only other member of their ISRs."""
     leader, run.witness, slow = MACHINES
     run.start(*MACHINES, assignment=[list(MACHINES)] * (run.options.partitions or 200))
+    # A log joins the journal only after its first flushes.
+    for _ in range(3):
+        run.write_to_every_partition()
     run.begin()
     run.volumes.of[slow][0].limit(run.options.volume_rate, _SLOW_SYNC_MS)
     if not run.wait("the slow disk is demoted", lambda: {slow in each.isr for each in run.partitions()} == {False}):
         return
     run.figures["demoted_after_s"] = seconds_since(run.began)
+    # The slow broker must also store the metadata of its demotion.
+    time.sleep(_FEW_SYNCS * _SLOW_SYNC_MS / 1000)
     run.begin()
     run.cluster.kill(leader)
-    run.write_to_every_partition()
-    run.figures["failover_s"] = seconds = seconds_since(run.began)
-    run.goals[f"the failover takes at most {_FEW_SYNCS} slow syncs"] = seconds <= _FEW_SYNCS * _SLOW_SYNC_MS / 1000
+    with suppress(TimeoutError):
+        run.write_to_every_partition()
+    seconds = seconds_since(run.began)
+    run.figures["failover_s"] = seconds if seconds < run.options.timeout else None
+    limit = min(_FEW_SYNCS * _SLOW_SYNC_MS / 1000, run.options.timeout)
+    run.goals[f"the failover takes at most {_FEW_SYNCS} slow syncs"] = seconds < limit
     run.count_faults()
     run.check_alerts(time.monotonic(), expected=["BrokerNotReady"])
