@@ -32,6 +32,8 @@ mod operator;
 #[cfg(target_os = "linux")]
 mod os;
 #[cfg(target_os = "linux")]
+mod overload;
+#[cfg(target_os = "linux")]
 mod recovery;
 #[cfg(target_os = "linux")]
 mod report;
@@ -100,6 +102,9 @@ struct Choices {
     /// Run only this episode.
     #[arg(long, conflicts_with = "short", value_parser = PossibleValuesParser::new(episodes::names()))]
     episode: Option<String>,
+    /// Run every seed like one that ends in 5, with more load than the disks store.
+    #[arg(long, conflicts_with_all = ["short", "environment", "episode"])]
+    overload: bool,
 }
 
 #[cfg(target_os = "linux")]
@@ -113,6 +118,7 @@ impl Choices {
             environment.map(|it| format!("--environment={}", it.get_name())),
             damage.map(|it| format!("--damage={}", it.get_name())),
             self.episode.as_ref().map(|name| format!("--episode={name}")),
+            self.overload.then(|| "--overload".to_owned()),
         ];
         options.into_iter().flatten().collect()
     }

@@ -1,6 +1,6 @@
 //! Checks that a cluster whose faults have ended becomes whole without a command.
 
-use std::{collections::BTreeMap, fs, time::Duration};
+use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, time::Duration};
 
 use protocol::{
     Offset,
@@ -95,13 +95,17 @@ pub(crate) async fn expect_no_strays(cluster: &Cluster) {
     }
 }
 
-/// Whether a stray is a replica that was rebuilt after an error of its disk. The broker leaves its removal to the operator.
+/// Whether a stray is a replica that was rebuilt after a disk error in its own directory. The broker leaves its removal to the
+/// operator.
 fn is_failed_replica(cluster: &Cluster, stray: &str) -> bool {
+    let Ok(directory) = fs::metadata(stray) else {
+        return false;
+    };
     let has_failed = cluster
         .brokers()
         .flat_map(|node| node.log_dirs().into_iter().zip(&node.disks))
         .any(|(dir, disk)| {
-            stray.starts_with(&dir) && kernel(|kernel| kernel.disk(disk.get()).faults.has_failed)
+            stray.starts_with(&dir) && kernel(|kernel| kernel.disk(disk.get()).has_failed_in(directory.ino()))
         });
     has_failed
         && fs::read_to_string(format!("{stray}/aside.properties"))
@@ -171,7 +175,7 @@ fn first_difference(cluster: &Cluster) -> Option<Offset> {
 }
 
 /// The paths in all brokers' log directories.
-fn entries(cluster: &Cluster) -> impl Iterator<Item = String> {
+pub(crate) fn entries(cluster: &Cluster) -> impl Iterator<Item = String> {
     let directories = cluster
         .brokers()
         .filter(|node| node.is_member.get())

@@ -1,8 +1,8 @@
 //! One run: the seed chooses a cluster, its clients and a subset of the faults and operations. Then the cluster must recover.
 //!
 //! Seeds that end in 7 begin with [`losses`], those that end in 8 add [`tiering`], and those that end in 9 add [`mirroring`].
-//! Those that end in 3 or 8 have [`tables`], and those that end in 1, 2 or 4 run [`episodes`] instead. Those that end in 6
-//! have a slow [`environment`].
+//! Those that end in 3 or 8 have [`tables`], and those that end in 1, 2 or 4 run [`episodes`] instead. Those that end in 5
+//! run one episode with an [`overload`](crate::overload), and those that end in 6 have a slow [`environment`].
 
 use std::{fmt::Write, time::Duration};
 
@@ -59,7 +59,9 @@ pub(crate) fn run(seed: u64, choices: &Choices) {
     let (is_short, only) = (choices.short, choices.episode.as_deref());
     let kind = match only {
         Some(name) if episodes::BAD_MOMENTS.iter().any(|episode| episode.0 == name) => 1,
+        Some(name) if episodes::OVERLOAD.iter().any(|episode| episode.0 == name) => 5,
         Some(_) => 2,
+        None if choices.overload => 5,
         None if is_short => 0,
         None if choices.environment.is_some() => 6,
         None => seed % 10,
@@ -74,13 +76,13 @@ pub(crate) fn run(seed: u64, choices: &Choices) {
     runtime.expect("a runtime can be built").block_on(async {
         environment.apply(choices.environment.is_some(), rng);
         let layout = Layout {
-            brokers: rng.random_range(3..=4),
+            brokers: if kind == 5 { 4 } else { rng.random_range(3..=4) },
             is_combined: rng.random_bool(0.2) && ![1, 2, 4, 7].contains(&kind) && choices.damage.is_none(),
             has_host_names: environment == Environment::SlowLookups || seed / 10 % 2 == 1,
         };
         let store = [3, 8].contains(&kind).then(tiering::add_store);
         let further = match kind {
-            _ if kind == 2 || environment::is_slow() => DEFAULT_SETTINGS,
+            _ if [2, 5].contains(&kind) || environment::is_slow() => DEFAULT_SETTINGS,
             1 | 4 => episodes::SETTINGS,
             3 | 8 => tiering::SETTINGS,
             _ => &[],
@@ -93,7 +95,7 @@ pub(crate) fn run(seed: u64, choices: &Choices) {
         }
         let cluster = &cluster;
         if let Some(fourth) = cluster.brokers().nth(3) {
-            fourth.is_member.set(rng.random_bool(0.8));
+            fourth.is_member.set(kind != 5 && rng.random_bool(0.8));
         }
         durability::watch(cluster);
         let work = async {
@@ -120,6 +122,7 @@ pub(crate) fn run(seed: u64, choices: &Choices) {
                     let all = [episodes::ANY_ENVIRONMENT, episodes::LASTING_FAULTS].concat();
                     episodes::exercise(cluster, &all, only, rng).await;
                 }
+                None if kind == 5 => episodes::exercise_overload(cluster, only, rng).await,
                 None if kind == 6 => {
                     episodes::exercise(cluster, episodes::ANY_ENVIRONMENT, only, rng).await;
                     exercise(cluster, Workload::choose(rng), 1, rng, async |_| {}).await;

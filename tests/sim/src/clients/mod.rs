@@ -8,6 +8,7 @@ mod consumer;
 mod copies;
 mod final_read;
 mod group;
+mod heavy;
 mod isr;
 mod ledger;
 mod offsets;
@@ -30,8 +31,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use self::client::{Client, Shared};
 pub(crate) use self::copies::{Extent, History};
+pub(crate) use self::heavy::HeavyLoad;
 use self::ledger::Ledger;
-pub(crate) use self::probe::Probe;
+pub(crate) use self::probe::{Placement, Probe};
 pub(crate) use self::rows::Row;
 use self::workload::Role;
 pub(crate) use self::workload::{Topic, TopicKind, Workload};

@@ -1,6 +1,7 @@
 //! A client for one partition, which a script drives step by step. Its records are not in the ledger, so they may be lost.
 
 mod delayed;
+mod placement;
 mod service;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +27,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
+pub(crate) use self::placement::Placement;
 use super::client::{Client, Coordinator, Shared, check};
 use super::records::{Batch, TRANSACTIONAL};
 use super::{Topic, TopicKind, consumer::Isolation, offsets, producer, progress_timeout, transactions};

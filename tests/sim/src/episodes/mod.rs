@@ -8,6 +8,7 @@ mod disks;
 mod elections;
 mod isr;
 mod journals;
+mod overload;
 mod quorum;
 mod topics;
 mod transactions;
@@ -15,7 +16,10 @@ mod transactions;
 use std::time::Duration;
 
 use futures::{FutureExt, future::LocalBoxFuture};
-use rand::{rngs::StdRng, seq::SliceRandom};
+use rand::{
+    rngs::StdRng,
+    seq::{IteratorRandom, SliceRandom},
+};
 use tokio::time::sleep;
 
 use crate::{clients::Probe, cluster::Cluster, recovery, report};
@@ -27,7 +31,7 @@ const FENCING_TIME: Duration = Duration::from_secs(5);
 /// The default of `replica.lag.time.max.ms`.
 const LAG_TIME: Duration = Duration::from_secs(30);
 /// The longest time without service after the loss of a leader and a controller.
-const FAILOVER_TIME: Duration = Duration::from_secs(20);
+pub(crate) const FAILOVER_TIME: Duration = Duration::from_secs(20);
 /// The longest that a write, an offset commit and their reads may take together, if no leader changes.
 const ROUND_TIME: Duration = Duration::from_secs(3);
 
@@ -94,8 +98,22 @@ pub(crate) const LASTING_FAULTS: &[(&str, Episode)] = &episodes![
     quorum::lose_quorum_with_authorizer,
 ];
 
+/// These need three brokers, a fourth that has not joined, and the default settings. A run has only one of them, because it
+/// keeps their bytes in memory.
+pub(crate) const OVERLOAD: &[(&str, Episode)] = &episodes![
+    overload::copy_above_default_limit,
+    overload::delete_busy_topic,
+    overload::demote_saturated_disk,
+    overload::move_busy_replicas_between_disks,
+    overload::outrun_disks,
+    overload::overload_during_random_faults,
+    overload::reassign_busy_partitions,
+    overload::replace_busy_broker,
+    overload::return_with_backlog,
+];
+
 pub(crate) fn names() -> impl Iterator<Item = &'static str> {
-    [BAD_MOMENTS, ANY_ENVIRONMENT, LASTING_FAULTS]
+    [BAD_MOMENTS, ANY_ENVIRONMENT, LASTING_FAULTS, OVERLOAD]
         .into_iter()
         .flatten()
         .map(|episode| episode.0)
@@ -120,6 +138,18 @@ pub(crate) async fn exercise(
         command(cluster, "topics delete probe --purge").await;
         report::count("episodes", 1);
     }
+}
+
+/// Runs one episode of [`OVERLOAD`], which is `only` if that is given.
+pub(crate) async fn exercise_overload(cluster: &Cluster, only: Option<&str>, rng: &mut StdRng) {
+    let wanted = OVERLOAD
+        .iter()
+        .filter(|episode| only.is_none_or(|name| name == episode.0));
+    let (name, episode) = wanted.choose(rng).expect("the episode exists");
+    recovery::expect_healthy(cluster).await;
+    tracing::warn!("episode {name}");
+    episode(cluster, &mut Probe::new(cluster, rng), rng).await;
+    report::count(*name, 1);
 }
 
 pub(crate) async fn command(cluster: &Cluster, line: &str) {

@@ -17,6 +17,8 @@ pub(super) struct Contents {
     unsynced: VecDeque<Change>,
     /// The number of changes that have left `unsynced`.
     settled: usize,
+    /// The written bytes that have not entered the device's queue.
+    pub(super) dirty: usize,
     /// The end of the space that `fallocate` has reserved.
     pub(super) reserved: usize,
     /// Covers every durable byte that has changed since [`Self::take_durable_change`].
@@ -100,6 +102,7 @@ impl Contents {
 
     pub(super) fn set_len(&mut self, len: usize) {
         self.reserved = self.reserved.min(len);
+        self.dirty = self.dirty.min(len);
         self.change(Change::SetLen(len));
     }
 
@@ -138,7 +141,7 @@ impl Contents {
 
     /// Keeps a prefix of the unsynced changes. Its last write may be torn, and any sector of its writes may be missing.
     pub(super) fn lose_power(&mut self, rng: &mut StdRng) {
-        self.settled = self.version();
+        (self.settled, self.dirty) = (self.version(), 0);
         let mut changes = std::mem::take(&mut self.unsynced);
         let kept = [0, changes.len(), rng.random_range(0..=changes.len())];
         changes.truncate(kept[rng.random_range(0..kept.len())]);

@@ -12,7 +12,7 @@ use std::{
 
 use rand::{RngExt, rngs::StdRng};
 
-use super::{Contents, Errno, MachineId, Outage};
+use super::{Contents, Errno, MachineId, Outage, queue::Queue};
 
 pub(crate) type Inode = u64;
 /// A directory, and a name in it.
@@ -55,12 +55,10 @@ pub(crate) struct DiskFaults {
     pub(crate) failing: Option<DiskOperation>,
     /// The probability with which any operation fails with EIO.
     pub(crate) error_rate: f64,
-    /// Whether one of those two has ever failed an operation.
-    pub(crate) has_failed: bool,
     pub(crate) trap: Option<CrashTrap>,
     /// After this many operations of this kind, one takes this long, while others go on.
     pub(crate) stalled: Option<(DiskOperation, u32, Duration)>,
-    /// The end of the last operation that a fault has prolonged.
+    /// The end of the last operation that a fault or a long queue has prolonged.
     pub(crate) slow_until: Duration,
     /// The bytes that other programs use.
     foreign_bytes: u64,
@@ -99,11 +97,14 @@ pub(crate) struct Disk {
     pub(crate) machine: MachineId,
     /// The longest that a sync takes without a fault.
     pub(super) sync_time: Duration,
+    pub(super) queue: Queue,
     /// The files whose durable bytes may have changed.
     pub(super) synced_files: BTreeSet<Inode>,
     /// The bytes that were cut from segments, until the checks take them.
     pub(crate) truncated: Vec<Vec<u8>>,
     pub(crate) truncations: usize,
+    /// The directories in which an operation has failed with EIO.
+    failed_directories: BTreeSet<Inode>,
     files: BTreeMap<Inode, File>,
     names: BTreeMap<Entry, Inode>,
     durable_names: BTreeMap<Entry, Inode>,
@@ -120,6 +121,13 @@ pub(super) struct File {
     pub(super) links: u32,
     pub(super) created: Duration,
     pub(super) modified: Duration,
+}
+
+impl File {
+    fn take_dirty(&mut self) -> usize {
+        let contents = self.contents.as_mut().filter(|_| self.links > 0);
+        contents.map_or(0, |contents| std::mem::take(&mut contents.dirty))
+    }
 }
 
 /// An atomic change of one or two names.
@@ -159,9 +167,11 @@ impl Disk {
             faults: DiskFaults::default(),
             machine,
             sync_time: Duration::from_micros([200, 1_000, 8_000][rng.random_range(0..3)]),
+            queue: Queue::default(),
             synced_files: BTreeSet::new(),
             truncated: Vec::new(),
             truncations: 0,
+            failed_directories: BTreeSet::new(),
             files: BTreeMap::new(),
             names: BTreeMap::new(),
             durable_names: BTreeMap::new(),
@@ -204,6 +214,31 @@ impl Disk {
     pub(crate) fn has_bad_sector(&mut self, inode: Inode) -> bool {
         self.contents(inode)
             .is_ok_and(|contents| contents.readable(0).is_some())
+    }
+
+    /// Remembers that an operation on a file or a directory has failed.
+    pub(super) fn note_failure(&mut self, inode: Inode) {
+        if self.is_directory(inode) {
+            self.failed_directories.insert(inode);
+        } else {
+            let names = self.names.iter().filter(|(_, file)| **file == inode);
+            self.failed_directories.extend(names.map(|(entry, _)| entry.0));
+        }
+    }
+
+    /// Whether an operation on a directory or on one of its files has failed, under any of the directory's names.
+    pub(crate) fn has_failed_in(&self, directory: Inode) -> bool {
+        self.failed_directories.contains(&directory)
+    }
+
+    /// Returns how many bytes a write-back of one file adds to the queue. A removed file adds none.
+    pub(super) fn take_dirty(&mut self, inode: Inode) -> usize {
+        self.files.get_mut(&inode).map_or(0, File::take_dirty)
+    }
+
+    /// Like [`Self::take_dirty`], for all files.
+    pub(super) fn take_all_dirty(&mut self) -> usize {
+        self.files.values_mut().map(File::take_dirty).sum()
     }
 
     pub(super) fn truncate(&mut self, inode: Inode, len: usize) -> Result<(), Errno> {
@@ -365,6 +400,7 @@ impl Disk {
     }
 
     pub(super) fn lose_power(&mut self, rng: &mut StdRng) {
+        self.queue = Queue::default();
         let prefix = [0, usize::MAX, rng.random_range(0..=self.unsynced.len())][rng.random_range(0..3)];
         let mut lost: Vec<NameChange> = Vec::new();
         for (index, change) in std::mem::take(&mut self.unsynced).into_iter().enumerate() {
@@ -470,5 +506,17 @@ mod tests {
         };
         let outcomes: BTreeSet<String> = (0..200).map(outcome).collect();
         assert_eq!(Vec::from_iter(outcomes), ["new", "new other", "old", "old other"]);
+    }
+
+    #[test]
+    fn a_failure_belongs_to_the_directory_of_its_file_and_follows_a_rename() {
+        let (now, entry) = (Duration::ZERO, |name: &str| (ROOT, name.to_owned()));
+        let mut disk = Disk::new(0, now, &mut StdRng::seed_from_u64(0));
+        let [failed, _] = ["failed", "other"].map(|name| disk.create(entry(name), None, now).unwrap());
+        let segment = disk.create((failed, "0.log".to_owned()), Some(Contents::default()), now);
+        disk.note_failure(segment.unwrap());
+        disk.rename(entry("failed"), entry("stray")).unwrap();
+        let has_failed = |name| disk.has_failed_in(disk.lookup(&entry(name)).unwrap());
+        assert_eq!(["stray", "other", ""].map(has_failed), [true, false, false]);
     }
 }

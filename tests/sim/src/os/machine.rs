@@ -4,7 +4,7 @@ use std::{net::Ipv4Addr, time::Duration};
 
 use rand::RngExt;
 
-use super::{Disk, Kernel};
+use super::{Disk, Kernel, queue::GENEROUS_THROUGHPUT};
 
 pub(crate) type MachineId = usize;
 pub(crate) type ProcessId = usize;
@@ -24,6 +24,8 @@ pub(super) struct Machine {
     pub(super) cores: usize,
     pub(super) open_file_limit: u64,
     pub(super) boots: u32,
+    /// The bytes per second that each of its disks stores.
+    disk_throughput: u64,
     clock_error_ms: i64,
 }
 
@@ -67,6 +69,7 @@ impl Kernel {
             // With the low limit, the cache of open segment files evicts.
             open_file_limit: [1 << 16, 1 << 16, 320][self.rng.random_range(0..3)],
             boots: 0,
+            disk_throughput: GENEROUS_THROUGHPUT,
             clock_error_ms: 0,
         });
         id
@@ -118,6 +121,18 @@ impl Kernel {
 
     pub(crate) fn disk(&mut self, id: DiskId) -> &mut Disk {
         &mut self.disks[id]
+    }
+
+    /// Sets the bytes per second that each of a machine's disks stores, including those that it gets later.
+    pub(crate) fn set_disk_throughput(&mut self, machine: MachineId, bytes_per_second: u64) {
+        self.machines[machine].disk_throughput = bytes_per_second;
+    }
+
+    /// Adds bytes to a disk's queue, and returns the time until the device has stored them.
+    pub(super) fn submit_to_disk(&mut self, id: DiskId, bytes: usize) -> Duration {
+        let disk = &mut self.disks[id];
+        let throughput = self.machines[disk.machine].disk_throughput;
+        disk.queue.submit(bytes, throughput, self.now)
     }
 
     pub(crate) fn address(&self, machine: MachineId) -> Ipv4Addr {

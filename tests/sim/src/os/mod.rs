@@ -13,6 +13,7 @@ mod guard;
 mod host;
 mod machine;
 mod network;
+mod queue;
 mod scheduler;
 
 use std::{

@@ -8,7 +8,11 @@ use std::{
 
 use rand::{RngExt, rngs::StdRng};
 
-use super::{Errno, machine::DRIVER_ADDRESS};
+use super::{
+    Errno,
+    machine::DRIVER_ADDRESS,
+    queue::{GENEROUS_THROUGHPUT, Queue},
+};
 
 /// A socket's id is never reused.
 pub(super) type SocketId = u64;
@@ -25,6 +29,8 @@ pub(crate) struct Network {
     pub(crate) delays: BTreeMap<Ipv4Addr, Duration>,
     /// What a round trip between two machines takes in addition. The driver's links stay fast, so its checks stay exact.
     pub(crate) round_trip: Duration,
+    /// The bytes per second that one machine can send to another, on all their connections together.
+    pub(crate) throughput: u64,
     /// The sockets whose readiness may have changed.
     pub(super) changed: Vec<SocketId>,
     powered_off: BTreeSet<Ipv4Addr>,
@@ -33,6 +39,8 @@ pub(crate) struct Network {
     sockets: BTreeMap<SocketId, Socket>,
     listeners: BTreeMap<SocketAddrV4, SocketId>,
     deliveries: BTreeSet<(Duration, SocketId)>,
+    /// The queue from each sender to each receiver.
+    links: BTreeMap<(Ipv4Addr, Ipv4Addr), Queue>,
     latency: Duration,
     /// The most bytes that a socket may have sent and its peer not read.
     window: usize,
@@ -71,16 +79,24 @@ impl Network {
             blocked: Vec::new(),
             delays: BTreeMap::new(),
             round_trip: Duration::ZERO,
+            throughput: GENEROUS_THROUGHPUT,
             changed: Vec::new(),
             powered_off: BTreeSet::new(),
             closing: BTreeSet::new(),
             sockets: BTreeMap::new(),
             listeners: BTreeMap::new(),
             deliveries: BTreeSet::new(),
+            links: BTreeMap::new(),
             latency: Duration::from_micros([100, 1_000, 5_000][rng.random_range(0..3)]),
             window: [32 << 10, 1 << 20][rng.random_range(0..2)],
             last_id: 0,
         }
+    }
+
+    /// Lets each socket have at least this many bytes on their way.
+    pub(crate) fn widen_window(&mut self, bytes: usize) {
+        self.window = self.window.max(bytes);
+        self.changed.extend(self.sockets.keys());
     }
 
     pub(super) fn open(&mut self) -> SocketId {
@@ -241,7 +257,14 @@ impl Network {
             Packet::Connect => self.round_trip,
             _ => self.round_trip / 2,
         };
-        let arrival = now + transit + (self.latency + delay).mul_f64(rng.random_range(0.2..1.0));
+        let queued = match (&packet, socket.local.zip(socket.peer)) {
+            (Packet::Data(bytes), Some((local, peer))) if local.ip() != peer.ip() => {
+                let link = self.links.entry((*local.ip(), *peer.ip())).or_default();
+                link.submit(bytes.len(), self.throughput, now)
+            }
+            _ => Duration::ZERO,
+        };
+        let arrival = now + queued + transit + (self.latency + delay).mul_f64(rng.random_range(0.2..1.0));
         if socket.outgoing.is_empty() {
             self.deliveries.insert((arrival, id));
         }

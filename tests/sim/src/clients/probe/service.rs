@@ -20,6 +20,9 @@ use crate::{cluster::Cluster, episodes::command, os, recovery, report::fail};
 const OFFSETS: (&str, i32) = ("__consumer_offsets", 1);
 /// An ordinary client's timeout, which outlasts several syncs of a slow disk.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// Short enough that the light client leaves a machine which has vanished in time for the failover.
+const LIGHT_REQUEST_TIMEOUT: Duration = Duration::from_secs(9);
+const LIGHT_PAUSE: Duration = Duration::from_millis(100);
 
 /// What a broker's metadata says about the brokers, the probe's partition and its group's partition.
 #[derive(Debug, PartialEq, Eq)]
@@ -154,6 +157,34 @@ impl Probe {
             );
         }
         self.client.request_timeout = usual;
+    }
+
+    /// Writes, reads and commits for ever, as an application with little traffic does. It calls `on_served` after each write
+    /// with its read, and after each commit with its read.
+    pub(crate) async fn serve_lightly(&mut self, on_served: impl Fn()) {
+        self.client.request_timeout = LIGHT_REQUEST_TIMEOUT;
+        let brokers: Vec<_> = self.client.addresses.keys().copied().collect();
+        let candidates = || brokers.iter().copied().cycle().peekable();
+        let (mut leaders, mut coordinators) = (candidates(), candidates());
+        loop {
+            while let Some(&broker) = leaders.peek()
+                && let Err(error) = self.write_and_read(broker).await
+            {
+                tracing::info!("{TOPIC}: broker {broker}: {error}");
+                leaders.next();
+                sleep(LIGHT_PAUSE / 2).await;
+            }
+            on_served();
+            while let Some(&broker) = coordinators.peek()
+                && let Err(error) = group::commit_and_check(&mut self.client, broker, &Member::NONE).await
+            {
+                tracing::info!("{TOPIC}: broker {broker}: an offset commit or fetch: {error}");
+                coordinators.next();
+                sleep(LIGHT_PAUSE / 2).await;
+            }
+            on_served();
+            sleep(LIGHT_PAUSE).await;
+        }
     }
 
     /// Runs `script` while other clients write and commit at every replica, so also at a leader that has been replaced.

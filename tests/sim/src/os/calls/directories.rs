@@ -187,7 +187,7 @@ unsafe fn resolve_both(
     to: *const c_char,
     operation: DiskOperation,
 ) -> Result<(DiskId, Entry, Entry), Errno> {
-    operate(find(AT_FDCWD, from)?.0, operation)?;
+    operate(find(AT_FDCWD, from)?, operation)?;
     let ((disk, from), (other_disk, to)) = (resolve(AT_FDCWD, from)?, resolve(AT_FDCWD, to)?);
     if disk == other_disk {
         Ok((disk, from, to))
@@ -207,7 +207,7 @@ unsafe fn find(base: c_int, path: *const c_char) -> Result<(DiskId, Inode), Errn
 }
 
 fn create(disk: DiskId, entry: Entry, contents: Option<Contents>) -> Result<Inode, Errno> {
-    operate(disk, DiskOperation::Create)?;
+    operate((disk, entry.0), DiskOperation::Create)?;
     kernel(|kernel| {
         let now = file_time(kernel);
         kernel.disk(disk).create(entry, contents, now)
@@ -215,7 +215,7 @@ fn create(disk: DiskId, entry: Entry, contents: Option<Contents>) -> Result<Inod
 }
 
 unsafe fn remove(base: c_int, path: *const c_char, as_directory: bool) -> Result<c_int, Errno> {
-    operate(find(base, path)?.0, DiskOperation::Remove)?;
+    operate(find(base, path)?, DiskOperation::Remove)?;
     let (disk, entry) = resolve(base, path)?;
     kernel(|kernel| kernel.disk(disk).remove(entry, as_directory)).map(|()| 0)
 }
@@ -243,7 +243,7 @@ unsafe fn open_at(base: c_int, path: *const c_char, flags: c_int) -> Result<c_in
         }
         Ok(_) if has(libc::O_CREAT | libc::O_EXCL) => return Err(libc::EEXIST),
         Ok(inode) if has(libc::O_TRUNC) => {
-            operate(disk, DiskOperation::Truncate)?;
+            operate((disk, inode), DiskOperation::Truncate)?;
             kernel(|kernel| {
                 kernel
                     .disk(disk)

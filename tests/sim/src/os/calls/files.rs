@@ -10,9 +10,12 @@ use rand::RngExt;
 
 use super::{duration, sockets::running};
 use crate::os::{
-    DRIVER, DiskId, DiskOperation, Errno, Kernel, descriptors::OpenFile, kernel, machine::ROOT_DISK,
+    DRIVER, DiskId, DiskOperation, Errno, Inode, Kernel, descriptors::OpenFile, kernel, machine::ROOT_DISK,
     scheduler,
 };
+
+/// A disk counts as slow while an operation waits longer than this in its queue.
+const LONG_WAIT: Duration = Duration::from_millis(50);
 
 replace! {
     fn fsync(fd: c_int) -> c_int {
@@ -25,13 +28,19 @@ replace! {
 
     fn syncfs(fd: c_int) -> c_int {
         let file = describe(fd)?;
-        operate(file.disk, DiskOperation::Sync)?;
+        let dirty = kernel(|kernel| kernel.disk(file.disk).take_all_dirty());
+        transfer((file.disk, file.inode), DiskOperation::Sync, Some(dirty))?;
         kernel(|kernel| kernel.disk(file.disk).sync_all());
         Ok(0)
     }
 
-    // It promises nothing about a power loss.
+    // It starts the write-back of the whole file, and promises nothing about a power loss.
     fn sync_file_range(fd: c_int, at: i64, len: i64, flags: c_uint) -> c_int {
+        let file = describe(fd)?;
+        kernel(|kernel| {
+            let dirty = kernel.disk(file.disk).take_dirty(file.inode);
+            kernel.submit_to_disk(file.disk, dirty);
+        });
         Ok(0)
     }
 
@@ -45,7 +54,7 @@ replace! {
 
     fn ftruncate64(fd: c_int, len: i64) -> c_int {
         let file = describe(fd)?;
-        operate(file.disk, DiskOperation::Truncate)?;
+        operate((file.disk, file.inode), DiskOperation::Truncate)?;
         kernel(|kernel| kernel.disk(file.disk).truncate(file.inode, len as usize))?;
         Ok(0)
     }
@@ -55,7 +64,7 @@ replace! {
         if mode & !libc::FALLOC_FL_KEEP_SIZE != 0 {
             return Err(libc::EOPNOTSUPP);
         }
-        operate(file.disk, DiskOperation::Write)?;
+        operate((file.disk, file.inode), DiskOperation::Write)?;
         kernel(|kernel| {
             let disk = kernel.disk(file.disk);
             let growth = end.saturating_sub(disk.contents(file.inode)?.allocated());
@@ -144,13 +153,24 @@ pub(super) fn forbid_worker(what: std::fmt::Arguments<'_>) {
     }
 }
 
-/// Comes before the effect of every disk operation. It takes the operation's time, and may fail it or end the process.
-pub(super) fn operate(disk: DiskId, operation: DiskOperation) -> Result<(), Errno> {
+/// Comes before the effect of a disk operation on a file or in a directory. It takes the operation's time, and may fail it or
+/// end the process.
+pub(super) fn operate(target: (DiskId, Inode), operation: DiskOperation) -> Result<(), Errno> {
+    transfer(target, operation, None)
+}
+
+/// Like [`operate`]. With `bytes`, it first waits until the device has stored them and everything that was queued before.
+fn transfer(
+    (disk, inode): (DiskId, Inode),
+    operation: DiskOperation,
+    bytes: Option<usize>,
+) -> Result<(), Errno> {
     if disk == ROOT_DISK || running(|kernel| kernel.thread().process == DRIVER) {
         return Ok(());
     }
     forbid_worker(format_args!("the disk: {operation:?}"));
     scheduler::sleep(kernel(|kernel| {
+        let queued = bytes.map_or(Duration::ZERO, |bytes| kernel.submit_to_disk(disk, bytes));
         let disk = &mut kernel.disks[disk];
         let longest = match operation {
             DiskOperation::Sync => disk.sync_time + disk.faults.delay,
@@ -161,8 +181,8 @@ pub(super) fn operate(disk: DiskId, operation: DiskOperation) -> Result<(), Errn
         if operation == DiskOperation::Sync && !lasting.is_zero() {
             stall += lasting.mul_f64(kernel.rng.random_range(0.95..1.0));
         }
-        let time = longest.mul_f64(kernel.rng.random_range(0.1..1.0)) + stall;
-        if !(disk.faults.delay + stall).is_zero() {
+        let time = queued + longest.mul_f64(kernel.rng.random_range(0.1..1.0)) + stall;
+        if !(disk.faults.delay + stall).is_zero() || queued > LONG_WAIT {
             disk.faults.slow_until = disk.faults.slow_until.max(kernel.now + time);
         }
         time
@@ -184,7 +204,7 @@ pub(super) fn operate(disk: DiskId, operation: DiskOperation) -> Result<(), Errn
             || (disk.faults.error_rate > 0.0 && kernel.rng.random_bool(disk.faults.error_rate))
     });
     if fails {
-        kernel(|kernel| kernel.disk(disk).faults.has_failed = true);
+        kernel(|kernel| kernel.disk(disk).note_failure(inode));
         tracing::warn!("a disk operation fails: {operation:?}");
         return Err(libc::EIO);
     }
@@ -193,14 +213,15 @@ pub(super) fn operate(disk: DiskId, operation: DiskOperation) -> Result<(), Errn
 
 fn sync(fd: c_int) -> Result<c_int, Errno> {
     let file = describe(fd)?;
-    let (names, bytes) = kernel(|kernel| {
+    let (names, bytes, dirty) = kernel(|kernel| {
         let disk = kernel.disk(file.disk);
         (
             disk.version(),
             disk.contents(file.inode).map(|contents| contents.version()),
+            disk.take_dirty(file.inode),
         )
     });
-    let result = operate(file.disk, DiskOperation::Sync);
+    let result = transfer((file.disk, file.inode), DiskOperation::Sync, Some(dirty));
     kernel(|kernel| {
         let disk = kernel.disk(file.disk);
         disk.synced_files.insert(file.inode);
@@ -214,7 +235,8 @@ fn sync(fd: c_int) -> Result<c_int, Errno> {
 }
 
 pub(super) fn read(fd: c_int, buffer: &mut [u8], at: Option<usize>) -> Result<isize, Errno> {
-    operate(describe(fd)?.disk, DiskOperation::Read)?;
+    let file = describe(fd)?;
+    operate((file.disk, file.inode), DiskOperation::Read)?;
     read_cached(fd, buffer, at)
 }
 
@@ -240,7 +262,10 @@ pub(super) fn read_cached(fd: c_int, buffer: &mut [u8], at: Option<usize>) -> Re
 /// A write that fails may store a part of its bytes, unless it overwrites bytes of only one sector. Linux copies to the page
 /// cache a page at a time, and reports an error only between pages.
 pub(super) fn write(fd: c_int, mut bytes: Vec<u8>, at: Option<usize>) -> Result<isize, Errno> {
-    let result = operate(describe(fd)?.disk, DiskOperation::Write);
+    let file = describe(fd)?;
+    let is_direct = file.flags & libc::O_DIRECT != 0;
+    let queued = is_direct.then_some(bytes.len());
+    let result = transfer((file.disk, file.inode), DiskOperation::Write, queued);
     kernel(|kernel| {
         let (file, now) = (kernel.open_file(fd)?, file_time(kernel));
         let mut file = file.borrow_mut();
@@ -270,7 +295,9 @@ pub(super) fn write(fd: c_int, mut bytes: Vec<u8>, at: Option<usize>) -> Result<
         }
         let count = bytes.len();
         if count > 0 {
-            disk.contents(file.inode)?.write(start, bytes);
+            let contents = disk.contents(file.inode)?;
+            contents.write(start, bytes);
+            contents.dirty += if is_direct { 0 } else { count };
             disk.file(file.inode)?.modified = now;
         }
         if at.is_none() {
