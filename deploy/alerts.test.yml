@@ -287,6 +287,20 @@ tests:
       - {expr: *firing, eval_time: 10m, exp_samples: []}
       - {expr: *firing, eval_time: 11m, exp_samples: [{labels: '{alertname="DiskSlow"}', value: 1}]}
 
+  - name: a burst saturates a disk, then an overload that lasts, and neither blames the disk
+    interval: 1m
+    input_series:
+      - *controller
+      - *broker
+      - {series: 'ottla_log_dir_write_wait_seconds_total{job="a", instance="b1", directory="/a"}', values: 0+60x3 180x15 240+60x50}
+      - {series: 'ottla_log_flush_seconds_bucket{job="a", instance="b1", le="0.1"}', values: 0+1000x19 19000x50}
+      - {series: 'ottla_log_flush_seconds_bucket{job="a", instance="b1", le="0.25"}', values: 0+1000x70}
+      - {series: 'ottla_log_flush_seconds_bucket{job="a", instance="b1", le="+Inf"}', values: 0+1000x70}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 12m, exp_samples: []}
+      - {expr: *firing, eval_time: 29m, exp_samples: []}
+      - {expr: *firing, eval_time: 40m, exp_samples: [{labels: '{alertname="DiskSaturated"}', value: 1}]}
+
   - name: a controller's fsync is slow
     interval: 1m
     input_series:

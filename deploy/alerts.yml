@@ -198,12 +198,24 @@ groups:
           runbook: docs/operations.md#metadatacontradicts
 
       - alert: DiskSlow
-        expr: histogram_quantile(0.99, rate(ottla_log_flush_seconds_bucket[5m])) > 0.1
+        # The syncs of a saturated disk are long because of their bytes. DiskSaturated covers it.
+        expr: |
+          histogram_quantile(0.99, rate(ottla_log_flush_seconds_bucket[5m])) > 0.1
+          unless on (job, instance) rate(ottla_log_dir_write_wait_seconds_total[5m]) > 0.5
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The p99 fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
           runbook: docs/operations.md#diskslow
+
+      - alert: DiskSaturated
+        # Below the threshold that silences DiskSlow, so that a disk near it raises at least one of them.
+        expr: rate(ottla_log_dir_write_wait_seconds_total[5m]) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Writers wait for log directory {{ $labels.directory }} on {{ $labels.instance }} {{ $value | humanizePercentage }} of the time."
+          runbook: docs/operations.md#disksaturated
 
       - alert: ControllerDiskSlow
         expr: histogram_quantile(0.99, rate(ottla_controller_log_flush_seconds_bucket[5m])) > 0.25

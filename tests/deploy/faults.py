@@ -34,12 +34,12 @@ def fires(*alerts: str) -> Callable[[Fault], Fault]:
     return register
 
 
-def _produce_request(topic: str, producer_id: int = _NO_PRODUCER) -> bytes:
+def _produce_request(topic: str, producer_id: int = _NO_PRODUCER, value: bytes = b"v") -> bytes:
     """A record for partition 0, with acks=all; with a producer id, in a transaction that no coordinator knows of."""
     transactional = producer_id != _NO_PRODUCER
     epoch = sequence = 0 if transactional else -1
     batch = DefaultRecordBatchBuilder(2, 0, transactional, producer_id, epoch, sequence, 1000)
-    batch.append(0, timestamp=int(time.time() * 1000), key=b"k", value=b"v", headers=[])
+    batch.append(0, timestamp=int(time.time() * 1000), key=b"k", value=value, headers=[])
     kind = ProduceRequest.TopicProduceData
     data = kind(name=topic, partition_data=[kind.PartitionProduceData(index=0, records=bytes(batch.build()))])
     name = "forgotten" if transactional else None
@@ -162,6 +162,14 @@ def fsync_slow(cluster: Cluster) -> None:
     leader = cluster.first_partition("orders")["leader"]
     _inject(cluster, leader, "fdatasync", "delay_enter=700ms", cluster.first_segment(leader, "orders"))
     _keep_sending(leader, _produce_request("orders"))
+
+
+@fires("DiskSaturated")
+def writes_outrun_the_disk(cluster: Cluster) -> None:
+    leader = cluster.first_partition("orders")["leader"]
+    _inject(cluster, leader, "fdatasync", "delay_enter=400ms", cluster.first_segment(leader, "orders"))
+    for _ in range(10):
+        _keep_sending(leader, _produce_request("orders", value=bytes(500_000)))
 
 
 @fires("ControllerDiskSlow")
