@@ -46,6 +46,8 @@ def ottla(other_binary: Path | None = None) -> System:
 class Environment:
     slow_lookups: bool = False
     sync_ms: int = 0
+    # Whether a node's syncs are fast until `Cluster.slow_syncs_down`.
+    syncs_begin_fast: bool = False
     round_trip_ms: int = 0
     tls_and_sasl: bool = False
     can_unplug: bool = False
@@ -86,10 +88,11 @@ class Cluster:
         for node in nodes:
             system = self._environment.earlier_release.get(node, self._system)
             command = [*self.network.command_prefix(node % 100), *system.server, str(self._config(node))]
+            switch = {"SYNC_DELAY_SWITCH": str(self._sync_switch(node))} if self._environment.syncs_begin_fast else {}
             with self._log(node).open("ab") as log:
                 # With autogroups, Linux shares the CPUs between sessions, so busy clients cannot starve a node.
                 self._processes[node] = subprocess.Popen(
-                    command, stdout=log, stderr=log, env=self._variables, start_new_session=True
+                    command, stdout=log, stderr=log, env=self._variables | switch, start_new_session=True
                 )
 
     def kill(self, *nodes: int) -> None:
@@ -110,6 +113,9 @@ class Cluster:
 
     def send_signal(self, node: int, number: signal.Signals) -> None:
         self._processes[node].send_signal(number)
+
+    def slow_syncs_down(self, node: int) -> None:
+        self._sync_switch(node).touch()
 
     def close(self) -> None:
         self.kill(*self._processes)
@@ -147,6 +153,9 @@ class Cluster:
 
     def _config(self, node: int) -> Path:
         return self.folder / f"node-{node}.properties"
+
+    def _sync_switch(self, node: int) -> Path:
+        return self.folder / f"node-{node}.slow-syncs"
 
     def _log(self, node: int) -> Path:
         return self.folder / f"node-{node}.log"

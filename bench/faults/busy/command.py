@@ -48,6 +48,7 @@ class _Scenario:
     # The broker of each volume.
     volumes: Sequence[int] = MACHINES
     settings: Sequence[str] = ()
+    slow_sync_ms: int = 0
     runs_on_kafka: bool = False
 
 
@@ -63,7 +64,7 @@ SCENARIOS = {
     "add-broker": _Scenario(operations.add_broker, 30, _FOUR_BROKERS),
     "delete-topic": _Scenario(operations.delete_topic, 10, runs_on_kafka=True),
     "pause": _Scenario(operations.pause, 2.5, runs_on_kafka=True),
-    "demoted-failover": _Scenario(operations.demoted_failover),
+    "demoted-failover": _Scenario(operations.demoted_failover, slow_sync_ms=operations.SLOW_SYNC_MS),
 }
 
 
@@ -90,6 +91,8 @@ def _set_up(scenario: _Scenario, chosen: Options, folder: Path, cleanup: ExitSta
     for broker in scenario.volumes:
         volumes.add(broker, chosen.volume_rate, chosen.sync_ms)
     environment = Environment(
+        sync_ms=scenario.slow_sync_ms,
+        syncs_begin_fast=True,
         separate_controllers=not chosen.combined,
         settings=[*scenario.settings, *chosen.set],
         broker_machines=list(volumes.of),

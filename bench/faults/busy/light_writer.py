@@ -4,6 +4,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable
 from itertools import pairwise
+from math import inf
 
 from .. import probe
 from ..waiting import in_background
@@ -25,11 +26,11 @@ class LightWriter:
         for partition in probe.PARTITIONS:
             in_background(self._keep_writing, partition)
 
-    def longest_gap(self, since: float, partitions: Iterable[int] = probe.PARTITIONS) -> float:
+    def longest_gap(self, since: float, partitions: Iterable[int] = probe.PARTITIONS, end: float = inf) -> float:
         """The longest time without an acknowledgement on any one partition, including the pause between writes."""
-        gaps = []
+        gaps, end = [], min(end, time.monotonic())
         for partition in partitions:
-            times = [since, *(ended for _, ended in self._writes[partition] if ended > since), time.monotonic()]
+            times = [since, *(ended for _, ended in self._writes[partition] if since < ended < end), end]
             gaps += [later - earlier for earlier, later in pairwise(times)]
         return round(max(gaps), 2)
 

@@ -18,7 +18,7 @@ _HALF = 0.5
 _AFTERMATH_SECONDS = 5
 # No move for this long means that the balancer has finished.
 _BALANCED_SECONDS = 6
-_SLOW_SYNC_MS, _FEW_SYNCS = 1000, 10
+SLOW_SYNC_MS, _FEW_SYNCS = 1000, 10
 
 
 @contextmanager
@@ -146,19 +146,19 @@ def demoted_failover(run: Run) -> None:
     for _ in range(3):
         run.write_to_every_partition()
     run.begin()
-    run.volumes.of[slow][0].limit(run.options.volume_rate, _SLOW_SYNC_MS)
+    run.cluster.slow_syncs_down(slow)
     if not run.wait("the slow disk is demoted", lambda: {slow in each.isr for each in run.partitions()} == {False}):
         return
     run.figures["demoted_after_s"] = seconds_since(run.began)
     # The slow broker must also store the metadata of its demotion.
-    time.sleep(_FEW_SYNCS * _SLOW_SYNC_MS / 1000)
+    time.sleep(_FEW_SYNCS * SLOW_SYNC_MS / 1000)
     run.begin()
     run.cluster.kill(leader)
     with suppress(TimeoutError):
         run.write_to_every_partition()
     seconds = seconds_since(run.began)
     run.figures["failover_s"] = seconds if seconds < run.options.timeout else None
-    limit = min(_FEW_SYNCS * _SLOW_SYNC_MS / 1000, run.options.timeout)
+    limit = min(_FEW_SYNCS * SLOW_SYNC_MS / 1000, run.options.timeout)
     run.goals[f"the failover takes at most {_FEW_SYNCS} slow syncs"] = seconds < limit
     run.count_faults()
     run.check_alerts(time.monotonic(), expected=["BrokerNotReady"])

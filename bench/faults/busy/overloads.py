@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Iterator
+from math import inf
 
 from .. import probe
 from ..network import MACHINES
@@ -11,8 +12,9 @@ from .run import DEMOTED, RESIGNED, Run
 
 _VICTIM = MACHINES[-1]
 _OTHERS = MACHINES[:-1]
-# The manual's 20 s for a hung disk and its minute for a slow one, and the time to notice the first.
-_RESIGNATION_SECONDS, _DEMOTION_SECONDS = 25, 60
+# The manual's times for a hung disk and for a slow one.
+_HUNG_SECONDS, _DEMOTION_SECONDS = 20, 60
+_RESIGNATION_SECONDS = _HUNG_SECONDS + 5
 
 
 class _Overload:
@@ -49,6 +51,19 @@ class _Overload:
         }
         return stored / run.options.capacity
 
+    def wait_for_backlog(self) -> None:
+        """The records in socket buffers are still offered load. Returns when the high watermarks stand still."""
+        run, last, last_change = self._run, 0, self.ended
+
+        def stands_still() -> bool:
+            nonlocal last, last_change
+            if (committed := run.committed_bytes()) != last:
+                last, last_change = committed, time.monotonic()
+            return seconds_since(last_change) > 1
+
+        if run.wait("the backlog is stored", stands_still):
+            run.figures["backlog_stored_s"] = round(last_change - self.ended, 2)
+
     def _seconds(self, deadline: float) -> Iterator[None]:
         while (remaining := deadline - time.monotonic()) > 0:
             time.sleep(min(remaining, 1))
@@ -64,6 +79,7 @@ def overload(run: Run) -> None:
     load.until(1)
     run.figures["probe_p99_during_ms"] = run.probe.latency_ms(run.began, 0.99)
     run.goals["90 % of the sustainable rate is stored"] = load.end() >= 0.9
+    load.wait_for_backlog()
     run.check_recovery(p99_before)
     run.check_probe(1)
     run.goals["no resignation, fencing or demotion"] = not any(run.count_faults().values())
@@ -102,6 +118,7 @@ def hung_disk(run: Run) -> None:
     load = _Overload(run)
     load.until(1 / 6)
     hung.limit(0, options.sync_ms)
+    hung_at = time.monotonic()
     run.note(f"{hung.path.name} hangs")
     run.figures["resigned_after_s"] = after = load.until(5 / 6, lambda: cluster.count_logged(RESIGNED, _VICTIM))
     run.goals[f"the broker resigns within {_RESIGNATION_SECONDS} s"] = after is not None and after < _RESIGNATION_SECONDS
@@ -110,8 +127,11 @@ def hung_disk(run: Run) -> None:
     load.until(1)
     load.end()
     run.wait("the broker catches up", run.is_in_sync)
-    # Only the partitions in the other directory can go on. Their gap includes the failover.
-    run.check_probe(2, probed[healthy])
+    # Only the partitions in the other directory can go on, and only until they fail over too.
+    gap = run.probe.longest_gap(run.began, probed[healthy], end=hung_at + min(after or inf, _HUNG_SECONDS))
+    run.figures["probe_longest_gap_s"] = gap
+    run.figures["probe_longest_gap_with_failover_s"] = run.probe.longest_gap(run.began, probed[healthy])
+    run.goals["the probe's longest gap is under 1 s until the resignation"] = gap < 1
     run.count_faults()
     run.goals["no other broker resigns"] = not cluster.count_logged(RESIGNED, *_OTHERS)
     run.check_alerts(load.ended, expected=["BrokerNotReady"])

@@ -142,8 +142,8 @@ class Run:
         time.sleep(_RECOVERY_SECONDS)
         self.goals["the p99 is within twice its earlier value"] = self.sample_latency("after") <= 2 * p99_before
 
-    def check_probe(self, gap_limit: float, partitions: Collection[int] = probe.PARTITIONS) -> None:
-        self.figures["probe_longest_gap_s"] = gap = self.probe.longest_gap(self.began, partitions)
+    def check_probe(self, gap_limit: float) -> None:
+        self.figures["probe_longest_gap_s"] = gap = self.probe.longest_gap(self.began)
         self.figures["probe_failed_writes"] = dict(self.probe.failures)
         self.goals[f"the probe's longest gap is under {gap_limit} s"] = gap < gap_limit
 
