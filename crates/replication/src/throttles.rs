@@ -157,7 +157,7 @@ impl ReplicationThrottles {
     pub(crate) fn wait(&self, copy: ThrottledCopy) -> Duration {
         let owed = self.at(copy.side, copy.kind).owed(Instant::now());
         let is_admitted = self.with_allowance(copy, |allowance| allowance.admits(!owed.is_zero()));
-        if is_admitted.unwrap_or(owed.is_zero()) {
+        if is_admitted.unwrap_or_else(|| owed.is_zero()) {
             Duration::ZERO
         } else {
             self.waited_at

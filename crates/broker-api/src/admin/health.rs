@@ -49,7 +49,8 @@ type LogDirsByBroker = Vec<(BrokerId, Result<Vec<BrokerLogDirectory>, String>)>;
 
 pub(super) async fn describe(service: &CallerScopedBrokerService) -> Result<DescribeHealthResponse, Status> {
     let grant = service.authorize_cluster(Operation::Describe).map_err(denied)?;
-    service.health(grant, build_health_report(service, grant)).await
+    let report = Box::pin(build_health_report(service, grant));
+    service.health(grant, report).await
 }
 
 async fn build_health_report(

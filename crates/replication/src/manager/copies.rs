@@ -38,7 +38,7 @@ impl ReplicaManager {
                 }
                 let (key, position) = ((replica.tp(), to), WritePosition::of_leader(&log));
                 let known = earlier.remove(&key);
-                let (mut trend, mut sampled) = known.unwrap_or((BacklogTrend::default(), position));
+                let (mut trend, mut sampled) = known.unwrap_or_else(|| (BacklogTrend::default(), position));
                 if trend.wants_sample(now) {
                     let backlog = log.bytes_between(copied_to, log.log_end_offset());
                     trend.record(now, backlog, position.bytes_since(sampled, &log));
