@@ -36,7 +36,7 @@ pub(crate) struct ConnectionState {
     /// The batches that failed with a retriable error.
     pub(crate) rejected_batches: Mutex<RejectedProduceBatches>,
     pub(crate) share_sessions: ConnectionShareSessions,
-    /// Whether a batch of the request that is starting has waited for overloaded disks.
+    /// Whether a batch of the request that is starting has waited long for overloaded disks.
     pub(crate) has_waited: std::sync::atomic::AtomicBool,
 }
 

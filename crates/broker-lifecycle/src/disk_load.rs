@@ -8,16 +8,24 @@ use storage::{DirectorySyncTotals, SyncTotals, WriteLimitStatus};
 
 /// How long one read, write or sync may take before the broker gives up its leaderships.
 const HANG_TIME: Duration = Duration::from_secs(20);
-/// The same while a saturated disk keeps finishing other syncs. An operation that never ends must not block its partition
+/// The same while a saturated or slow disk keeps finishing other syncs. An operation that never ends must not block its partition
 /// for as long as an overload lasts.
 const BUSY_HANG_TIME: Duration = Duration::from_secs(60);
 /// A directory makes progress if it has finished a sync within this time.
 const PROGRESS_TIME: Duration = Duration::from_secs(10);
 
-/// Whether a disk hangs, given the age of the process's oldest unfinished disk operation.
-pub(super) fn is_hung(pending: Duration, directories: impl FnOnce() -> Vec<WriteLimitStatus>) -> bool {
+/// Whether a disk hangs, given the age of the process's oldest unfinished disk operation, and the time since a slow
+/// one finished.
+pub(super) fn is_hung(
+    pending: Duration,
+    since_slow: Option<Duration>,
+    directories: impl FnOnce() -> Vec<WriteLimitStatus>,
+) -> bool {
     if pending < HANG_TIME {
         return false;
+    }
+    if since_slow.is_some_and(|since| since < PROGRESS_TIME) {
+        return pending >= BUSY_HANG_TIME;
     }
     let directories = directories();
     let progresses = |status: &WriteLimitStatus| status.since_sync < PROGRESS_TIME;
@@ -52,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_saturated_disk_that_makes_progress_excuses_a_long_operation() {
+    fn only_a_disk_that_makes_progress_excuses_a_long_operation() {
         let directory = |unsynced, since_sync, since_wait: Option<u64>| WriteLimitStatus {
             unsynced,
             since_sync: Duration::from_secs(since_sync),
@@ -61,11 +69,17 @@ mod tests {
         };
         let (busy, light) = (directory(9, 1, Some(0)), directory(0, 1, None));
         let (idle, stopped) = (directory(0, 500, None), directory(9, 20, Some(0)));
-        let hung = |seconds, all: &[_]| is_hung(Duration::from_secs(seconds), || all.to_vec());
+        let hung = |seconds, all: &[_]| is_hung(Duration::from_secs(seconds), None, || all.to_vec());
         assert!(!hung(19, &[stopped]));
         assert!(!hung(30, &[busy, idle]));
         assert!(hung(20, &[stopped]) && hung(20, &[light]) && hung(20, &[idle]));
         assert!(hung(20, &[busy, stopped]));
         assert!(hung(60, &[busy]));
+        let slow = |since| {
+            is_hung(Duration::from_secs(20), Some(Duration::from_secs(since)), || {
+                vec![stopped]
+            })
+        };
+        assert!(!slow(3) && slow(20));
     }
 }

@@ -163,8 +163,11 @@ impl MetadataImageListener for ReplicaReconciler {
                 .map(|(_, totals)| totals.writes)
                 .collect()
         };
-        disk_load::is_hung(storage::longest_pending_write(), directories)
-            && self.replicas.image().brokers.len() > 1
+        disk_load::is_hung(
+            storage::longest_pending_write(),
+            storage::since_slow_write(),
+            directories,
+        ) && self.replicas.image().brokers.len() > 1
     }
 
     fn directory_space(&self) -> Vec<DirectorySpace> {

@@ -1,110 +1,147 @@
-//! Gives a replica that is catching up a share of an overloaded leader.
+//! Slows a partition's writers for a copy that would otherwise never gain.
 //!
-//! An overloaded leader accepts records as fast as its disk stores them, so a replica with an equal disk would never gain.
-//! Its partitions' producers then get only a part of the rate at which it copies. They are left alone if they are not
-//! waiting anyway, if a throttle holds the copy back, or if the copy is so slow that they would lose most of their rate.
+//! An overloaded partition grows as fast as its disks store records, so a copy to an equal disk stays behind for ever. Its
+//! writers then get only a part of the rate of the copy. They are left alone if a throttle holds the copy back, or if it is so
+//! slow that they would lose most of their rate.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use protocol::BrokerId;
+use protocol::{BrokerId, TopicPartition};
 use storage::WriteLimiter;
 
 /// The time over which the rates are compared.
 const PERIOD: Duration = Duration::from_secs(2);
-/// The producers' part of the copied bytes.
-const PRODUCER_SHARE: f64 = 2.0 / 3.0;
+/// The number of successive periods without a gain after which the writers are slowed.
+const PERIODS_WITHOUT_GAIN: u32 = 3;
+/// A copy does not gain while more than this part of its bytes is new records.
+const NO_GAIN_SHARE: f64 = 0.9;
+/// The writers' part of the copied bytes while they are slowed.
+const WRITER_SHARE: f64 = 2.0 / 3.0;
+/// They no longer need to be slowed if they use less than this part.
+const UNUSED_SHARE: f64 = 0.5;
 
-/// Decides whether one follower's copies set the pace of their producers. It does no I/O.
+/// The copies that share a pace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum PacedCopy {
+    /// Those of all partitions in which this follower is behind. It decides for itself which of them it copies first.
+    Follower(BrokerId),
+    /// A replica's move between disks.
+    Move(TopicPartition),
+}
+
+/// Decides whether a copy sets the pace of its writers. It does no I/O.
 #[derive(Clone, Copy, Debug)]
 struct PaceDecision {
     period_start: Instant,
-    sent: u64,
+    copied: u64,
     written: u64,
-    /// The sum of the producers' waits, whatever they waited for.
-    waited: Duration,
     was_throttled: bool,
-    /// The producers' bytes per second before they were first slowed, for as long as they are.
+    periods_without_gain: u32,
+    /// The writers' bytes per second before they were first slowed, for as long as they are.
     unpaced_rate: Option<f64>,
 }
 
 impl PaceDecision {
-    fn new(now: Instant, unpaced_rate: Option<f64>) -> Self {
+    fn new(now: Instant) -> Self {
         Self {
             period_start: now,
-            sent: 0,
+            copied: 0,
             written: 0,
-            waited: Duration::ZERO,
             was_throttled: false,
-            unpaced_rate,
+            periods_without_gain: 0,
+            unpaced_rate: None,
         }
     }
 
     fn is_pacing(&mut self, now: Instant) -> bool {
         let elapsed = now.saturating_duration_since(self.period_start);
         if elapsed >= PERIOD {
-            let rate = |bytes: u64| bytes as f64 / elapsed.as_secs_f64();
-            let unpaced = self.unpaced_rate.unwrap_or_else(|| rate(self.written));
-            let helps = self.waited >= elapsed / 2 && !self.was_throttled && rate(self.sent) >= unpaced / 2.0;
-            *self = Self::new(now, helps.then_some(unpaced));
+            let [copied, written] =
+                [self.copied, self.written].map(|bytes| bytes as f64 / elapsed.as_secs_f64());
+            let unpaced = self.unpaced_rate.unwrap_or(written);
+            let share = self.unpaced_rate.map_or(NO_GAIN_SHARE, |_| UNUSED_SHARE);
+            let helps = written > share * copied && !self.was_throttled && copied >= unpaced / 4.0;
+            let periods = if helps {
+                self.periods_without_gain.saturating_add(1)
+            } else {
+                0
+            };
+            *self = Self {
+                periods_without_gain: periods,
+                unpaced_rate: (periods >= PERIODS_WITHOUT_GAIN).then_some(unpaced),
+                ..Self::new(now)
+            };
         }
         self.unpaced_rate.is_some()
     }
 }
 
 #[derive(Debug)]
-struct FollowerPace {
+struct Pace {
     decision: PaceDecision,
-    /// Counts the producers' bytes until the follower has copied enough. Set while the decision is to pace them.
+    /// Counts the writers' bytes until enough has been copied. Set while the decision is to slow them.
     limiter: Option<Arc<WriteLimiter>>,
 }
 
-/// The paces of all followers that have caught up from this broker.
+impl Pace {
+    /// Lets the writers that still wait in its limiter go on.
+    fn end(&mut self) {
+        if let Some(limiter) = self.limiter.take() {
+            limiter.remove(u64::MAX);
+        }
+    }
+}
+
+/// The paces of a broker's copies.
 #[derive(Debug, Default)]
-pub(crate) struct CatchUpPaces(Mutex<BTreeMap<BrokerId, FollowerPace>>);
+pub(crate) struct CatchUpPaces(Mutex<BTreeMap<PacedCopy, Pace>>);
 
 impl CatchUpPaces {
-    fn update(
-        &self,
-        follower: BrokerId,
-        change: impl FnOnce(&mut PaceDecision),
-    ) -> Option<Arc<WriteLimiter>> {
+    fn update(&self, copy: PacedCopy, change: impl FnOnce(&mut PaceDecision)) -> Option<Arc<WriteLimiter>> {
         let (mut paces, now) = (self.0.lock(), Instant::now());
-        let pace = paces.entry(follower).or_insert_with(|| FollowerPace {
-            decision: PaceDecision::new(now, None),
+        let pace = paces.entry(copy).or_insert_with(|| Pace {
+            decision: PaceDecision::new(now),
             limiter: None,
         });
-        let is_pacing = pace.decision.is_pacing(now);
-        pace.limiter = is_pacing.then(|| pace.limiter.take().unwrap_or_default());
+        if pace.decision.is_pacing(now) {
+            pace.limiter.get_or_insert_default();
+        } else {
+            pace.end();
+        }
         change(&mut pace.decision);
         pace.limiter.clone()
     }
 
-    /// Returns the queue for the producers of the partitions in which `follower` is behind, if it sets their pace.
-    pub(crate) fn limiter(&self, follower: BrokerId) -> Option<Arc<WriteLimiter>> {
-        self.update(follower, |_| ())
+    /// Returns the queue for the copy's writers, if it sets their pace.
+    pub(crate) fn limiter(&self, copy: PacedCopy) -> Option<Arc<WriteLimiter>> {
+        self.update(copy, |_| ())
     }
 
-    /// Records a write to a partition in which `follower` is behind.
-    pub(crate) fn on_written(&self, follower: BrokerId, bytes: u64, waited: Duration) {
-        self.update(follower, |decision| {
-            decision.written += bytes;
-            decision.waited += waited;
-        });
-    }
-
-    /// Records bytes that were sent on the follower's catch-up stream.
-    pub(crate) fn on_sent(&self, follower: BrokerId, bytes: u64) {
-        if let Some(limiter) = self.update(follower, |decision| decision.sent += bytes) {
-            limiter.on_stored((bytes as f64 * PRODUCER_SHARE) as u64, Duration::ZERO);
+    /// Records a write that the copy will have to make up.
+    pub(crate) fn on_written(&self, copy: PacedCopy, bytes: u64) {
+        if let Some(limiter) = self.update(copy, |decision| decision.written += bytes) {
+            limiter.add(bytes);
         }
     }
 
-    /// Records that a throttle has delayed a copy to `follower`.
-    pub(crate) fn on_throttled(&self, follower: BrokerId) {
-        self.update(follower, |decision| decision.was_throttled = true);
+    pub(crate) fn on_copied(&self, copy: PacedCopy, bytes: u64) {
+        if let Some(limiter) = self.update(copy, |decision| decision.copied += bytes) {
+            limiter.on_stored((bytes as f64 * WRITER_SHARE) as u64, Duration::ZERO);
+        }
+    }
+
+    /// Records that a throttle has delayed the copy.
+    pub(crate) fn on_throttled(&self, copy: PacedCopy) {
+        self.update(copy, |decision| decision.was_throttled = true);
+    }
+
+    pub(crate) fn forget(&self, copy: PacedCopy) {
+        if let Some(mut pace) = self.0.lock().remove(&copy) {
+            pace.end();
+        }
     }
 }
 
@@ -112,30 +149,40 @@ impl CatchUpPaces {
 mod tests {
     use super::*;
 
-    /// Each period has its written and sent megabytes, and the producers' waits in seconds.
-    fn decisions(periods: &[(u64, u64, u64)], is_throttled: bool) -> Vec<bool> {
+    /// Each period has its written and its copied megabytes. Returns the periods after which the writers are slowed.
+    fn paced(periods: &[(u64, u64)], is_throttled: bool) -> Vec<usize> {
         let mut now = Instant::now();
-        let mut decision = PaceDecision::new(now, None);
-        let decide = |&(written, sent, waited): &(u64, u64, u64)| {
-            (decision.written, decision.sent) = (written << 20, sent << 20);
-            (decision.waited, decision.was_throttled) = (Duration::from_secs(waited), is_throttled);
+        let mut decision = PaceDecision::new(now);
+        let is_paced = |&period: &usize| {
+            let (written, copied) = periods[period];
+            (decision.written, decision.copied) = (written << 20, copied << 20);
+            decision.was_throttled = is_throttled;
             now += PERIOD;
             decision.is_pacing(now)
         };
-        periods.iter().map(decide).collect()
+        (0..periods.len()).filter(is_paced).collect()
     }
 
     #[test]
-    fn a_copy_sets_the_pace_for_as_long_as_the_overload_lasts() {
-        let periods = [(15, 30, 0), (30, 30, 2), (20, 30, 2), (10, 30, 0)];
-        assert_eq!(decisions(&periods, false), [false, true, true, false]);
+    fn a_copy_that_does_not_gain_sets_the_pace_for_as_long_as_the_overload_lasts() {
+        let periods = [
+            (24, 30),
+            (30, 30),
+            (30, 30),
+            (30, 30),
+            (20, 30),
+            (10, 30),
+            (30, 30),
+        ];
+        assert_eq!(paced(&periods, false), [3, 4]);
     }
 
     #[test]
-    fn a_throttled_slow_or_stopped_copy_does_not_slow_the_producers() {
-        assert_eq!(decisions(&[(30, 30, 2)], true), [false]);
-        assert_eq!(decisions(&[(30, 3, 2)], false), [false]);
-        assert_eq!(decisions(&[(30, 30, 2), (8, 12, 2)], false), [true, false]);
-        assert_eq!(decisions(&[(30, 30, 2), (0, 0, 0)], false), [true, false]);
+    fn a_gaining_throttled_slow_or_stopped_copy_does_not_slow_the_writers() {
+        assert_eq!(paced(&[(24, 30); 9], false), [0; 0]);
+        assert_eq!(paced(&[(30, 30); 9], true), [0; 0]);
+        assert_eq!(paced(&[(30, 3); 9], false), [0; 0]);
+        assert_eq!(paced(&[(30, 30), (30, 30), (30, 30), (4, 6)], false), [2]);
+        assert_eq!(paced(&[(30, 30), (30, 30), (30, 30), (0, 0)], false), [2]);
     }
 }

@@ -26,7 +26,7 @@ pub const THROTTLED_BYTES_OUT: &str = "ottla_leader_replication_bytes_total";
 pub const THROTTLED_BYTES_IN: &str = "ottla_follower_replication_bytes_total";
 /// Counter: reads and appends that were rejected because the disk queue was full.
 pub const DISK_BUSY: &str = "ottla_disk_busy_total";
-/// Counter: produced batches that waited for a follower that was falling behind or catching up.
+/// Counter: produced batches that waited for a follower that was falling behind, or for a copy that did not gain.
 pub const FOLLOWER_WAITS: &str = "ottla_partition_follower_waits_total";
 /// Gauge: damaged ranges that are neither repaired nor skipped.
 pub const DAMAGED_RANGES: &str = "ottla_replica_damaged_ranges";

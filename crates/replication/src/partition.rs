@@ -45,7 +45,7 @@ mod traffic;
 mod transactions;
 mod turns;
 
-use std::sync::atomic::AtomicI32;
+use std::sync::atomic::{AtomicBool, AtomicI32};
 use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
@@ -97,6 +97,8 @@ pub struct Partition {
     listeners: Arc<ProgressListeners>,
     traffic: TrafficCounters,
     follower_turn: turns::FollowerTurn,
+    /// Whether a move between disks is copying the log.
+    is_moving: AtomicBool,
     /// The last leader epoch in which this follower had no records below the leader's local log, or −1.
     aligned_epoch: AtomicI32,
     pub(crate) repair: RepairTracker,
@@ -269,6 +271,7 @@ impl Partition {
             listeners: Arc::default(),
             traffic: TrafficCounters::default(),
             follower_turn: turns::FollowerTurn::default(),
+            is_moving: AtomicBool::new(false),
             aligned_epoch: AtomicI32::new(-1),
             repair: RepairTracker::default(),
             me: Weak::clone(me),

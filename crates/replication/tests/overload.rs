@@ -51,7 +51,7 @@ async fn a_hundred_heavy_producers_wait_while_light_ones_and_other_directories_g
             .wait_for_turn(turn(value.len(), None))
             .await
             .expect("its turn");
-        assert!(turn.has_waited());
+        assert!(!turn.waited().is_zero());
         let handle = bulk.append(produce(&[&value], Acks::All));
         drop(turn);
         handle.committed(soon()).await.expect("kept");
@@ -61,7 +61,7 @@ async fn a_hundred_heavy_producers_wait_while_light_ones_and_other_directories_g
 
     for (partition, bytes) in [(&light, 100), (&elsewhere, HEAVY)] {
         let turn = partition.wait_for_turn(turn(bytes, None)).now_or_never();
-        assert!(!turn.expect("no wait").expect("its turn").has_waited());
+        assert!(turn.expect("no wait").expect("its turn").waited().is_zero());
     }
     assert_eq!(bulk.offsets().log_end, Offset::ZERO);
     limiter.remove(BACKLOG);

@@ -26,6 +26,8 @@ pub struct WriteLimiter {
     unsynced: AtomicU64,
     /// The bytes of logs that acknowledge from the page cache, and for which no flush has been requested yet.
     deferred: AtomicU64,
+    /// The number of such logs that have bytes without a flush request.
+    unflushed_logs: AtomicU64,
     /// The bytes that replicas have copied while they were catching up or moving.
     copied: AtomicU64,
     // Copies of the state, so that a write takes no lock unless it must wait.
@@ -93,6 +95,7 @@ impl Default for WriteLimiter {
         Self {
             unsynced: AtomicU64::new(0),
             deferred: AtomicU64::new(0),
+            unflushed_logs: AtomicU64::new(0),
             copied: AtomicU64::new(0),
             limit: AtomicU64::new(limit.at(now)),
             promised: AtomicU64::new(0),
@@ -175,7 +178,7 @@ impl WriteLimiter {
         self.update(|state, now| {
             state.stored_at = now;
             state.limit.on_sync(bytes, took, unsynced, now);
-            state.queue.on_stored(bytes.min(unsynced));
+            state.queue.on_stored(bytes.min(unsynced), now);
         });
     }
 
@@ -189,6 +192,25 @@ impl WriteLimiter {
     /// Records that a replica that is catching up or moving has appended `bytes`.
     pub fn on_copied(&self, bytes: u64) {
         self.copied.fetch_add(bytes, SeqCst);
+    }
+
+    /// Records the duration of a sync on the idle disk, which a directory that starts under load would never see.
+    pub(crate) fn set_latency(&self, latency: Duration) {
+        self.state.lock().limit.set_latency(latency);
+    }
+
+    /// Records that a log has begun or ceased to have bytes without a flush request.
+    pub(crate) fn count_unflushed_log(&self, has_bytes: bool) {
+        if has_bytes {
+            self.unflushed_logs.fetch_add(1, SeqCst);
+        } else {
+            self.unflushed_logs.fetch_sub(1, SeqCst);
+        }
+    }
+
+    /// The bytes below which a log that acknowledges from the page cache is not worth a flush.
+    pub(crate) fn min_deferred_bytes(&self) -> u64 {
+        limit::min_deferred_bytes(self.limit(), self.unflushed_logs.load(SeqCst))
     }
 
     /// Replaces a log's part of the deferred bytes, and returns whether all of them together are worth a flush.
@@ -257,9 +279,8 @@ impl WriteTicket {
 
     /// For how long writers have been waiting without any sync finishing.
     pub fn stalled_for(&self) -> Duration {
-        let state = self.limiter.state.lock();
-        let since = state.queue.waiting_since();
-        since.map_or(Duration::ZERO, |since| since.max(state.stored_at).elapsed())
+        let since = self.limiter.state.lock().queue.stalled_since();
+        since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 }
 

@@ -20,8 +20,10 @@ pub enum Traffic {
     Session,
     /// Admin requests that a broker forwards.
     Admin,
-    /// Records, transaction markers and coordinators' requests between brokers.
+    /// Reads, transaction markers and coordinators' requests between brokers.
     Relay,
+    /// Produced records that a broker forwards. They may wait for a disk, and must not use up the streams of `Relay`.
+    ForwardedRecords,
     /// A follower's replication streams.
     Replication,
     /// Copies of damaged ranges.
@@ -44,7 +46,7 @@ impl Traffic {
         let (endpoint, ping_timeout) = match self {
             Self::Control | Self::Session => (endpoint, ROUND_TRIP_TIMEOUT),
             Self::Admin | Self::Repair => (endpoint, Duration::from_secs(3)),
-            Self::Relay => (large_windows(endpoint), Duration::from_secs(3)),
+            Self::Relay | Self::ForwardedRecords => (large_windows(endpoint), Duration::from_secs(3)),
             // A ping waits behind the entries. The heartbeats on `Control` detect a silent peer sooner.
             Self::MetadataLog => (large_windows(endpoint), Duration::from_secs(60)),
             // The response to a ping waits behind megabytes of batches. The streams watch the last read instead.
@@ -53,6 +55,9 @@ impl Traffic {
         endpoint
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(ping_timeout)
-            .keep_alive_while_idle(!matches!(self, Self::Relay | Self::Repair))
+            .keep_alive_while_idle(!matches!(
+                self,
+                Self::Relay | Self::ForwardedRecords | Self::Repair
+            ))
     }
 }

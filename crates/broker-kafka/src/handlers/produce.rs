@@ -55,6 +55,11 @@ pub(crate) const API: KafkaApi = KafkaApi {
 /// The first Produce version in which a transactional batch implicitly adds its partition to the transaction.
 const ADDS_PARTITIONS: i16 = 12;
 
+/// How long a request with `acks=1` waits for its turn, even if its timeout is shorter.
+const MIN_LEADER_ACKS_WAIT: Duration = Duration::from_secs(30);
+/// The wait for a turn from which a connection counts as one that overloads the disks. A light client goes to the front.
+const OVERLOADING_WAIT: Duration = Duration::from_millis(500);
+
 const BEHIND_A_REJECTION: &str = "the producer's previous batch was rejected and must be retried first";
 
 /// The state of one partition's batch, from arrival to response.
@@ -141,10 +146,14 @@ impl ProducePartitionEntry {
     }
 
     fn validated(&mut self, request: &RequestContext, validated: Result<StartedAppend, AppendError>) {
-        let queued = validated.and_then(|StartedAppend { handle, has_waited }| {
-            if has_waited {
-                request.connection.has_waited.store(true, Ordering::Relaxed);
-            }
+        let is_overloading = match &validated {
+            Ok(started) => started.waited >= OVERLOADING_WAIT,
+            Err(rejection) => rejection.error == ErrorCode::RequestTimedOut,
+        };
+        if is_overloading {
+            request.connection.has_waited.store(true, Ordering::Relaxed);
+        }
+        let queued = validated.and_then(|StartedAppend { handle, .. }| {
             handle.not_queued().map_or(Ok(handle), |why| Err(why.into()))
         });
         self.state = match queued {
@@ -212,7 +221,12 @@ async fn begin(
     };
     let options = acks.map(|acks| ProduceOptions {
         acks,
-        deadline,
+        // In Kafka, the timeout applies only to `acks=all`. A producer with `acks=0` could not even retry.
+        deadline: match acks {
+            Acks::None => None,
+            Acks::Leader => Some(deadline + MIN_LEADER_ACKS_WAIT.saturating_sub(timeout)),
+            Acks::All => Some(deadline),
+        },
         // Zstandard requires version 7 (KIP-110).
         zstd: request.version >= 7,
     });

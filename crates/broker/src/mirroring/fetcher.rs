@@ -14,7 +14,9 @@ use metadata::mirrors::WriteAccess;
 use mirror::link::copy::{CopyFailure, gap_batch};
 use protocol::grpc::v1::{BeginTruncationChange, StoreCopyStateChange, mirror_change::Change};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, wall_ms};
-use replication::{MirrorAppendError, MirrorCommit, MirrorPosition, Partition, TurnRequest};
+use replication::{
+    MirrorAppendError, MirrorCommit, MirrorPosition, Partition, PartitionAppendError, TurnRequest,
+};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -585,10 +587,13 @@ async fn append_in_turn(
         bytes: batches.len(),
         records: 0,
         deadline: None,
-        is_memory_needed: &|| false,
+        // The fetcher's other partitions wait for this response to be released.
+        is_memory_needed: &|| true,
     };
-    let Ok(turn) = replica.wait_for_turn(request).await else {
-        return Some(Err(MirrorAppendError::Outdated));
+    let turn = match replica.wait_for_turn(request).await {
+        Ok(turn) => turn,
+        Err(PartitionAppendError::NoTurn) => return Some(Err(MirrorAppendError::Busy)),
+        Err(_) => return Some(Err(MirrorAppendError::Outdated)),
     };
     let appended = replica.append_mirrored(position, batches);
     drop(turn);

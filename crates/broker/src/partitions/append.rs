@@ -39,8 +39,8 @@ static RECORDS_IN: LazyLock<metrics::Counter> = LazyLock::new(|| metrics::counte
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AppendOptions {
     pub(crate) acks: Acks,
-    /// When a wait for overloaded disks fails. It does not apply to `acks=0`, whose producer could not retry.
-    pub(crate) deadline: Instant,
+    /// When a wait for overloaded disks fails.
+    pub(crate) deadline: Option<Instant>,
     /// Whether the request version supports Zstandard (KIP-110).
     pub(crate) zstd: bool,
     /// Whether it may write to internal topics.
@@ -104,7 +104,7 @@ pub(crate) struct ValidatedBatch {
     /// The size of the batch as the producer sent it.
     bytes: u64,
     record_count: i32,
-    deadline: Instant,
+    deadline: Option<Instant>,
     has_delivery_delay: bool,
 }
 
@@ -112,8 +112,8 @@ pub(crate) struct ValidatedBatch {
 #[derive(Debug)]
 pub struct StartedAppend {
     pub handle: PendingAppendHandle,
-    /// Whether the batch had to wait for overloaded disks.
-    pub has_waited: bool,
+    /// How long the batch has waited for overloaded disks.
+    pub waited: Duration,
 }
 
 impl ValidatedBatch {
@@ -127,11 +127,12 @@ impl ValidatedBatch {
         let request = TurnRequest {
             bytes: self.append.batches.len(),
             records,
-            deadline: (self.append.acks != Acks::None).then_some(self.deadline),
+            deadline: self.deadline,
             is_memory_needed: &|| appender.memory.is_contended(),
         };
         let turn = self.replica.wait_for_turn(request).await?;
-        if let Some(time) = self.append.log_append_time.as_mut().filter(|_| turn.has_waited()) {
+        // This batch, or an earlier one of its request, may have waited since the validation.
+        if let Some(time) = &mut self.append.log_append_time {
             *time = appender.append_time(self.has_delivery_delay);
         }
         BYTES_IN.increment(self.bytes);
@@ -141,7 +142,7 @@ impl ValidatedBatch {
             handle: self
                 .replica
                 .append_from(AppendOrigin::Client(permit), self.append),
-            has_waited: turn.has_waited(),
+            waited: turn.waited(),
         })
     }
 

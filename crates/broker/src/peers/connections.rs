@@ -35,24 +35,26 @@ impl PeerConnections {
 
     /// A gRPC client for forwarding requests to broker `id`, at its current address in the metadata.
     pub(crate) fn client(&self, id: BrokerId) -> Result<RelayClient<PeerChannel>, Status> {
-        Ok(RelayClient::new(self.channel(id)?).max_decoding_message_size(RESPONSE_BYTES))
+        Ok(RelayClient::new(self.channel(id, Traffic::Relay)?).max_decoding_message_size(RESPONSE_BYTES))
+    }
+
+    /// Like [`Self::client`], for appends.
+    pub(crate) fn append_client(&self, id: BrokerId) -> Result<RelayClient<PeerChannel>, Status> {
+        Ok(RelayClient::new(self.channel(id, Traffic::ForwardedRecords)?))
     }
 
     /// A gRPC client for the REST Proxy API's calls to broker `id`.
     pub fn rest_client(&self, id: BrokerId) -> Result<RestClient<PeerChannel>, Status> {
-        Ok(RestClient::new(self.channel(id)?).max_decoding_message_size(RESPONSE_BYTES))
+        Ok(RestClient::new(self.channel(id, Traffic::Relay)?).max_decoding_message_size(RESPONSE_BYTES))
     }
 
-    fn channel(&self, id: BrokerId) -> Result<PeerChannel, Status> {
+    fn channel(&self, id: BrokerId, traffic: Traffic) -> Result<PeerChannel, Status> {
         let image = self.images.current();
         let broker = image
             .brokers
             .get(&id)
             .ok_or_else(|| Status::unavailable("the broker is not registered with the controller"))?;
-        let channel = self
-            .identity
-            .dialer()
-            .channel(&broker.internal_address, Traffic::Relay);
+        let channel = self.identity.dialer().channel(&broker.internal_address, traffic);
         channel.map_err(|error| Status::unavailable(error.to_string()))
     }
 }

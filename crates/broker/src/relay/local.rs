@@ -56,7 +56,7 @@ async fn append_batch(
     })?;
     let producing = AppendOptions {
         acks,
-        deadline,
+        deadline: Some(deadline),
         zstd: true,
         internal_topics: false,
         audit_events,

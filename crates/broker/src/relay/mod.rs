@@ -82,7 +82,7 @@ impl LeaderAndCoordinatorRouter {
         let mut peer = self
             .broker
             .peers
-            .client(leader)
+            .append_client(leader)
             .map_err(|why| unreachable_error(leader, &why))?;
         let left = deadline.saturating_duration_since(Instant::now());
         let request = RelayAppendRequest {

@@ -17,6 +17,9 @@ const VOLUME_MEAN_MS: u64 = 18_000;
 const MAX_EXTRAPOLATION: u64 = 2;
 /// A disk that is always busy with syncs of this duration is at its limit, even if nobody waits for it yet.
 const QUEUED_SYNC: Duration = Duration::from_millis(20);
+/// With syncs of this duration and size, it counts as saturated. Producers with `acks=all` then wait for their
+/// acknowledgements, and may never have enough in flight to reach the bound.
+const SATURATED_SYNC: (Duration, u64) = (Duration::from_millis(100), 256 << 10);
 
 #[derive(Clone, Debug)]
 pub(super) struct DiskMeasurement {
@@ -25,7 +28,7 @@ pub(super) struct DiskMeasurement {
     ended_at: MonotonicTime,
     /// The last mean time of a sync on the logs' volume and on the journal's, and when it was measured.
     means: [Option<(Duration, MonotonicTime)>; 2],
-    /// The bytes per second of the last period, if writers were waiting for most of it.
+    /// The bytes per second of the last period, if the disk was saturated in it.
     saturated_rate: Option<u64>,
     mostly_copies: bool,
     /// The bytes per second that the disk is known to store: the most since it was last at its limit. It does not expire,
@@ -115,9 +118,12 @@ impl DiskMeasurement {
         let is_saturated =
             syncs.write_wait_micros.saturating_sub(last.write_wait_micros) >= period_micros / 2;
         let rate = bytes.saturating_mul(1_000_000) / busy_micros.max(period_micros / MAX_EXTRAPOLATION);
-        self.saturated_rate = is_saturated.then_some(rate);
+        let mean = self.mean().unwrap_or_default();
+        let is_queueing = busy_micros >= period_micros / 10 * 9 && mean >= QUEUED_SYNC;
+        let queued_bytes = (rate as f64 * mean.as_secs_f64()) as u64;
+        let has_long_queue = is_queueing && mean >= SATURATED_SYNC.0 && queued_bytes >= SATURATED_SYNC.1;
+        self.saturated_rate = (is_saturated || has_long_queue).then_some(rate);
         self.mostly_copies = syncs.copied_bytes.saturating_sub(last.copied_bytes) > bytes / 2;
-        let is_queueing = busy_micros >= period_micros / 10 * 9 && self.mean() >= Some(QUEUED_SYNC);
         if bytes > 0 && (is_saturated || is_queueing || self.shown_rate < Some(rate)) {
             self.shown_rate = Some(rate);
         }

@@ -1,6 +1,7 @@
 //! Finds the disks that are lastingly much slower than those of the other brokers: their syncs take much longer, or they are
 //! saturated at a fraction of what the others have stored.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -90,8 +91,10 @@ impl DiskSpeeds {
 
     fn judge(&mut self, disk: Disk, mean: Duration, now: MonotonicTime) {
         let was_slow = self.slow.directories.contains_key(&disk);
+        // Of two middle figures, each takes the one that is less likely to blame this disk.
         let others = self.median_without(disk.0, DiskMeasurement::mean);
-        let shown = self.median_without(disk.0, DiskMeasurement::shown_rate);
+        let shown = self.median_without(disk.0, |other| other.shown_rate().map(Reverse));
+        let shown = shown.map(|Reverse(rate)| rate);
         let Some(measured) = self.measured.get_mut(&disk) else {
             return;
         };

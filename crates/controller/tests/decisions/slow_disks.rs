@@ -218,10 +218,10 @@ fn fast_syncs_of_the_logs_do_not_hide_a_slow_journal_volume() {
 
 #[test]
 fn a_saturated_disk_is_demoted_for_storing_far_less_than_its_peers_have() {
-    use Load::{CatchingUp, Light, Saturated};
+    use Load::{Busy, CatchingUp, Light};
     let (mut world, tp) = Syncing::new(3);
     world.store(20, &[(60, Light); 3]);
-    world.store(40, &[(12, Light), (12, Light), (12, Saturated)]);
+    world.store(40, &[(12, Light), (12, Light), (12, Busy)]);
     assert_eq!(world.leader_and_isr(tp).1, [1, 2]);
     world.store(120, &[(60, Light), (60, Light), (12, CatchingUp)]);
     assert!(!world.accepts_isr(tp, &[1, 2, 3]));
@@ -236,6 +236,7 @@ fn neither_a_backlog_nor_an_overload_demotes_a_disk() {
         (500, [(1, Light), (1, Light), (25, CatchingUp)]),
         (500, [(15, Saturated); 3]),
         (500, [(15, Saturated), (15, Busy), (15, Busy)]),
+        (14, [(15, Saturated), (15, Busy), (500, Light)]),
         (14, [(15, Saturated), (14, Light), (14, Light)]),
     ];
     for (earlier, brokers) in cases {
@@ -243,5 +244,6 @@ fn neither_a_backlog_nor_an_overload_demotes_a_disk() {
         world.store(20, &[(earlier, Light); 3]);
         world.store(120, &brokers);
         assert_eq!(world.leader_and_isr(tp), (1, vec![1, 2, 3]), "{brokers:?}");
+        assert!(world.cluster.disks.speeds.slow().directories.is_empty());
     }
 }

@@ -1,7 +1,7 @@
 //! Makes a partition's writers wait for their turn when they are faster than the disks.
 //!
 //! A producer waits before its append: for the [bound](storage::WriteLimiter) of the leader's log directory, for in-sync
-//! followers that fall behind, and [for replicas that catch up](crate::catch_up_pace). A follower cannot wait with its
+//! followers that fall behind, and [for copies that do not gain](crate::catch_up_pace). A follower cannot wait with its
 //! batches, because they hold the credit of a stream that other partitions share. It asks the leader to pause the
 //! partition instead.
 
@@ -10,13 +10,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use protocol::{BrokerId, Offset, grpc::DISK_STALL_TIME};
+use protocol::{Offset, grpc::DISK_STALL_TIME};
 use smallvec::SmallVec;
 use storage::{PendingWrite, WriteLimiter, WriteTicket, WriterKind};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Partition;
+use crate::catch_up_pace::PacedCopy;
 use crate::listeners::ProgressChangeKind;
 use crate::{PartitionAppendError, metric_names};
 
@@ -52,21 +53,21 @@ impl std::fmt::Debug for TurnRequest<'_> {
 #[derive(Debug, Default)]
 pub struct AppendTurn {
     _ticket: Option<WriteTicket>,
-    has_waited: bool,
+    waited: Duration,
 }
 
 impl AppendTurn {
-    /// Whether the writer had to wait for it.
-    pub fn has_waited(&self) -> bool {
-        self.has_waited
+    /// How long the writer has waited for it.
+    pub fn waited(&self) -> Duration {
+        self.waited
     }
 }
 
-/// The followers for which a partition's producers may have to wait.
+/// The other replicas for which a partition's producers may have to wait.
 #[derive(Default)]
-struct SlowFollowers {
+struct SlowReplicas {
     is_member_lagging: bool,
-    catching_up: SmallVec<[BrokerId; 2]>,
+    copies: SmallVec<[PacedCopy; 2]>,
 }
 
 /// A follower's place in its log directory's queue, from its pause until its next batches arrive.
@@ -96,16 +97,16 @@ impl FollowerTurn {
 impl Partition {
     /// Waits until this leader may append new records. It returns at once unless the partition's disks are overloaded.
     pub async fn wait_for_turn(&self, request: TurnRequest<'_>) -> Result<AppendTurn, PartitionAppendError> {
-        let followers = self.slow_followers(request);
+        let followers = self.slow_replicas(request);
         let is_admitted = {
             let log = self.log.load();
             let write = log.pending_write(WriterKind::Producer, request.bytes);
             log.write_limiter().is_none_or(|limiter| limiter.admits(write)) && !self.is_paused_for(write)
         };
-        if is_admitted && !followers.is_member_lagging && followers.catching_up.is_empty() {
+        if is_admitted && !followers.is_member_lagging && followers.copies.is_empty() {
             return Ok(AppendTurn::default());
         }
-        Box::pin(self.queue_for_turn(request, &followers.catching_up)).await
+        Box::pin(self.queue_for_turn(request, &followers.copies)).await
     }
 
     /// Whether a move between disks has paused the replica. Its queued appends must not fill the directory's bound meanwhile.
@@ -113,10 +114,10 @@ impl Partition {
         write.log_unsynced + write.bytes >= MAX_PAUSED_BYTES && self.strand.is_paused()
     }
 
-    fn slow_followers(&self, request: TurnRequest<'_>) -> SlowFollowers {
+    fn slow_replicas(&self, request: TurnRequest<'_>) -> SlowReplicas {
         let core = self.core.lock();
         let Ok(leader) = core.state.leader() else {
-            return SlowFollowers::default();
+            return SlowReplicas::default();
         };
         let high_watermark = core.state.high_watermark();
         // The uncommitted records are taken to be as large as the new ones.
@@ -125,36 +126,33 @@ impl Partition {
         let is_heavy = record_bytes
             .zip(uncommitted)
             .is_some_and(|(bytes, records)| bytes.max(1).saturating_mul(records) >= LIGHT_UNCOMMITTED_BYTES);
-        SlowFollowers {
-            is_member_lagging: is_heavy && leader.has_overloaded_member(self.shared.now()),
-            catching_up: leader.followers_behind(high_watermark).collect(),
+        let behind = leader.followers_behind(high_watermark).map(PacedCopy::Follower);
+        SlowReplicas {
+            is_member_lagging: is_heavy
+                && leader.has_overloaded_member(core.offsets.end(), self.shared.now()),
+            copies: behind.chain(self.move_between_disks()).collect(),
         }
     }
 
     async fn queue_for_turn(
         &self,
         request: TurnRequest<'_>,
-        catching_up: &[BrokerId],
+        copies: &[PacedCopy],
     ) -> Result<AppendTurn, PartitionAppendError> {
         let (began, paces) = (Instant::now(), &self.shared.catch_up_paces);
         let mut waited_for_follower = false;
-        for &follower in catching_up {
-            if let Some(limiter) = paces.limiter(follower) {
-                // The partition has a backlog, so it is not light however small this write is.
-                let mut write = self.log.load().pending_write(WriterKind::Producer, request.bytes);
-                write.log_unsynced = u64::MAX;
-                let applies = || {
-                    paces
-                        .limiter(follower)
-                        .is_some_and(|now| Arc::ptr_eq(&now, &limiter))
-                };
-                let ticket = self.wait_in(&limiter, write, request, applies).await?;
-                waited_for_follower |= ticket.is_some();
-                limiter.add(write.bytes);
+        for &copy in copies {
+            let mut ticket = None;
+            if let Some(limiter) = paces.limiter(copy) {
+                let write = heavy(self.log.load().pending_write(WriterKind::Producer, request.bytes));
+                let applies = || paces.limiter(copy).is_some_and(|now| Arc::ptr_eq(&now, &limiter));
+                ticket = self.wait_in(&limiter, write, request, applies).await?;
             }
+            waited_for_follower |= ticket.is_some();
+            paces.on_written(copy, request.bytes as u64);
         }
         let ticket = loop {
-            while self.slow_followers(request).is_member_lagging {
+            while self.slow_replicas(request).is_member_lagging {
                 waited_for_follower = true;
                 sleep(LAG_CHECK_INTERVAL).await;
                 self.check_may_wait(request)?;
@@ -172,20 +170,29 @@ impl Partition {
             let applies = || Arc::ptr_eq(&self.log.load(), &log);
             let ticket = self.wait_in(limiter, write, request, applies).await?;
             // The wait may have been long, and the replica may have moved to another disk.
-            if applies() && !self.slow_followers(request).is_member_lagging {
+            if applies() && !self.slow_replicas(request).is_member_lagging {
                 break ticket;
             }
         };
         if waited_for_follower {
             metrics::counter!(metric_names::FOLLOWER_WAITS).increment(1);
         }
-        for &follower in catching_up {
-            paces.on_written(follower, request.bytes as u64, began.elapsed());
-        }
         Ok(AppendTurn {
-            has_waited: waited_for_follower || ticket.is_some(),
             _ticket: ticket,
+            waited: began.elapsed(),
         })
+    }
+
+    /// Records whether a move between disks is copying this replica's log.
+    pub(crate) fn set_moving(&self, is_moving: bool) {
+        self.is_moving.store(is_moving, Ordering::Relaxed);
+        self.shared.catch_up_paces.forget(PacedCopy::Move(self.tp));
+    }
+
+    fn move_between_disks(&self) -> Option<PacedCopy> {
+        self.is_moving
+            .load(Ordering::Relaxed)
+            .then_some(PacedCopy::Move(self.tp))
     }
 
     /// Waits until `limiter` admits the write, or no longer `applies`. Returns a ticket unless there was no wait.
@@ -245,12 +252,21 @@ impl Partition {
         if self.is_paused_for(write) {
             return;
         }
+        let (moving, paces) = (self.move_between_disks(), &self.shared.catch_up_paces);
+        let pace = moving.and_then(|copy| paces.limiter(copy));
+        let (queue, write) = match pace.as_ref().filter(|pace| !pace.admits(heavy(write))) {
+            Some(pace) => (pace, heavy(write)),
+            None => (limiter, write),
+        };
         let ticket = self.follower_turn.replace(None);
         let was_granted = ticket.as_ref().is_some_and(WriteTicket::is_granted);
-        let is_admitted = limiter.admits(write);
-        if is_admitted || limiter.tolerates(write, was_granted) {
+        let is_admitted = queue.admits(write);
+        if is_admitted || queue.tolerates(write, was_granted) {
             if kind == WriterKind::Copy {
-                limiter.on_copied(write.bytes);
+                limiter.on_copied(bytes as u64);
+            }
+            if let Some(copy) = moving {
+                paces.on_written(copy, bytes as u64);
             }
             append();
         }
@@ -261,7 +277,7 @@ impl Partition {
             used => {
                 drop(used);
                 let (listeners, tp) = (Arc::clone(&self.listeners), self.tp);
-                Some(limiter.wait(write, move || listeners.notify(tp, ProgressChangeKind::Durable)))
+                Some(queue.wait(write, move || listeners.notify(tp, ProgressChangeKind::Durable)))
             }
         };
         drop(self.follower_turn.replace(next));
@@ -272,8 +288,18 @@ impl Partition {
         if !self.follower_turn.is_queued.load(Ordering::Acquire) {
             return None;
         }
+        if let Some(copy) = self.move_between_disks() {
+            // This ends the pace of a move that has stopped copying.
+            self.shared.catch_up_paces.limiter(copy);
+        }
         let ticket = self.follower_turn.ticket.lock();
         let waiting = ticket.as_ref().filter(|ticket| !ticket.poll());
         waiting.map(WriteTicket::limit)
     }
+}
+
+/// A partition that is being copied has a backlog, so it is not light however small the write is.
+fn heavy(mut write: PendingWrite) -> PendingWrite {
+    write.log_unsynced = u64::MAX;
+    write
 }

@@ -442,11 +442,11 @@ impl LeaderState {
     }
 
     /// Whether a member of the ISR would fall out of it if records kept arriving at their rate.
-    pub fn has_overloaded_member(&self, now: MonotonicTime) -> bool {
+    pub fn has_overloaded_member(&self, log_end: Offset, now: MonotonicTime) -> bool {
         let members = self.isr.committed().iter();
         members
             .filter_map(|id| self.followers.get(id))
-            .any(|progress| progress.is_overloaded(now, self.lag_max))
+            .any(|progress| progress.is_overloaded(log_end, now))
     }
 
     /// Returns the followers outside the ISR that have fetched, and lack committed records.

@@ -15,6 +15,41 @@ struct LeaderEndOffsetAtTime {
     end: Offset,
 }
 
+/// The time whose records an in-sync follower may have yet to store before its partition's heavy producers wait.
+const BACKLOG_TIME: Duration = Duration::from_secs(2);
+/// A follower that was caught up within this time is working off a burst, for which nobody waits.
+const BURST_TIME: Duration = Duration::from_millis(500);
+/// A follower that has stored nothing for this long has a fault, and is not merely overloaded.
+const STOPPED_TIME: Duration = Duration::from_secs(4);
+
+/// How many records a follower has recently made durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct StoredRecords {
+    advanced_at: MonotonicTime,
+    period_start: MonotonicTime,
+    /// The records of the last complete [`BACKLOG_TIME`], and those since.
+    records: [i64; 2],
+}
+
+impl StoredRecords {
+    fn new(now: MonotonicTime) -> Self {
+        Self {
+            advanced_at: now,
+            period_start: now,
+            records: [0; 2],
+        }
+    }
+
+    fn add(&mut self, records: i64, now: MonotonicTime) {
+        self.advanced_at = now;
+        self.records[1] += records;
+        let periods = now.since(self.period_start).div_duration_f64(BACKLOG_TIME);
+        if periods >= 1.0 {
+            (self.records, self.period_start) = ([(self.records[1] as f64 / periods) as i64, 0], now);
+        }
+    }
+}
+
 /// The leader's record of one follower's progress. It is reset with each leader epoch and each broker epoch, because
 /// earlier acknowledgements say nothing about the current log and disk.
 ///
@@ -31,8 +66,7 @@ pub struct FollowerProgress {
     compaction: CompactionProgress,
     mark: LeaderEndOffsetAtTime,
     caught_up_at: Option<MonotonicTime>,
-    /// When the durable offset last increased.
-    advanced_at: Option<MonotonicTime>,
+    stored: Option<StoredRecords>,
     /// Since when a follower outside the ISR has had all committed records, and has only had to sync them.
     about_to_join_since: Option<MonotonicTime>,
 }
@@ -50,7 +84,7 @@ impl FollowerProgress {
             compaction: CompactionProgress::default(),
             mark: LeaderEndOffsetAtTime { at: now, end },
             caught_up_at: in_sync.then_some(now),
-            advanced_at: None,
+            stored: None,
             about_to_join_since: None,
         }
     }
@@ -75,8 +109,9 @@ impl FollowerProgress {
             self.broker_epoch = Some(broker_epoch);
             self.caught_up_at = if in_sync { caught_up_at } else { None };
         }
-        if self.durable.is_some_and(|earlier| earlier < durable) {
-            self.advanced_at = Some(now);
+        if let Some(earlier) = self.durable.filter(|&earlier| earlier < durable) {
+            let stored = self.stored.get_or_insert_with(|| StoredRecords::new(now));
+            stored.add(durable.get() - earlier.get(), now);
         }
         // The offsets may decrease. A follower that has lost the end of its log must not be credited with it.
         self.durable = Some(durable);
@@ -138,12 +173,13 @@ impl FollowerProgress {
         self.caught_up_at.is_some_and(|at| now.since(at) <= lag_max)
     }
 
-    /// Whether the follower is storing records, but more slowly than they arrive. One that has stopped is not overloaded:
-    /// it has a fault, for which it leaves the ISR.
-    pub(super) fn is_overloaded(&self, now: MonotonicTime, lag_max: Duration) -> bool {
-        self.durable < Some(self.mark.end)
-            && now.since(self.mark.at) > lag_max / 12
-            && self.advanced_at.is_some_and(|at| now.since(at) <= lag_max / 6)
+    /// Whether the follower is storing records, but would need long to reach `leader_end`.
+    pub(super) fn is_overloaded(&self, leader_end: Offset, now: MonotonicTime) -> bool {
+        self.stored.zip(self.durable).is_some_and(|(stored, durable)| {
+            leader_end.get() - durable.get() > stored.records[0].max(stored.records[1])
+                && !self.keeps_up(now, BURST_TIME)
+                && now.since(stored.advanced_at) < STOPPED_TIME
+        })
     }
 
     pub(super) fn set_about_to_join(&mut self, is_about_to_join: bool, now: MonotonicTime) {

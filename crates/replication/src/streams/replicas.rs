@@ -15,6 +15,7 @@ use super::stream_state::{
     FollowerAppendJob, FollowerPartitionLookup, FollowerReadRequest, FollowerTruncation,
     FollowerTruncationJob,
 };
+use crate::catch_up_pace::PacedCopy;
 use crate::partition::ReplicatedAppendOutcome;
 use crate::{
     BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerSnapshot,
@@ -80,7 +81,10 @@ impl LeaderPartitions for ReplicaManager {
         };
         let delay = replica.send_delay(follower);
         if !delay.is_zero() {
-            replica.shared().catch_up_paces.on_throttled(follower);
+            replica
+                .shared()
+                .catch_up_paces
+                .on_throttled(PacedCopy::Follower(follower));
         }
         delay
     }
@@ -92,7 +96,10 @@ impl LeaderPartitions for ReplicaManager {
     fn sent(&self, follower: BrokerId, partition: TopicPartition, bytes: u64) {
         if let Ok(replica) = self.partition(partition) {
             replica.sent(follower, bytes);
-            replica.shared().catch_up_paces.on_sent(follower, bytes);
+            replica
+                .shared()
+                .catch_up_paces
+                .on_copied(PacedCopy::Follower(follower), bytes);
         }
     }
 

@@ -89,7 +89,7 @@ impl ProbedDirectory {
 }
 
 /// Syncs a new modification time of the directory. That reaches the device, but needs no file, space or ownership.
-fn touch(directory: &Path) -> io::Result<()> {
+pub(crate) fn touch(directory: &Path) -> io::Result<()> {
     let now = Timespec {
         tv_sec: 0,
         tv_nsec: UTIME_NOW,

@@ -6,23 +6,32 @@ use parking_lot::Mutex;
 
 use super::process_state;
 
-/// The start of each unfinished operation, oldest first.
-pub(super) struct PendingWrites(Mutex<Vec<Instant>>);
+/// The durations of an operation that is slow, but shows that its disk works.
+const SLOW_OPERATION: std::ops::Range<Duration> = Duration::from_secs(1)..Duration::from_secs(10);
+
+pub(super) struct PendingWrites {
+    /// The start of each unfinished operation, oldest first.
+    pending: Mutex<Vec<Instant>>,
+    last_slow_end: Mutex<Option<Instant>>,
+}
 
 impl PendingWrites {
     pub(super) const fn new() -> Self {
-        Self(Mutex::new(Vec::new()))
+        Self {
+            pending: Mutex::new(Vec::new()),
+            last_slow_end: Mutex::new(None),
+        }
     }
 
     fn begin(&self) -> PendingWrite<'_> {
-        let mut pending = self.0.lock();
+        let mut pending = self.pending.lock();
         let start = Instant::now();
         pending.push(start);
         PendingWrite { writes: self, start }
     }
 
     fn oldest(&self) -> Option<Instant> {
-        self.0.lock().first().copied()
+        self.pending.lock().first().copied()
     }
 }
 
@@ -40,7 +49,11 @@ impl PendingWrite<'static> {
 
 impl Drop for PendingWrite<'_> {
     fn drop(&mut self) {
-        let mut pending = self.writes.0.lock();
+        let took = self.start.elapsed();
+        if SLOW_OPERATION.contains(&took) {
+            *self.writes.last_slow_end.lock() = Some(self.start + took);
+        }
+        let mut pending = self.writes.pending.lock();
         if let Some(at) = pending.iter().position(|&other| other == self.start) {
             pending.remove(at);
         }
@@ -59,6 +72,12 @@ pub fn longest_pending_write() -> Duration {
         .pending_writes
         .oldest()
         .map_or(Duration::ZERO, |start| start.elapsed())
+}
+
+/// The time since an operation finished that had taken several seconds, if one ever has. Not blocking.
+pub fn since_slow_write() -> Option<Duration> {
+    let ended = *process_state::current().pending_writes.last_slow_end.lock();
+    ended.map(|ended| ended.elapsed())
 }
 
 #[cfg(test)]

@@ -175,7 +175,7 @@ impl Log {
                 .iter()
                 .any(|listed| Arc::ptr_eq(listed, segment))
         };
-        match segment.sync_data() {
+        match self.while_syncing(segment.unsynced_bytes(), || segment.sync_data()) {
             Err(error) if error.is_not_found() && !is_listed() => Ok(()),
             synced => synced,
         }

@@ -11,16 +11,14 @@ use parking_lot::Mutex;
 use super::Log;
 use crate::write_limit::{PendingWrite, WriteLimiter, WriterKind};
 
-/// A log that acknowledges from the page cache is not flushed for fewer bytes, because a volume's limit on requests would
-/// then cap the throughput of many such logs.
-const MIN_DEFERRED_BYTES: u64 = 256 << 10;
-
 #[derive(Debug, Default)]
 pub(super) struct UnsyncedBytes {
     /// This lock is taken last, and never held during disk I/O or while writers are woken.
     marks: Mutex<ByteMarks>,
     /// What the log adds to its directory's count: the bytes that wait for a flush, and those of queued appends.
     counted: AtomicU64,
+    /// The bytes without a flush request, while they are too few for one.
+    hidden: AtomicU64,
 }
 
 /// Positions in the bytes that this process has appended to the log. `synced ≤ requested ≤ appended`.
@@ -29,15 +27,8 @@ struct ByteMarks {
     appended: u64,
     requested: u64,
     synced: u64,
-}
-
-impl ByteMarks {
-    /// The bytes without a flush request, if they are enough for one.
-    fn deferred(&self) -> u64 {
-        Some(self.appended - self.requested)
-            .filter(|&bytes| bytes >= MIN_DEFERRED_BYTES)
-            .unwrap_or(0)
-    }
+    /// What the log adds to its directory's deferred bytes.
+    deferred: u64,
 }
 
 /// The end of the appended bytes before a sync.
@@ -71,15 +62,28 @@ impl Log {
     pub fn pending_write(&self, kind: WriterKind, bytes: usize) -> PendingWrite {
         PendingWrite {
             kind,
-            bytes: bytes as u64,
+            bytes: self.counted_by_append(bytes),
             log: self.serial,
             log_unsynced: self.unsynced.counted.load(Ordering::Relaxed),
         }
     }
 
+    /// The bytes that an append may add to the count. Many logs that fill up together must not all pass as small writes.
+    fn counted_by_append(&self, bytes: usize) -> u64 {
+        let (bytes, hidden) = (bytes as u64, self.unsynced.hidden.load(Ordering::Relaxed));
+        let reveals =
+            |limiter: &Arc<WriteLimiter>| hidden > 0 && hidden + bytes >= limiter.min_deferred_bytes();
+        bytes
+            + if self.write_limiter().is_some_and(reveals) {
+                hidden
+            } else {
+                0
+            }
+    }
+
     /// Counts `bytes` that another thread will append. Not blocking.
     pub fn queue_append(self: Arc<Self>, bytes: usize) -> QueuedAppend {
-        let bytes = bytes as u64;
+        let bytes = self.counted_by_append(bytes);
         self.unsynced.counted.fetch_add(bytes, Ordering::Relaxed);
         if let Some(limiter) = self.write_limiter() {
             limiter.add(bytes);
@@ -94,23 +98,46 @@ impl Log {
             return needs_flush;
         };
         let marks = &mut *self.unsynced.marks.lock();
-        let before = marks.deferred();
         marks.appended += len;
-        if needs_flush {
-            Self::replace_deferred(limiter, before, 0);
-        } else if Self::replace_deferred(limiter, before, marks.deferred()) {
-            Self::replace_deferred(limiter, marks.deferred(), 0);
-        } else {
+        if !needs_flush && !self.publish_unrequested(limiter, marks) {
             return false;
         }
         let bytes = marks.appended - std::mem::replace(&mut marks.requested, marks.appended);
         self.unsynced.counted.fetch_add(bytes, Ordering::Relaxed);
         limiter.add(bytes);
+        self.publish_unrequested(limiter, marks);
         true
     }
 
-    fn replace_deferred(limiter: &WriteLimiter, before: u64, now: u64) -> bool {
-        before != now && limiter.set_deferred(before, now)
+    /// Tells the directory of the log's bytes without a flush request. Returns whether it has enough for a flush of this log.
+    fn publish_unrequested(&self, limiter: &WriteLimiter, marks: &mut ByteMarks) -> bool {
+        let bytes = marks.appended - marks.requested;
+        let had_bytes = marks.deferred + self.unsynced.hidden.load(Ordering::Relaxed) > 0;
+        if had_bytes != (bytes > 0) {
+            limiter.count_unflushed_log(!had_bytes);
+        } else if !had_bytes {
+            return false;
+        }
+        let deferred = if bytes >= limiter.min_deferred_bytes() {
+            bytes
+        } else {
+            0
+        };
+        self.unsynced.hidden.store(bytes - deferred, Ordering::Relaxed);
+        let before = std::mem::replace(&mut marks.deferred, deferred);
+        before != deferred && limiter.set_deferred(before, deferred) && deferred > 0
+    }
+
+    /// Runs a sync of `bytes` of a segment. Those that were not counted, such as the ones in the journal, count meanwhile.
+    pub(super) fn while_syncing<T>(&self, bytes: u64, sync: impl FnOnce() -> T) -> T {
+        let uncounted = bytes.saturating_sub(self.unsynced.counted.load(Ordering::Relaxed));
+        let Some(limiter) = self.write_limiter().filter(|_| uncounted > 0) else {
+            return sync();
+        };
+        limiter.add(uncounted);
+        let result = sync();
+        limiter.remove(uncounted);
+        result
     }
 
     pub(super) fn appended_mark(&self) -> AppendedMark {
@@ -120,21 +147,18 @@ impl Log {
     /// Whether the log holds a part of the directory's bound for bytes that nobody waits for.
     pub(super) fn has_unawaited_bytes(&self) -> bool {
         let marks = self.unsynced.marks.lock();
-        (marks.deferred() > 0 || marks.requested > marks.synced)
+        (marks.deferred > 0 || marks.requested > marks.synced)
             && self.durable_offset() >= self.log_end_offset()
     }
 
     /// Stops counting the bytes below `mark` for this log. Returns those that the caller must take off the directory's count.
     pub(crate) fn release_unsynced(&self, AppendedMark(mark): AppendedMark) -> u64 {
         let marks = &mut *self.unsynced.marks.lock();
-        let (released, before) = (
-            mark.min(marks.requested).saturating_sub(marks.synced),
-            marks.deferred(),
-        );
+        let released = mark.min(marks.requested).saturating_sub(marks.synced);
         (marks.synced, marks.requested) = (marks.synced.max(mark), marks.requested.max(mark));
         self.unsynced.counted.fetch_sub(released, Ordering::Relaxed);
         if let Some(limiter) = self.write_limiter() {
-            Self::replace_deferred(limiter, before, marks.deferred());
+            self.publish_unrequested(limiter, marks);
         }
         released
     }

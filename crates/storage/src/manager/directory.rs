@@ -296,6 +296,11 @@ impl DataDirectory {
             // The marker is gone, and this process may crash before it registers.
             self.note_shutdown();
         }
+        let began = std::time::Instant::now();
+        // A disk that fails this fails the next write too.
+        if crate::fs::disk_probe::touch(path).is_ok() {
+            self.health.write_limiter.set_latency(began.elapsed());
+        }
         let found = DirectoryStartupState {
             new: self.new,
             has_begun_shutdown: clean_shutdown::has_begun_shutdown(path),

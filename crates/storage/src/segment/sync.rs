@@ -69,6 +69,11 @@ impl Segment {
         }
     }
 
+    /// The bytes that the next sync stores. Not blocking.
+    pub(crate) fn unsynced_bytes(&self) -> u64 {
+        self.size().saturating_sub(self.sync_progress.lock().synced)
+    }
+
     /// Makes the segment's batches durable. A segment that has been removed needs no sync.
     pub(crate) fn sync_data(&self) -> Result<(), StorageError> {
         let file = match self.file() {

@@ -22,6 +22,12 @@ const UNLOADED_BYTES: u64 = 128 << 10;
 /// throughput without making a sync longer.
 const MIN_SYNC_BYTES: u64 = 32 << 10;
 
+/// Returns the bytes below which each of `logs` logs that acknowledge from the page cache is left unflushed. Smaller flushes
+/// would make a volume's limit on requests cap their throughput. Together they hide up to about two seconds of its work.
+pub(super) fn min_deferred_bytes(limit: u64, logs: u64) -> u64 {
+    (16 * limit / logs.max(1)).clamp(MIN_SYNC_BYTES, 256 << 10)
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct UnsyncedLimit {
     /// The stored bytes as of `updated`, weighted by their age.
@@ -55,8 +61,12 @@ impl UnsyncedLimit {
             self.latencies.rotate_left(1);
             self.latencies[self.latencies.len() - 1] = took;
         } else if took < self.latency() {
-            self.latencies.fill(took);
+            self.set_latency(took);
         }
+    }
+
+    pub(super) fn set_latency(&mut self, latency: Duration) {
+        self.latencies.fill(latency);
     }
 
     pub(super) fn at(&self, now: Instant) -> u64 {

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// A log may always have this many unsynced bytes.
 const ALWAYS_ADMITTED: u64 = 4 << 10;
 /// A log is light if it needs at most this fraction of the room that is left for light logs.
-const LIGHT_FRACTION: u64 = 16;
+const LIGHT_FRACTION: u64 = 32;
 /// How long room stays reserved for a granted write. Its records may have to come from another broker, for which nobody
 /// else should wait.
 const PROMISE_TIME: Duration = Duration::from_millis(50);
@@ -89,21 +89,24 @@ impl DirectoryLoad {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct TicketKey {
     kind: WriterKind,
-    /// The position in the kind's round at which the write would be complete, if all logs wrote at the same rate.
-    finish: u64,
+    log: usize,
     serial: u64,
 }
 
-/// The waiting writes of one kind.
+/// The waiting writes of one kind. Only a log's oldest write has a position, so one that is cancelled leaves no debt.
 #[derive(Debug)]
 struct KindQueue<T> {
-    waiting: BTreeMap<TicketKey, (u64, T)>,
+    /// The serial number, the size and the waiter of each log's writes, oldest first.
+    logs: BTreeMap<usize, VecDeque<(u64, u64, T)>>,
+    /// The logs with waiting writes, by the position at which their oldest would end and by their arrival there.
+    order: BTreeMap<(u64, u64), usize>,
+    arrivals: u64,
     /// The position at which the last granted write began.
     position: u64,
-    /// The position at which each log's last write ends.
+    /// The position at which each log's last granted write ended.
     finishes: BTreeMap<usize, u64>,
     /// The bytes of its share that it has not used. It is negative after a write that exceeded them.
     due: i64,
@@ -112,7 +115,9 @@ struct KindQueue<T> {
 impl<T> Default for KindQueue<T> {
     fn default() -> Self {
         Self {
-            waiting: BTreeMap::new(),
+            logs: BTreeMap::new(),
+            order: BTreeMap::new(),
+            arrivals: 0,
             position: 0,
             finishes: BTreeMap::new(),
             due: 0,
@@ -129,6 +134,8 @@ pub(super) struct WriteQueue<T> {
     promises: VecDeque<(Instant, TicketKey, u64)>,
     promised: u64,
     waiting_since: Option<Instant>,
+    /// When a write first waited after the last sync or grant. It outlasts the writes that give up.
+    stalled_since: Option<Instant>,
     last_wait_end: Option<Instant>,
     /// The time with waiting writers before `waiting_since`.
     waited: Duration,
@@ -142,6 +149,7 @@ impl<T> Default for WriteQueue<T> {
             promises: VecDeque::new(),
             promised: 0,
             waiting_since: None,
+            stalled_since: None,
             last_wait_end: None,
             waited: Duration::ZERO,
         }
@@ -150,16 +158,14 @@ impl<T> Default for WriteQueue<T> {
 
 impl<T> WriteQueue<T> {
     pub(super) fn push(&mut self, write: PendingWrite, waiter: T, now: Instant) -> TicketKey {
-        let queue = &mut self.kinds[write.kind as usize];
-        let finish = queue.finishes.entry(write.log).or_default();
-        *finish = queue.position.max(*finish) + write.bytes;
         self.serial += 1;
         let key = TicketKey {
             kind: write.kind,
-            finish: *finish,
+            log: write.log,
             serial: self.serial,
         };
-        queue.waiting.insert(key, (write.bytes, waiter));
+        self.kinds[write.kind as usize].push(key, write.bytes, waiter);
+        self.stalled_since.get_or_insert(now);
         self.waiting_since.get_or_insert(now);
         key
     }
@@ -169,16 +175,17 @@ impl<T> WriteQueue<T> {
         if let Some(at) = self.promises.iter().position(|&(_, other, _)| other == key) {
             self.promised -= self.promises.remove(at).map_or(0, |(.., bytes)| bytes);
         }
-        let removed = self.kinds[key.kind as usize].waiting.remove(&key);
+        let removed = self.kinds[key.kind as usize].remove(key);
         self.note_empty_queues(now);
-        removed.map(|(_, waiter)| waiter)
+        removed
     }
 
     /// Gives each waiting kind its share of the bytes that a sync has stored.
-    pub(super) fn on_stored(&mut self, bytes: u64) {
+    pub(super) fn on_stored(&mut self, bytes: u64, now: Instant) {
+        self.stalled_since = self.waiting_since.map(|_| now);
         for (kind, queue) in WriterKind::ALL.into_iter().zip(&mut self.kinds) {
             queue.due += kind.share_of(bytes);
-            if queue.waiting.is_empty() {
+            if queue.order.is_empty() {
                 queue.due = queue.due.min(0);
             }
         }
@@ -197,10 +204,8 @@ impl<T> WriteQueue<T> {
         }
         let mut granted = Vec::new();
         while let Some(kind) = self.next_kind(load) {
-            let queue = &mut self.kinds[kind as usize];
-            let (key, (bytes, waiter)) = queue.waiting.pop_first().expect("the kind is waiting");
-            queue.position = queue.position.max(key.finish - bytes);
-            queue.charge(bytes);
+            let (key, bytes, waiter) = self.kinds[kind as usize].pop(kind);
+            self.stalled_since = self.first_waiting().map(|_| now);
             self.promises.push_back((now + PROMISE_TIME, key, bytes));
             self.promised += bytes;
             granted.push(waiter);
@@ -220,12 +225,12 @@ impl<T> WriteQueue<T> {
     }
 
     fn waiting_kinds(&self) -> impl Iterator<Item = WriterKind> {
-        let is_waiting = |kind: &WriterKind| !self.kinds[*kind as usize].waiting.is_empty();
+        let is_waiting = |kind: &WriterKind| !self.kinds[*kind as usize].order.is_empty();
         WriterKind::ALL.into_iter().filter(is_waiting)
     }
 
     fn note_empty_queues(&mut self, now: Instant) {
-        for queue in self.kinds.iter_mut().filter(|queue| queue.waiting.is_empty()) {
+        for queue in self.kinds.iter_mut().filter(|queue| queue.order.is_empty()) {
             queue.finishes.clear();
             queue.due = queue.due.min(0);
         }
@@ -245,8 +250,8 @@ impl<T> WriteQueue<T> {
         self.promised
     }
 
-    pub(super) fn waiting_since(&self) -> Option<Instant> {
-        self.waiting_since
+    pub(super) fn stalled_since(&self) -> Option<Instant> {
+        self.stalled_since
     }
 
     /// The total time in which any write was waiting.
@@ -262,6 +267,48 @@ impl<T> WriteQueue<T> {
 }
 
 impl<T> KindQueue<T> {
+    fn push(&mut self, key: TicketKey, bytes: u64, waiter: T) {
+        let writes = self.logs.entry(key.log).or_default();
+        writes.push_back((key.serial, bytes, waiter));
+        if writes.len() == 1 {
+            self.place(key.log);
+        }
+    }
+
+    /// Gives the log's oldest write its position, or forgets a log that has none.
+    fn place(&mut self, log: usize) {
+        let Some(&(_, bytes, _)) = self.logs[&log].front() else {
+            self.logs.remove(&log);
+            return;
+        };
+        let start = self.position.max(self.finishes.get(&log).copied().unwrap_or(0));
+        self.arrivals += 1;
+        self.order.insert((start + bytes, self.arrivals), log);
+    }
+
+    fn pop(&mut self, kind: WriterKind) -> (TicketKey, u64, T) {
+        let ((finish, _), log) = self.order.pop_first().expect("the kind is waiting");
+        let oldest = self.logs.get_mut(&log).and_then(VecDeque::pop_front);
+        let (serial, bytes, waiter) = oldest.expect("a log with a position has a write");
+        self.position = self.position.max(finish.saturating_sub(bytes));
+        self.finishes.insert(log, finish);
+        self.charge(bytes);
+        self.place(log);
+        (TicketKey { kind, log, serial }, bytes, waiter)
+    }
+
+    /// The log keeps its position for its next write.
+    fn remove(&mut self, key: TicketKey) -> Option<T> {
+        let writes = self.logs.get_mut(&key.log)?;
+        let at = writes.binary_search_by_key(&key.serial, |&(serial, ..)| serial);
+        let (.., waiter) = writes.remove(at.ok()?)?;
+        if writes.is_empty() {
+            self.logs.remove(&key.log);
+            self.order.retain(|_, log| *log != key.log);
+        }
+        Some(waiter)
+    }
+
     /// A kind that has had the disk to itself owes no more than one write, so its share applies as soon as others compete.
     fn charge(&mut self, bytes: u64) {
         self.due = (self.due - bytes as i64).max(self.due.min(-(bytes as i64)));

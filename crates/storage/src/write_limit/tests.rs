@@ -29,9 +29,7 @@ fn load(unsynced: u64) -> DirectoryLoad {
 fn saturate(mb_per_second: u64, latency_ms: u64) -> (f64, Duration) {
     let (mut now, latency) = (Instant::now(), Duration::from_millis(latency_ms));
     let mut limit = UnsyncedLimit::new(now);
-    for _ in 0..4 {
-        limit.on_sync(100, latency, 100, now);
-    }
+    limit.set_latency(latency);
     let (mut syncing, mut waiting) = (MIN_LIMIT / 2, MIN_LIMIT / 2);
     let (mut bytes, mut time, mut longest) = (0, Duration::ZERO, Duration::ZERO);
     for round in 0..400 {
@@ -104,6 +102,27 @@ fn a_log_that_writes_rarely_overtakes_a_hundred_heavy_producers() {
     assert_eq!(queue.grant(load(MB), now), [100, 0]);
 }
 
+#[test]
+fn writes_that_time_out_do_not_cost_their_log_its_share() {
+    let (mut queue, mut now) = (WriteQueue::default(), Instant::now());
+    let (mut crowded, mut granted) = (VecDeque::new(), [0; 2]);
+    queue.push(write(WriterKind::Producer, 1, MB), 1, now);
+    for _ in 0..100 {
+        crowded.extend((0..5).map(|_| queue.push(write(WriterKind::Producer, 0, MB), 0, now)));
+        for key in crowded.drain(..crowded.len().saturating_sub(10)) {
+            queue.remove(key, now);
+        }
+        for log in queue.grant(load(MB), now) {
+            granted[log] += 1;
+            if log == 1 {
+                queue.push(write(WriterKind::Producer, 1, MB), 1, now);
+            }
+        }
+        now += Duration::from_secs(1);
+    }
+    assert_eq!(granted, [50, 50]);
+}
+
 /// The batches of 100 kB that each kind stores out of 2,400, if all of `kinds` always have more to write.
 fn shares(kinds: &[WriterKind]) -> [u64; 3] {
     const BATCH: u64 = 100_000;
@@ -119,7 +138,7 @@ fn shares(kinds: &[WriterKind]) -> [u64; 3] {
         }
         assert!(disk.len() <= 45, "{} batches are unsynced", disk.len());
         stored[disk.pop_front().expect("the disk is never idle") as usize] += 1;
-        queue.on_stored(BATCH);
+        queue.on_stored(BATCH, now);
         now += Duration::from_secs(1);
     }
     stored

@@ -28,8 +28,8 @@ const TURN_BYTES: usize = 64 << 10;
 #[derive(Clone, Copy, Debug)]
 pub struct ProduceOptions {
     pub acks: Acks,
-    /// When the request times out.
-    pub deadline: tokio::time::Instant,
+    /// When a wait for overloaded disks fails.
+    pub deadline: Option<tokio::time::Instant>,
     /// Whether the client supports Zstandard (KIP-110).
     pub zstd: bool,
 }

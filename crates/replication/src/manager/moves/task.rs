@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::{LogDirMoveCancellationTokens, ReplicaManager};
+use crate::catch_up_pace::PacedCopy;
 use crate::log_dir_move::{
     CHUNK, FutureLogCopyProgress, LogDirMoveError, settle, take_synced_steps, verify_step,
 };
@@ -64,7 +65,10 @@ pub(super) struct LogDirMoveTask {
 impl LogDirMoveTask {
     pub(super) async fn run(self) {
         let tp = self.replica.tp();
-        match self.fill_and_swap().await {
+        self.replica.set_moving(true);
+        let outcome = self.fill_and_swap().await;
+        self.replica.set_moving(false);
+        match outcome {
             LogDirMoveOutcome::Moved | LogDirMoveOutcome::Cancelled => {}
             LogDirMoveOutcome::Refused(code) => {
                 tracing::warn!(%tp, %code, "the controller rejected the log directory move; the replica stays in its current directory");
@@ -152,6 +156,8 @@ impl LogDirMoveTask {
             match self.manager.shared.reads.run(steps).await?? {
                 FutureLogCopyProgress::Copied { bytes, whole_chunk } => {
                     self.manager.moves.copied(bytes);
+                    let paces = &self.manager.shared.catch_up_paces;
+                    paces.on_copied(PacedCopy::Move(self.replica.tp()), bytes);
                     if let Some(limiter) = self.future.write_limiter() {
                         limiter.on_copied(bytes);
                     }
@@ -170,11 +176,9 @@ impl LogDirMoveTask {
         let Some(limiter) = self.future.write_limiter() else {
             return (CHUNK as u64, None);
         };
-        let bytes = if self.manager.moves.throttle.rate().is_finite() {
-            CHUNK
-        } else {
-            CHUNK.max(limiter.limit() as usize / 2)
-        };
+        // A step under a throttle copies a quarter of a second's worth at most.
+        let throttled = (self.manager.moves.throttle.rate() / 4.0) as u64;
+        let bytes = CHUNK.max(throttled.min(limiter.limit() / 2) as usize);
         let write = self.future.pending_write(WriterKind::Copy, bytes);
         if limiter.admits(write) {
             return (write.bytes, None);
@@ -196,6 +200,8 @@ impl LogDirMoveTask {
             if owed.is_zero() {
                 return;
             }
+            let paces = &self.manager.shared.catch_up_paces;
+            paces.on_throttled(PacedCopy::Move(self.replica.tp()));
             self.pause(owed.min(THROTTLE_CHECK_INTERVAL)).await;
         }
     }

@@ -300,11 +300,15 @@ fn producers_wait_for_a_member_that_is_slow_but_not_for_one_that_has_stopped() {
         replica.now = replica.now.after(Duration::from_secs(seconds));
         replica.ack(TWO, 100);
         replica.ack(THREE, acknowledged);
-        replica.state.leader().unwrap().has_overloaded_member(replica.now)
+        replica
+            .state
+            .leader()
+            .unwrap()
+            .has_overloaded_member(Offset(100), replica.now)
     };
-    assert!(!overloaded_after(1, 2));
-    assert!(overloaded_after(2, 4));
-    assert!(!overloaded_after(6, 4));
+    assert!(!overloaded_after(0, 2), "a burst");
+    assert!(overloaded_after(1, 4));
+    assert!(!overloaded_after(6, 4), "a fault");
     assert!(overloaded_after(1, 6));
-    assert!(!overloaded_after(1, 100));
+    assert!(!overloaded_after(1, 70), "the rest takes less than two seconds");
 }

@@ -476,6 +476,15 @@ impl FollowerStream {
                 self.close(partition, ActionAfterPendingAppends::Move, now);
                 return None;
             }
+            // The replica has fallen behind again before it joined the ISR. Its leader paces only the other lane.
+            ReplicationStreamKind::InSync
+                if followed.phase == FollowerFetchSessionPhase::Open
+                    && followed.behind
+                    && following.is_some_and(|at| !at.in_sync && at.awaited_write_limit.is_some()) =>
+            {
+                self.close(partition, ActionAfterPendingAppends::Move, now);
+                return None;
+            }
             ReplicationStreamKind::InSync => Duration::ZERO,
         };
         if let Some(limit) = following.and_then(|at| at.awaited_write_limit) {
