@@ -262,6 +262,7 @@ impl Cluster {
     pub(crate) fn bootstrap_servers(&self) -> Vec<String> {
         self.brokers()
             .take(3)
+            .filter(|node| node.is_member.get())
             .map(|node| format!("{}:{CLIENT_PORT}", node.address))
             .collect()
     }

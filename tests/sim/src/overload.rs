@@ -18,9 +18,11 @@ use crate::{
     recovery, report,
 };
 
-/// The longest that the light client may wait for a write or a commit, with its read. The volumes are far slower than real
-/// ones, so that even a short queue takes a good part of a second.
+/// The longest that the light client may wait for a write or a commit, with its read. The goal is 1 s on volumes of 15 MB/s,
+/// and these store a third of that.
 const LIGHT_GAP: Duration = Duration::from_secs(3);
+/// The same once leaders may change, for which the goal is 2 s. A coordinator then loads its state, and the client tries again.
+const LIGHT_GAP_WITH_ELECTIONS: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const DOCTOR_INTERVAL: Duration = Duration::from_secs(5);
 /// A part of the doctor's advice for a disk whose replicas are demoted.
@@ -53,6 +55,7 @@ pub(crate) struct Overload<'a> {
     /// Two other brokers, and their last metadata.
     observers: [(i32, RefCell<Placement>); 2],
     served_at: Cell<Instant>,
+    gap_limit: Cell<Duration>,
     /// The light client need not be served before this time.
     excused_until: Cell<Instant>,
     longest_gap: Cell<Duration>,
@@ -67,6 +70,7 @@ impl<'a> Overload<'a> {
             is_victim_faulty: Cell::new(false),
             observers: observers.map(|id| (id, RefCell::default())),
             served_at: Cell::new(Instant::now()),
+            gap_limit: Cell::new(LIGHT_GAP),
             excused_until: Cell::new(Instant::now()),
             longest_gap: Cell::new(Duration::ZERO),
         }
@@ -107,6 +111,7 @@ impl<'a> Overload<'a> {
         );
         report::count("heavy megabytes", accepted / 1_000_000);
         recovery::expect_healthy(cluster).await;
+        probe.follow(&self.placement());
         probe.expect_records("lost-write").await;
         cluster
             .insist("replicas-differ", "partitions verify", recovery::TIMEOUT)
@@ -120,7 +125,8 @@ impl<'a> Overload<'a> {
     }
 
     async fn watch_light_client(&self) {
-        while Instant::now() < self.excused_until.get().max(self.served_at.get() + LIGHT_GAP) {
+        let due = || self.served_at.get() + self.gap_limit.get();
+        while Instant::now() < self.excused_until.get().max(due()) {
             sleep(POLL_INTERVAL).await;
         }
         let gap = self.served_at.get().elapsed();
@@ -181,6 +187,7 @@ impl<'a> Overload<'a> {
     /// Lets the cluster treat the victim as broken, and lets the light client wait for `outage`.
     pub(crate) fn begin_fault(&self, outage: Duration) {
         self.is_victim_faulty.set(true);
+        self.gap_limit.set(LIGHT_GAP_WITH_ELECTIONS);
         self.excused_until.set(Instant::now() + outage);
     }
 
@@ -210,6 +217,7 @@ impl<'a> Overload<'a> {
     pub(crate) async fn add_broker(&self) -> &'a Node {
         let node = self.cluster.broker(4);
         node.is_member.set(true);
+        self.gap_limit.set(LIGHT_GAP_WITH_ELECTIONS);
         self.expect("no-start", FAILOVER_TIME, |it| it.brokers.contains(&node.id))
             .await;
         node

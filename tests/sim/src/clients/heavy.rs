@@ -26,7 +26,8 @@ pub(crate) struct HeavyLoad {
     pub(crate) topic: &'static str,
     pub(crate) partitions: i32,
     pub(crate) replication_factor: i32,
-    pub(crate) producers_per_partition: usize,
+    /// Each writes to one partition.
+    pub(crate) producers: usize,
     pub(crate) acks: i16,
     /// Whether `flush.messages` lets the brokers acknowledge from the page cache.
     pub(crate) skips_syncs: bool,
@@ -41,14 +42,18 @@ pub(crate) struct HeavyLoad {
 
 impl HeavyLoad {
     pub(crate) fn choose(topic: &'static str, bytes_per_second: u64, rng: &mut StdRng) -> Self {
+        let partitions = [3, 6, 12][rng.random_range(0..3)];
+        let batch_bytes = [16 << 10, 64 << 10][rng.random_range(0..2)];
+        // With fewer bytes in flight, the round trips would limit producers that wait for responses, and not the disks.
+        let bytes_in_flight: usize = [2 << 20, 4 << 20][rng.random_range(0..2)];
         Self {
             topic,
-            partitions: [3, 6, 12][rng.random_range(0..3)],
+            partitions,
             replication_factor: 3,
-            producers_per_partition: rng.random_range(1..=2),
+            producers: (bytes_in_flight / (IN_FLIGHT * batch_bytes)).next_multiple_of(partitions as usize),
             acks: rng.random_range(-1..=1),
             skips_syncs: rng.random(),
-            batch_bytes: [16 << 10, 64 << 10][rng.random_range(0..2)],
+            batch_bytes,
             segment_bytes: [4 << 20, 1 << 30][rng.random_range(0..2)],
             bytes_per_second,
             accepted: Cell::new(0),
@@ -85,10 +90,9 @@ impl HeavyLoad {
         let shared = Arc::new(Shared::new(&cluster.bootstrap_servers(), &[topic]));
         // A batch recurs only after more bytes than LZ4 looks back.
         let batches = [(); IN_FLIGHT].map(|()| self.random_batch(&mut rng));
-        let count = shared.all().len() * self.producers_per_partition;
-        let round_bytes = (count * IN_FLIGHT * self.batch_bytes) as f64;
+        let round_bytes = (self.producers * IN_FLIGHT * self.batch_bytes) as f64;
         let interval = Duration::from_secs_f64(round_bytes / self.bytes_per_second as f64);
-        let producers = shared.all().cycle().take(count).enumerate();
+        let producers = shared.all().cycle().take(self.producers).enumerate();
         join_all(producers.map(|(number, partition)| {
             let name = format!("{}-producer-{number}", self.topic);
             let client = Client::new(&name, &shared, StdRng::seed_from_u64(rng.random()));

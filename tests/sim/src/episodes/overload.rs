@@ -28,6 +28,8 @@ const DEMOTION_TIME: Duration = Duration::from_secs(60);
 const DEFAULT_COPY_LIMIT: u64 = 50 << 20;
 /// The bytes per second of the slowest disks whose syncs the brokers keep short. Faster ones would cost more memory.
 const THROUGHPUT: u64 = 5_000_000;
+/// The bytes on their way with which a connection can keep a fast disk busy.
+const WIDE_WINDOW: usize = 4 << 20;
 /// How many times a disk's throughput the producers offer.
 const EXCESS: u64 = 3;
 
@@ -130,12 +132,12 @@ pub(super) async fn copy_above_default_limit(cluster: &Cluster, probe: &mut Prob
     let load = HeavyLoad {
         partitions: 1,
         replication_factor: 1,
-        producers_per_partition: 2,
+        producers: 2,
         batch_bytes: 512 << 10,
         segment_bytes: 1 << 30,
         ..HeavyLoad::choose(TOPIC, DEFAULT_COPY_LIMIT / 4 * 5, rng)
     };
-    kernel(|kernel| kernel.network.widen_window(4 << 20));
+    kernel(|kernel| kernel.network.widen_window(WIDE_WINDOW));
     let overload = Overload::new(cluster, shuffled_brokers(rng));
     let script = async |_: &mut StdRng| {
         sleep(Duration::from_secs(1)).await;
@@ -206,11 +208,13 @@ pub(super) async fn delete_busy_topic(cluster: &Cluster, probe: &mut Probe, rng:
 pub(super) async fn demote_saturated_disk(cluster: &Cluster, probe: &mut Probe, rng: &mut StdRng) {
     const FAST: u64 = 30_000_000;
     overload::limit_throughput(cluster, FAST, rng);
+    kernel(|kernel| kernel.network.widen_window(WIDE_WINDOW));
     // These producers wait for the slow disk, which keeps the run small.
     let load = HeavyLoad {
         acks: -1,
         skips_syncs: false,
         partitions: 6,
+        producers: 12,
         batch_bytes: 64 << 10,
         ..HeavyLoad::choose(TOPIC, FAST / 3 * 4, rng)
     };
@@ -226,11 +230,15 @@ pub(super) async fn demote_saturated_disk(cluster: &Cluster, probe: &mut Probe, 
         overload
             .expect("slow-replica-stays", DEMOTION_TIME, has_left)
             .await;
-        if overload::slow_disk_report(cluster).await.is_none() {
-            report::fail(
-                "slow-disk-not-reported",
-                format_args!("the doctor does not name {}", victim.name),
-            );
+        // The doctor reports only what it has seen twice.
+        let deadline = Instant::now() + 3 * LEAD_TIME;
+        while overload::slow_disk_report(cluster).await.is_none() {
+            if Instant::now() > deadline {
+                report::fail(
+                    "slow-disk-not-reported",
+                    format_args!("the doctor does not name {}", victim.name),
+                );
+            }
         }
         kernel(|kernel| kernel.set_disk_throughput(victim.machine, FAST));
     };

@@ -19,7 +19,8 @@ pub(crate) type Inode = u64;
 pub(super) type Entry = (Inode, String);
 
 pub(super) const ROOT: Inode = 1;
-pub(super) const CAPACITY: u64 = 100 << 30;
+/// The doctor warns of a disk that will be full within a day, which no overload may cause.
+pub(super) const CAPACITY: u64 = 10 << 40;
 
 /// The kinds of calls that reach a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

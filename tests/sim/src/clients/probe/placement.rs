@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages::{BrokerId, MetadataRequest};
 
-use super::Probe;
+use super::{Probe, TOPIC};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Placement {
@@ -23,6 +23,12 @@ pub(crate) struct Replicas {
 }
 
 impl Probe {
+    /// Takes note of where the cluster has moved the topic's replicas.
+    pub(crate) fn follow(&mut self, placement: &Placement) {
+        let replicas = placement.of_topic(TOPIC).next().expect("the topic exists");
+        self.replicas.clone_from(&replicas.assigned);
+    }
+
     /// Reads a broker's metadata once.
     pub(crate) async fn placement(&mut self, broker: i32) -> Option<Placement> {
         let request = MetadataRequest::default().with_topics(None);
