@@ -696,6 +696,13 @@ export interface DiskDiagnosis {
   longSyncShare?: number;
   journalLongSyncShare?: number;
   journalVolumeUnused: boolean;
+  stalledMoves: StalledMove[];
+}
+
+export interface StalledMove {
+  topic: string;
+  partition: number;
+  limitBytesPerSecond?: string;
 }
 
 export interface PeerDiagnosis {

@@ -24,16 +24,18 @@ pub(super) fn is_hung(
     if pending < HANG_TIME {
         return false;
     }
-    if since_slow.is_some_and(|since| since < PROGRESS_TIME) {
-        return pending >= BUSY_HANG_TIME;
-    }
     let directories = directories();
     let progresses = |status: &WriteLimitStatus| status.since_sync < PROGRESS_TIME;
     let is_busy = |status: &WriteLimitStatus| {
         progresses(status) && status.since_wait.is_some_and(|since| since < PROGRESS_TIME)
     };
     let has_stopped = |status: &WriteLimitStatus| status.unsynced > 0 && !progresses(status);
-    pending >= BUSY_HANG_TIME || directories.iter().any(has_stopped) || !directories.iter().any(is_busy)
+    let is_any_stopped = directories.iter().any(has_stopped);
+    // A flush has several slow syncs, so it can take longer than `PROGRESS_TIME`. With several disks, they may be another's.
+    let is_only_slow =
+        since_slow.is_some_and(|since| since < PROGRESS_TIME) && (directories.len() == 1 || !is_any_stopped);
+    let is_only_busy = !is_any_stopped && directories.iter().any(is_busy);
+    pending >= BUSY_HANG_TIME || !(is_only_slow || is_only_busy)
 }
 
 pub(super) fn report((id, totals): (DirectoryId, DirectorySyncTotals)) -> DirectorySyncs {
@@ -81,5 +83,6 @@ mod tests {
             })
         };
         assert!(!slow(3) && slow(20));
+        assert!(is_hung(HANG_TIME, Some(Duration::ZERO), || vec![busy, stopped]));
     }
 }

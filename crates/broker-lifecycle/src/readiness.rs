@@ -16,6 +16,9 @@ use broker::context::BrokerContext;
 use broker::control_plane::session::SessionStatus;
 use server::http::Readiness;
 
+/// A log directory counts as saturated for this long after a writer has waited for it.
+const SATURATED_TIME: std::time::Duration = std::time::Duration::from_secs(10);
+
 /// Tracks whether the broker's replicas have caught up since startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StartupReplicaCatchUpState {
@@ -104,7 +107,7 @@ pub(super) async fn follow_initial_sync(
     }
 }
 
-/// The replicas on slow disks that are outside the ISR and can catch up. That includes those that were in sync before
+/// The replicas on slow or saturated disks that are outside the ISR and can catch up. That includes those that were in sync before
 /// their disk was demoted, because they may have fallen far behind since.
 fn replicas_on_slow_disks(
     broker: &BrokerContext,
@@ -112,13 +115,27 @@ fn replicas_on_slow_disks(
     faults: &DiskFaults,
 ) -> Vec<SlowReplica> {
     let (me, slow) = (broker.config.node_id, broker.replicas.slow_disks());
-    if !slow.directories.keys().any(|(id, _)| *id == me) {
+    // A disk that only copies is never demoted for its throughput, even if it stores less than is written.
+    let saturated: Vec<_> = broker
+        .logs
+        .sync_totals()
+        .into_iter()
+        .filter(|(_, totals)| {
+            totals
+                .writes
+                .since_wait
+                .is_some_and(|since| since < SATURATED_TIME)
+        })
+        .map(|(directory, _)| directory)
+        .collect();
+    if saturated.is_empty() && !slow.directories.keys().any(|(id, _)| *id == me) {
         return Vec::new();
     }
     let outside = CatchingUpReplicas::of(me, image).advance(image, faults);
     let replicas = outside.into_iter().filter_map(|tp| {
         let (replica, partition) = (broker.replicas.partition(tp).ok()?, image.partition(tp)?);
-        let is_slow = slow.directories.contains_key(&(me, partition.directory_of(me)?));
+        let directory = partition.directory_of(me)?;
+        let is_slow = slow.directories.contains_key(&(me, directory)) || saturated.contains(&directory);
         let min_isr = metadata::configs::min_insync_replicas(image, replica.topic(), partition);
         is_slow.then(|| SlowReplica {
             partition: tp,

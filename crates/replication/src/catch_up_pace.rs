@@ -12,16 +12,22 @@ use parking_lot::Mutex;
 use protocol::{BrokerId, TopicPartition};
 use storage::WriteLimiter;
 
-/// The time over which the rates are compared.
+/// How often the decision is made.
 const PERIOD: Duration = Duration::from_secs(2);
+/// The weight of the last period in the rates. Copies and writes come in bursts, so one period alone says little.
+const PERIOD_WEIGHT: f64 = 0.25;
 /// The number of successive periods without a gain after which the writers are slowed.
 const PERIODS_WITHOUT_GAIN: u32 = 3;
-/// A copy does not gain while more than this part of its bytes is new records.
-const NO_GAIN_SHARE: f64 = 0.9;
-/// The writers' part of the copied bytes while they are slowed.
-const WRITER_SHARE: f64 = 2.0 / 3.0;
+/// A copy hardly gains while the writes are more than this part of its rate.
+const NO_GAIN_SHARE: f64 = 0.8;
+/// The writers' part of the copy's rate while they are slowed.
+const WRITER_SHARE: f64 = 0.6;
 /// They no longer need to be slowed if they use less than this part.
-const UNUSED_SHARE: f64 = 0.5;
+const UNUSED_SHARE: f64 = 0.4;
+/// A copy that is slower than the writes by more than this factor has a slow disk or link, for which no writer waits.
+const MAX_SLOWDOWN: f64 = 8.0;
+/// A copy has stopped if nothing was copied for this long, and for as long as these bytes usually take.
+const STOPPED_AFTER: (Duration, f64) = (Duration::from_millis(700), 4e6);
 
 /// The copies that share a pace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,10 +43,16 @@ pub(crate) enum PacedCopy {
 struct PaceDecision {
     period_start: Instant,
     copied: u64,
+    copied_at: Instant,
     written: u64,
+    /// The time for which a throttle has delayed the copy in this period, and the end of its last delay.
+    throttled: (Duration, Instant),
+    /// The average bytes per second that were copied and written.
+    rates: Option<[f64; 2]>,
+    /// Whether a throttle held the copy back in the last period.
     was_throttled: bool,
     periods_without_gain: u32,
-    /// The writers' bytes per second before they were first slowed, for as long as they are.
+    /// The writers' bytes per second before they were first slowed, for as long as they need to be.
     unpaced_rate: Option<f64>,
 }
 
@@ -49,33 +61,57 @@ impl PaceDecision {
         Self {
             period_start: now,
             copied: 0,
+            copied_at: now,
             written: 0,
+            throttled: (Duration::ZERO, now),
+            rates: None,
             was_throttled: false,
             periods_without_gain: 0,
             unpaced_rate: None,
         }
     }
 
+    /// Delays that overlap count once.
+    fn on_throttled(&mut self, delay: Duration, now: Instant) {
+        let (total, until) = self.throttled;
+        let more = (now + delay).saturating_duration_since(until.max(now));
+        self.throttled = (total + more, until.max(now + delay));
+    }
+
     fn is_pacing(&mut self, now: Instant) -> bool {
         let elapsed = now.saturating_duration_since(self.period_start);
-        if elapsed >= PERIOD {
-            let [copied, written] =
-                [self.copied, self.written].map(|bytes| bytes as f64 / elapsed.as_secs_f64());
-            let unpaced = self.unpaced_rate.unwrap_or(written);
-            let share = self.unpaced_rate.map_or(NO_GAIN_SHARE, |_| UNUSED_SHARE);
-            let helps = written > share * copied && !self.was_throttled && copied >= unpaced / 4.0;
-            let periods = if helps {
-                self.periods_without_gain.saturating_add(1)
-            } else {
-                0
-            };
-            *self = Self {
-                periods_without_gain: periods,
-                unpaced_rate: (periods >= PERIODS_WITHOUT_GAIN).then_some(unpaced),
-                ..Self::new(now)
-            };
+        if elapsed >= 2 * PERIOD * PERIODS_WITHOUT_GAIN {
+            // This is another copy.
+            *self = Self::new(now);
+        } else if elapsed >= PERIOD {
+            self.end_period(elapsed, now);
         }
-        self.unpaced_rate.is_some()
+        let idle = now.saturating_duration_since(self.copied_at);
+        let missed_bytes = self.rates.map_or(0.0, |[copied, _]| copied * idle.as_secs_f64());
+        let has_stopped = idle >= 2 * PERIOD || (idle >= STOPPED_AFTER.0 && missed_bytes >= STOPPED_AFTER.1);
+        self.unpaced_rate.is_some() && !self.was_throttled && !has_stopped
+    }
+
+    fn end_period(&mut self, elapsed: Duration, now: Instant) {
+        let last = [self.copied, self.written].map(|bytes| bytes as f64 / elapsed.as_secs_f64());
+        let earlier = self.rates.unwrap_or(last);
+        let [copied, written] = [0, 1].map(|at| earlier[at] + PERIOD_WEIGHT * (last[at] - earlier[at]));
+        let unpaced = self.unpaced_rate.unwrap_or(written);
+        let share = self.unpaced_rate.map_or(NO_GAIN_SHARE, |_| UNUSED_SHARE);
+        let helps = written > share * copied && copied >= unpaced / MAX_SLOWDOWN;
+        let periods = if helps {
+            self.periods_without_gain.saturating_add(1)
+        } else {
+            0
+        };
+        *self = Self {
+            rates: Some([copied, written]),
+            was_throttled: self.throttled.0 >= elapsed / 2,
+            copied_at: self.copied_at,
+            periods_without_gain: periods,
+            unpaced_rate: (periods >= PERIODS_WITHOUT_GAIN).then_some(unpaced),
+            ..Self::new(now)
+        };
     }
 }
 
@@ -106,7 +142,11 @@ impl CatchUpPaces {
             decision: PaceDecision::new(now),
             limiter: None,
         });
-        if pace.decision.is_pacing(now) {
+        let is_pacing = pace.decision.is_pacing(now);
+        if pace.decision.period_start == now {
+            tracing::debug!(?copy, is_pacing, rates = ?pace.decision.rates, "compared a copy's rate with its writes");
+        }
+        if is_pacing {
             pace.limiter.get_or_insert_default();
         } else {
             pace.end();
@@ -128,14 +168,17 @@ impl CatchUpPaces {
     }
 
     pub(crate) fn on_copied(&self, copy: PacedCopy, bytes: u64) {
-        if let Some(limiter) = self.update(copy, |decision| decision.copied += bytes) {
+        if let Some(limiter) = self.update(copy, |decision| {
+            decision.copied += bytes;
+            decision.copied_at = Instant::now();
+        }) {
             limiter.on_stored((bytes as f64 * WRITER_SHARE) as u64, Duration::ZERO);
         }
     }
 
-    /// Records that a throttle has delayed the copy.
-    pub(crate) fn on_throttled(&self, copy: PacedCopy) {
-        self.update(copy, |decision| decision.was_throttled = true);
+    /// Records that a throttle delays the copy.
+    pub(crate) fn on_throttled(&self, copy: PacedCopy, delay: Duration) {
+        self.update(copy, |decision| decision.on_throttled(delay, Instant::now()));
     }
 
     pub(crate) fn forget(&self, copy: PacedCopy) {
@@ -150,14 +193,19 @@ mod tests {
     use super::*;
 
     /// Each period has its written and its copied megabytes. Returns the periods after which the writers are slowed.
-    fn paced(periods: &[(u64, u64)], is_throttled: bool) -> Vec<usize> {
+    fn paced(periods: &[(u64, u64)], throttled_ms: u64) -> Vec<usize> {
         let mut now = Instant::now();
         let mut decision = PaceDecision::new(now);
         let is_paced = |&period: &usize| {
             let (written, copied) = periods[period];
             (decision.written, decision.copied) = (written << 20, copied << 20);
-            decision.was_throttled = is_throttled;
+            for _partition in 0..10 {
+                decision.on_throttled(Duration::from_millis(throttled_ms), now);
+            }
             now += PERIOD;
+            if copied > 0 {
+                decision.copied_at = now;
+            }
             decision.is_pacing(now)
         };
         (0..periods.len()).filter(is_paced).collect()
@@ -165,24 +213,20 @@ mod tests {
 
     #[test]
     fn a_copy_that_does_not_gain_sets_the_pace_for_as_long_as_the_overload_lasts() {
-        let periods = [
-            (24, 30),
-            (30, 30),
-            (30, 30),
-            (30, 30),
-            (20, 30),
-            (10, 30),
-            (30, 30),
-        ];
-        assert_eq!(paced(&periods, false), [3, 4]);
+        let periods = [[(30, 30); 3], [(18, 30); 3], [(0, 30); 3]].concat();
+        assert_eq!(paced(&periods, 0), [2, 3, 4, 5, 6, 7]);
+    }
+
+    #[test]
+    fn bursts_and_short_throttle_delays_do_not_hide_that_a_copy_does_not_gain() {
+        assert_eq!(paced(&[(45, 20), (15, 40)].repeat(3), 200), [2, 3, 4, 5]);
     }
 
     #[test]
     fn a_gaining_throttled_slow_or_stopped_copy_does_not_slow_the_writers() {
-        assert_eq!(paced(&[(24, 30); 9], false), [0; 0]);
-        assert_eq!(paced(&[(30, 30); 9], true), [0; 0]);
-        assert_eq!(paced(&[(30, 3); 9], false), [0; 0]);
-        assert_eq!(paced(&[(30, 30), (30, 30), (30, 30), (4, 6)], false), [2]);
-        assert_eq!(paced(&[(30, 30), (30, 30), (30, 30), (0, 0)], false), [2]);
+        assert_eq!(paced(&[(22, 30); 9], 0), [0; 0]);
+        assert_eq!(paced(&[(30, 30); 9], 1500), [0; 0]);
+        assert_eq!(paced(&[(30, 3); 9], 0), [0; 0]);
+        assert_eq!(paced(&[(30, 30), (30, 30), (30, 30), (0, 0)], 0), [2]);
     }
 }

@@ -54,7 +54,7 @@ pub use exchange::{
 };
 pub use hand_off::{merge_hand_offs, merge_hand_offs_of, notify_after_hand_offs};
 pub use listeners::ListenerSubscription;
-pub use manager::{CopyReport, ReplicaManager, ReplicaManagerConfig};
+pub use manager::{CopyReport, ReplicaManager, ReplicaManagerConfig, StalledMove};
 pub use partition::{
     Acks, AppendTurn, ClientReadRequest, DiskFullError, EndTransaction, EpochEndOffset, FetchAttempt,
     FetchIsolation, FetchedRecords, LeaderLogView, Leadership, MirrorCommit, MirrorEpochs, MirrorPosition,

@@ -30,6 +30,7 @@ use crate::{
     shared::SharedReplicaContext,
 };
 pub use copies::CopyReport;
+pub use moves::StalledMove;
 
 /// The maximum number of reads and one-off jobs that may wait for a disk thread.
 const WAITING_READS_MAX: usize = 16 * 1024;

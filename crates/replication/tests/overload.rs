@@ -39,7 +39,7 @@ async fn a_hundred_heavy_producers_wait_while_light_ones_and_other_directories_g
     let [bulk, light, elsewhere] = [("bulk", 0), ("light", 0), ("elsewhere", 1)].map(|(name, disk)| {
         let tp = cluster.create_topic(name, &[ONE]);
         cluster.change(tp, |record| {
-            record.directories = vec![broker.logs.directories()[disk]]
+            record.directories = vec![broker.logs.directories()[disk]];
         });
         tp
     });

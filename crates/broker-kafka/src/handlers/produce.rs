@@ -55,8 +55,8 @@ pub(crate) const API: KafkaApi = KafkaApi {
 /// The first Produce version in which a transactional batch implicitly adds its partition to the transaction.
 const ADDS_PARTITIONS: i16 = 12;
 
-/// How long a request with `acks=1` waits for its turn, even if its timeout is shorter.
-const MIN_LEADER_ACKS_WAIT: Duration = Duration::from_secs(30);
+/// How long a request with `acks=1` may take, even if its timeout is shorter.
+const MIN_LEADER_ACKS_TIMEOUT: Duration = Duration::from_secs(30);
 /// The wait for a turn from which a connection counts as one that overloads the disks. A light client goes to the front.
 const OVERLOADING_WAIT: Duration = Duration::from_millis(500);
 
@@ -212,21 +212,23 @@ async fn begin(
     message: ProduceRequest,
 ) -> impl Future<Output = Result<Option<EncodedResponse>, FatalRequestError>> + Send {
     let timeout = Duration::from_millis(message.timeout_ms.max(0) as u64);
-    let deadline = Instant::now() + timeout;
     let acks = match message.acks {
         0 => Some(Acks::None),
         1 => Some(Acks::Leader),
         -1 => Some(Acks::All),
         _ => None,
     };
+    // In Kafka, the timeout applies only to `acks=all`.
+    let least = if acks == Some(Acks::Leader) {
+        MIN_LEADER_ACKS_TIMEOUT
+    } else {
+        Duration::ZERO
+    };
+    let deadline = Instant::now() + timeout.max(least);
     let options = acks.map(|acks| ProduceOptions {
         acks,
-        // In Kafka, the timeout applies only to `acks=all`. A producer with `acks=0` could not even retry.
-        deadline: match acks {
-            Acks::None => None,
-            Acks::Leader => Some(deadline + MIN_LEADER_ACKS_WAIT.saturating_sub(timeout)),
-            Acks::All => Some(deadline),
-        },
+        // A producer with `acks=0` could not retry.
+        deadline: (acks != Acks::None).then_some(deadline),
         // Zstandard requires version 7 (KIP-110).
         zstd: request.version >= 7,
     });

@@ -30,6 +30,7 @@ pub(super) struct DiskMeasurement {
     means: [Option<(Duration, MonotonicTime)>; 2],
     /// The bytes per second of the last period, if the disk was saturated in it.
     saturated_rate: Option<u64>,
+    had_waiting_writers: bool,
     mostly_copies: bool,
     /// The bytes per second that the disk is known to store: the most since it was last at its limit. It does not expire,
     /// because a slow peer limits what this disk gets to store.
@@ -55,6 +56,7 @@ impl DiskMeasurement {
             ended_at: now,
             means: [None; 2],
             saturated_rate: None,
+            had_waiting_writers: false,
             mostly_copies: false,
             shown_rate: None,
             differs_since: None,
@@ -68,6 +70,11 @@ impl DiskMeasurement {
 
     pub(super) fn saturated_rate(&self) -> Option<u64> {
         self.saturated_rate
+    }
+
+    /// Whether writers waited for the disk in most of the last period.
+    pub(super) fn had_waiting_writers(&self) -> bool {
+        self.had_waiting_writers
     }
 
     /// Whether most bytes of the last period were for replicas that were catching up or moving.
@@ -123,6 +130,7 @@ impl DiskMeasurement {
         let queued_bytes = (rate as f64 * mean.as_secs_f64()) as u64;
         let has_long_queue = is_queueing && mean >= SATURATED_SYNC.0 && queued_bytes >= SATURATED_SYNC.1;
         self.saturated_rate = (is_saturated || has_long_queue).then_some(rate);
+        self.had_waiting_writers = is_saturated;
         self.mostly_copies = syncs.copied_bytes.saturating_sub(last.copied_bytes) > bytes / 2;
         if bytes > 0 && (is_saturated || is_queueing || self.shown_rate < Some(rate)) {
             self.shown_rate = Some(rate);

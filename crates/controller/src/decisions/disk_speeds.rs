@@ -98,9 +98,11 @@ impl DiskSpeeds {
         let Some(measured) = self.measured.get_mut(&disk) else {
             return;
         };
+        // A disk whose syncs are as long as the others' is always busy too, and may just have less load.
+        let has_own_queue = measured.had_waiting_writers() || others.is_some_and(|others| mean > 2 * others);
         let stores_less = |factor: u32| {
             let rates = measured.saturated_rate().zip(shown);
-            rates.is_some_and(|(own, shown)| own.saturating_mul(factor.into()) < shown)
+            has_own_queue && rates.is_some_and(|(own, shown)| own.saturating_mul(factor.into()) < shown)
         };
         let is_slow = if was_slow {
             // The lower limits keep a disk that is close to a limit from changing back and forth.

@@ -235,6 +235,7 @@ fn neither_a_backlog_nor_an_overload_demotes_a_disk() {
     let cases = [
         (500, [(1, Light), (1, Light), (25, CatchingUp)]),
         (500, [(15, Saturated); 3]),
+        (40, [(5, Busy), (40, Busy), (40, Busy)]),
         (500, [(15, Saturated), (15, Busy), (15, Busy)]),
         (14, [(15, Saturated), (15, Busy), (500, Light)]),
         (14, [(15, Saturated), (14, Light), (14, Light)]),

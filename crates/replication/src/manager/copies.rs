@@ -6,6 +6,7 @@ use protocol::{BrokerId, TopicPartition};
 
 use super::ReplicaManager;
 use crate::backlog_trend::{BacklogTrend, CopyProgress};
+use crate::catch_up_pace::CatchUpPaces;
 use crate::throttles::{OperatorLimit, WritePosition};
 
 /// One broker's view of the copy of a partition to one new replica.
@@ -25,6 +26,10 @@ pub struct CopyReport {
 pub(super) type CopyTrends = BTreeMap<(TopicPartition, BrokerId), (BacklogTrend, WritePosition)>;
 
 impl ReplicaManager {
+    pub(crate) fn catch_up_paces(&self) -> &CatchUpPaces {
+        &self.shared.catch_up_paces
+    }
+
     /// Takes the samples that are due. A copy's trend begins anew after its destination was down.
     pub(super) fn sample_copies(&self) {
         let (image, now) = (self.image(), self.shared.now());

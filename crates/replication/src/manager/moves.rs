@@ -3,6 +3,7 @@
 //! Each move has its own task ([`task`]), which can be cancelled. At most as many moves copy at once as there are log
 //! directories, and they share one rate limit.
 
+mod progress;
 mod task;
 
 use std::collections::HashMap;
@@ -20,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{HostedReplica, ReplicaManager};
 use crate::{Partition, throttles::bytes_per_second};
+pub use progress::StalledMove;
 use task::LogDirMoveTask;
 
 /// How long applying a metadata image waits for a replica that a log directory move has paused.
@@ -35,6 +37,7 @@ pub(super) struct LogDirMoves {
     turns: Arc<Semaphore>,
     /// The rate limit that all moves share.
     throttle: IoThrottler,
+    progress: Mutex<progress::MovesInProgress>,
 }
 
 #[derive(Debug)]
@@ -63,6 +66,7 @@ impl LogDirMoves {
             running: Mutex::default(),
             turns: Arc::new(Semaphore::new(directories.max(1))),
             throttle: IoThrottler::new(f64::INFINITY),
+            progress: Mutex::default(),
         }
     }
 

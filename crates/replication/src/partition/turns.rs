@@ -126,12 +126,23 @@ impl Partition {
         let is_heavy = record_bytes
             .zip(uncommitted)
             .is_some_and(|(bytes, records)| bytes.max(1).saturating_mul(records) >= LIGHT_UNCOMMITTED_BYTES);
-        let behind = leader.followers_behind(high_watermark).map(PacedCopy::Follower);
+        let behind = leader
+            .followers_behind(high_watermark)
+            .filter(|&id| !self.is_on_slow_disk(id))
+            .map(PacedCopy::Follower);
         SlowReplicas {
             is_member_lagging: is_heavy
                 && leader.has_overloaded_member(core.offsets.end(), self.shared.now()),
             copies: behind.chain(self.move_between_disks()).collect(),
         }
+    }
+
+    /// A replica is demoted so that no producer waits for it.
+    fn is_on_slow_disk(&self, follower: protocol::BrokerId) -> bool {
+        let (image, slow) = (self.shared.image.load(), self.shared.slow_disks.load());
+        image
+            .partition(self.tp)
+            .is_some_and(|partition| slow.is_demoted(partition, follower))
     }
 
     async fn queue_for_turn(
@@ -145,7 +156,10 @@ impl Partition {
             let mut ticket = None;
             if let Some(limiter) = paces.limiter(copy) {
                 let write = heavy(self.log.load().pending_write(WriterKind::Producer, request.bytes));
-                let applies = || paces.limiter(copy).is_some_and(|now| Arc::ptr_eq(&now, &limiter));
+                let applies = || {
+                    self.slow_replicas(request).copies.contains(&copy)
+                        && paces.limiter(copy).is_some_and(|now| Arc::ptr_eq(&now, &limiter))
+                };
                 ticket = self.wait_in(&limiter, write, request, applies).await?;
             }
             waited_for_follower |= ticket.is_some();
@@ -280,7 +294,12 @@ impl Partition {
                 Some(queue.wait(write, move || listeners.notify(tp, ProgressChangeKind::Durable)))
             }
         };
+        let pauses = next.is_some();
         drop(self.follower_turn.replace(next));
+        if pauses {
+            // The leader must learn of the pause before it gets this batch's credit back.
+            self.listeners.notify(self.tp, ProgressChangeKind::Durable);
+        }
     }
 
     /// Returns the limit of the log directory if this follower is waiting for its turn there.

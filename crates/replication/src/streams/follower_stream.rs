@@ -504,5 +504,6 @@ fn to_wire(message: StreamMessage) -> FollowerMessage {
         credit: message.credit,
         stop: message.stop.into_iter().map(partition_to_wire).collect(),
         heartbeat: message.heartbeat,
+        throttled_ms: message.throttled.as_millis() as u32,
     }
 }

@@ -354,6 +354,12 @@ impl LeaderStreamTask {
             self.subscriptions.remove(&partition);
         }
         self.state.on_credit(message.credit);
+        if message.throttled_ms > 0 {
+            let delay = Duration::from_millis(message.throttled_ms.into());
+            self.view
+                .partitions
+                .on_follower_throttled(self.view.follower.id, delay);
+        }
         for fetch in &message.fetches {
             let fetch = PartitionFetchInSession::from_wire(fetch).map_err(malformed)?;
             let update = self.state.on_fetch(&fetch, &self.view);

@@ -95,6 +95,9 @@ pub trait LeaderPartitions: Send + Sync {
         partitions
     }
 
+    /// Records that the follower's own throttle has paused its copies for `delay`.
+    fn on_follower_throttled(&self, _follower: BrokerId, _delay: Duration) {}
+
     /// Charges the throttle for bytes that were read for a follower that is catching up.
     fn sent(&self, _follower: BrokerId, _partition: TopicPartition, _bytes: u64) {}
 

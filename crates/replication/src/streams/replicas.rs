@@ -84,13 +84,18 @@ impl LeaderPartitions for ReplicaManager {
             replica
                 .shared()
                 .catch_up_paces
-                .on_throttled(PacedCopy::Follower(follower));
+                .on_throttled(PacedCopy::Follower(follower), delay);
         }
         delay
     }
 
     fn share_of_heartbeat(&self, partitions: usize) -> usize {
         self.share_of_tick(partitions)
+    }
+
+    fn on_follower_throttled(&self, follower: BrokerId, delay: Duration) {
+        self.catch_up_paces()
+            .on_throttled(PacedCopy::Follower(follower), delay);
     }
 
     fn sent(&self, follower: BrokerId, partition: TopicPartition, bytes: u64) {
@@ -173,7 +178,7 @@ impl FollowerPartitions for ReplicaManager {
                         completion.finish(false);
                     }
                 },
-            )
+            );
         });
     }
 

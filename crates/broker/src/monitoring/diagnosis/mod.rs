@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use protocol::grpc::v1::{DiagnoseBrokerResponse, DiskDiagnosis, ListenerDiagnosis};
+use protocol::grpc::v1::{DiagnoseBrokerResponse, DiskDiagnosis, ListenerDiagnosis, StalledMove};
 use protocol::wall_ms;
 use replication::{LogDirectory, ReplicaManager};
 use tokio::time::{Instant, sleep};
@@ -93,7 +93,14 @@ impl BrokerDiagnostics {
         let slow = self.replicas.slow_disks();
         let slow_sync = slow.directories.get(&(self.config.node_id, directory.id?));
         let long_syncs = self.replicas.long_sync_shares(directory.id?);
+        let stalled = self.replicas.stalled_moves(directory.id?).into_iter();
+        let stalled = stalled.map(|moving| StalledMove {
+            topic: moving.topic.to_string(),
+            partition: moving.partition.get(),
+            limit_bytes_per_second: moving.limit_bytes_per_second,
+        });
         Some(DiskDiagnosis {
+            stalled_moves: stalled.collect(),
             slow_sync_ms: slow_sync.map(|time| time.as_millis() as u64),
             long_sync_share: long_syncs.map(|shares| shares.logs),
             journal_volume_unused: directory.is_journal_volume_unused,

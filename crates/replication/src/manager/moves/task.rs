@@ -142,7 +142,21 @@ impl LogDirMoveTask {
     /// Copies records to the future log until only a small remainder is not yet copied, or until the log
     /// directory move is cancelled.
     async fn fill(&self) -> Result<(), LogDirMoveError> {
+        let filled = self.copy_steps().await;
+        let tp = self.replica.tp();
+        self.manager.moves.progress.lock().remove(&tp);
+        self.manager.catch_up_paces().forget(PacedCopy::Move(tp));
+        filled
+    }
+
+    fn sample(&self, is_throttled: bool) {
+        self.manager
+            .sample_move(&self.replica, (&self.future, self.to), is_throttled);
+    }
+
+    async fn copy_steps(&self) -> Result<(), LogDirMoveError> {
         loop {
+            self.sample(false);
             if let Some(full) = self.future.full_disk() {
                 return Err(LogDirMoveError::Full(full));
             }
@@ -187,6 +201,7 @@ impl LogDirMoveTask {
         let wake = Arc::clone(&granted);
         let ticket = limiter.wait(write, move || wake.notify_one());
         while !ticket.poll() && !self.signals.cancel.is_cancelled() && !self.future.has_failed() {
+            self.sample(false);
             let _ = tokio::time::timeout(WriteTicket::POLL_INTERVAL, granted.notified()).await;
         }
         (write.bytes, Some(ticket))
@@ -200,8 +215,12 @@ impl LogDirMoveTask {
             if owed.is_zero() {
                 return;
             }
+            self.sample(true);
             let paces = &self.manager.shared.catch_up_paces;
-            paces.on_throttled(PacedCopy::Move(self.replica.tp()));
+            paces.on_throttled(
+                PacedCopy::Move(self.replica.tp()),
+                owed.min(THROTTLE_CHECK_INTERVAL),
+            );
             self.pause(owed.min(THROTTLE_CHECK_INTERVAL)).await;
         }
     }

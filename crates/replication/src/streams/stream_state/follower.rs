@@ -43,6 +43,8 @@ pub struct FollowerStream {
     /// which must fit within the disk's bound.
     small_window: Option<(u64, MonotonicTime)>,
     in_flight: OperationsInFlight,
+    /// The time in throttle pauses that the leader has not been told of, and the end of the last pause.
+    throttled: (Duration, MonotonicTime),
     to_report: VecDeque<TopicPartition>,
     stop: Vec<TopicPartition>,
     backing_off: BTreeSet<(MonotonicTime, TopicPartition)>,
@@ -71,6 +73,7 @@ impl FollowerStream {
             window,
             partitions: PartitionMap::default(),
             small_window: None,
+            throttled: (Duration::ZERO, now),
             in_flight: OperationsInFlight::default(),
             to_report: VecDeque::new(),
             stop: Vec::new(),
@@ -428,16 +431,18 @@ impl FollowerStream {
         // Grant credit a few times per window: often enough not to starve the leader, and rarely enough to add little
         // traffic.
         self.small_window.take_if(|(_, expiry)| *expiry <= now);
-        let window = self
-            .small_window
-            .map_or(self.window, |(small, _)| small.min(self.window));
-        let credit = (window as i64 - self.in_flight.held_credit() as i64 - self.unused_credit).max(0);
-        let due = credit as u64 >= window.div_ceil(4);
+        let small = self.small_window.map_or(self.window, |(small, _)| small);
+        // The appends in flight count against the disk's bound already. If they took the small window too, the light
+        // partitions would wait for them.
+        let room = self.window as i64 - self.in_flight.held_credit() as i64;
+        let credit = (room.min(small as i64) - self.unused_credit).max(0);
+        let due = credit as u64 >= self.window.min(small).div_ceil(4);
         let empty = message.fetches.is_empty() && message.stop.is_empty() && !message.heartbeat;
         if empty && !due {
             return None;
         }
         message.credit = credit as u64;
+        message.throttled = std::mem::take(&mut self.throttled.0);
         self.unused_credit += credit;
         if message.heartbeat {
             self.last_heartbeat = now;
@@ -487,6 +492,10 @@ impl FollowerStream {
             }
             ReplicationStreamKind::InSync => Duration::ZERO,
         };
+        let (counted, until) = (self.throttled.1.max(now), now.after(pause));
+        if until > counted {
+            self.throttled = (self.throttled.0 + until.since(counted), until);
+        }
         if let Some(limit) = following.and_then(|at| at.awaited_write_limit) {
             pause = WriteTicket::POLL_INTERVAL;
             self.small_window = Some((limit / 2, now.after(SMALL_WINDOW_TIME)));

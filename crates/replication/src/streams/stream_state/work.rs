@@ -133,4 +133,6 @@ pub struct StreamMessage {
     pub stop: Vec<TopicPartition>,
     /// Whether this is a heartbeat, which tells the leader that every partition's last fetch position is unchanged.
     pub heartbeat: bool,
+    /// For how long a throttle has paused partitions since the last message.
+    pub throttled: Duration,
 }

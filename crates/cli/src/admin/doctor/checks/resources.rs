@@ -32,6 +32,9 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
                 .flatten(),
         );
         for disk in &diagnosis.disks {
+            for moving in &disk.stalled_moves {
+                report.add(stalled_move_finding(node, disk, moving));
+            }
             report.notes.extend(unused_volume_note(node, disk));
             report.notes.extend(volume_limit_note(node, disk));
         }
@@ -135,6 +138,37 @@ fn slow_disk_finding(node: NodeRole, disk: &DiskDiagnosis) -> Option<Finding> {
                     reason rejoin when the disk is fast again."
             .to_owned(),
     })
+}
+
+fn stalled_move_finding(
+    node: NodeRole,
+    disk: &DiskDiagnosis,
+    moving: &protocol::grpc::v1::StalledMove,
+) -> Finding {
+    const KEY: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+    let subject = format!(
+        "the move of {}-{} to {} of {node}",
+        moving.topic, moving.partition, disk.path
+    );
+    let (cause, next_step) = match moving.limit_bytes_per_second {
+        Some(rate) => (
+            format!("{KEY}={rate} holds it back"),
+            format!(
+                "Raise that broker's limit with `ottla configs alter --broker ID --set {KEY}=BYTES_PER_SECOND`."
+            ),
+        ),
+        None => (
+            "its disks do not carry more than is written".to_owned(),
+            "Check both disks, reduce their load, or move the replica to another disk.".to_owned(),
+        ),
+    };
+    Finding {
+        level: FindingSeverity::Warning,
+        check: CheckKind::Disk,
+        problem: format!("{} is not gaining, because {cause}.", capitalized(&subject)),
+        subject,
+        next_step,
+    }
 }
 
 /// This is only a note, because a bulk load or a rebuild is meant to use all of a volume. A disk that is much slower than

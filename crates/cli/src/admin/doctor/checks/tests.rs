@@ -589,6 +589,7 @@ fn low_resources_are_reported_at_their_thresholds() {
         long_sync_share: None,
         journal_long_sync_share: None,
         journal_volume_unused: false,
+        stalled_moves: Vec::new(),
         largest_topic: Some("logs".to_owned()),
     };
     let found = problems(|cluster| {
@@ -622,6 +623,7 @@ fn an_internal_topic_is_not_offered_for_shrinking() {
             long_sync_share: None,
             journal_long_sync_share: None,
             journal_volume_unused: false,
+            stalled_moves: Vec::new(),
             largest_topic: Some(protocol::CONSUMER_OFFSETS.to_owned()),
         }];
     });
@@ -641,6 +643,29 @@ fn a_slow_disk_is_named() {
         found,
         [
             "The disk under /data of broker 3 takes 2,000 ms for a sync, many times longer than the other brokers' disks."
+        ]
+    );
+}
+
+#[test]
+fn a_move_between_disks_that_does_not_gain_is_named_with_its_obstacle() {
+    let found = problems(|cluster| {
+        let stalled = |(partition, limit_bytes_per_second)| protocol::grpc::v1::StalledMove {
+            topic: "logs".to_owned(),
+            partition,
+            limit_bytes_per_second,
+        };
+        diagnosis(cluster, 3).disks = vec![DiskDiagnosis {
+            path: "/data".to_owned(),
+            stalled_moves: [(0, Some(1000)), (1, None)].map(stalled).into(),
+            ..DiskDiagnosis::default()
+        }];
+    });
+    assert_eq!(
+        found,
+        [
+            "The move of logs-0 to /data of broker 3 is not gaining, because replica.alter.log.dirs.io.max.bytes.per.second=1000 holds it back.",
+            "The move of logs-1 to /data of broker 3 is not gaining, because its disks do not carry more than is written.",
         ]
     );
 }
