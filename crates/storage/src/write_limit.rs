@@ -4,6 +4,7 @@
 //! [`queue`] decides who may write. The bound is cooperative: a writer asks [`WriteLimiter::admits`] before it appends, and
 //! otherwise waits with a [`WriteTicket`]. The coordinators' writes are small and never ask, but they are counted too.
 
+mod latency_trial;
 mod limit;
 mod queue;
 #[cfg(test)]
@@ -177,7 +178,10 @@ impl WriteLimiter {
         let unsynced = self.subtract(bytes);
         self.update(|state, now| {
             state.stored_at = now;
-            state.limit.on_sync(bytes, took, unsynced, now);
+            let has_waiting_writers = state.queue.first_waiting().is_some();
+            state
+                .limit
+                .on_sync((bytes, took), unsynced, has_waiting_writers, now);
             state.queue.on_stored(bytes.min(unsynced), now);
         });
     }

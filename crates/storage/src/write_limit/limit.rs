@@ -6,6 +6,8 @@
 
 use std::time::{Duration, Instant};
 
+use super::latency_trial::LatencyTrial;
+
 /// The limit of an idle disk. It admits a batch of the default maximum size beside the one that is being synced.
 pub(super) const MIN_LIMIT: u64 = 1 << 20;
 /// More would not make any disk faster, and would take long to store if the disk slowed down.
@@ -35,6 +37,7 @@ pub(super) struct UnsyncedLimit {
     updated: Instant,
     /// The durations of the last syncs without a queue, oldest first. The shortest one counts.
     latencies: [Duration; 4],
+    trial: LatencyTrial,
 }
 
 impl UnsyncedLimit {
@@ -43,11 +46,18 @@ impl UnsyncedLimit {
             recent: 0.0,
             updated: now,
             latencies: Default::default(),
+            trial: LatencyTrial::new(now),
         }
     }
 
     /// Records a sync of `bytes`, before whose end the directory had `unsynced` bytes.
-    pub(super) fn on_sync(&mut self, bytes: u64, took: Duration, unsynced: u64, now: Instant) {
+    pub(super) fn on_sync(
+        &mut self,
+        (bytes, took): (u64, Duration),
+        unsynced: u64,
+        has_waiting_writers: bool,
+        now: Instant,
+    ) {
         // The bytes were stored throughout the sync. If they all counted as new, a long sync would raise the limit.
         let horizons = took.div_duration_f64(self.horizon());
         let weight = if horizons > 0.0 {
@@ -62,6 +72,12 @@ impl UnsyncedLimit {
             self.latencies[self.latencies.len() - 1] = took;
         } else if took < self.latency() {
             self.set_latency(took);
+        }
+        if let Some(latency) = self
+            .trial
+            .on_sync((bytes, took), has_waiting_writers, self.latency(), now)
+        {
+            self.set_latency(latency);
         }
     }
 

@@ -26,16 +26,16 @@ fn load(unsynced: u64) -> DirectoryLoad {
 }
 
 /// One log that always has the limit's bytes unsynced. Returns its last throughput in MB/s and its last sync's duration.
-fn saturate(mb_per_second: u64, latency_ms: u64) -> (f64, Duration) {
+fn saturate(mb_per_second: u64, latency_ms: u64, startup_latency_ms: u64) -> (f64, Duration) {
     let (mut now, latency) = (Instant::now(), Duration::from_millis(latency_ms));
     let mut limit = UnsyncedLimit::new(now);
-    limit.set_latency(latency);
+    limit.set_latency(Duration::from_millis(startup_latency_ms));
     let (mut syncing, mut waiting) = (MIN_LIMIT / 2, MIN_LIMIT / 2);
     let (mut bytes, mut time, mut longest) = (0, Duration::ZERO, Duration::ZERO);
     for round in 0..400 {
         let took = latency + Duration::from_micros(syncing / mb_per_second);
         now += took;
-        limit.on_sync(syncing, took, syncing + waiting, now);
+        limit.on_sync((syncing, took), syncing + waiting, true, now);
         if round >= 300 {
             (bytes, time, longest) = (bytes + syncing, time + took, longest.max(took));
         }
@@ -48,7 +48,7 @@ fn saturate(mb_per_second: u64, latency_ms: u64) -> (f64, Duration) {
 #[test]
 fn the_limit_fills_slow_and_fast_disks_and_keeps_their_syncs_short() {
     for (capacity, latency_ms) in [(15, 2), (125, 3), (1000, 1)] {
-        let (stored, longest) = saturate(capacity, latency_ms);
+        let (stored, longest) = saturate(capacity, latency_ms, latency_ms);
         assert!(stored > 0.9 * capacity as f64, "{stored} of {capacity} MB/s");
         assert!(
             longest < Duration::from_millis(300),
@@ -59,15 +59,26 @@ fn the_limit_fills_slow_and_fast_disks_and_keeps_their_syncs_short() {
 
 #[test]
 fn a_disk_with_slow_syncs_still_gets_large_ones() {
-    let (stored, _) = saturate(1000, 500);
-    assert!(stored > 50.0, "{stored} MB/s");
+    for (latency_ms, at_startup) in [(500, 500), (500, 1), (130, 1)] {
+        let (stored, _) = saturate(1000, latency_ms, at_startup);
+        assert!(stored > 50.0, "{stored} MB/s with syncs of {latency_ms} ms");
+    }
+}
+
+#[test]
+fn a_long_queue_is_not_taken_for_slow_syncs() {
+    let (stored, longest) = saturate(5, 1, 1);
+    assert!(
+        stored > 4.5 && longest < Duration::from_millis(400),
+        "{stored} MB/s, {longest:?}"
+    );
 }
 
 #[test]
 fn the_limit_of_a_disk_that_has_stopped_falls_to_the_minimum() {
     let now = Instant::now();
     let mut limit = UnsyncedLimit::new(now);
-    limit.on_sync(50 * MB, Duration::from_millis(10), 50 * MB, now);
+    limit.on_sync((50 * MB, Duration::from_millis(10)), 50 * MB, false, now);
     assert!(limit.at(now) > 40 * MB);
     assert_eq!(limit.at(now + Duration::from_secs(2)), MIN_LIMIT);
 }
