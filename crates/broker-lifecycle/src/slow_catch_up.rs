@@ -17,7 +17,7 @@ const CAUGHT_UP_LAG: Duration = Duration::from_secs(3);
 /// The precision of the measured times.
 const RESOLUTION: Duration = Duration::from_millis(500);
 /// The shortest time for which readiness waits for replicas that do not gain.
-const PATIENCE: Duration = Duration::from_secs(60);
+const MIN_WAIT: Duration = Duration::from_secs(60);
 
 /// A replica on a slow disk that is outside the ISR.
 #[derive(Clone, Copy, Debug)]
@@ -79,8 +79,8 @@ impl CatchUpRounds {
         if left != self.left.0 {
             self.left = (left, now);
         }
-        let may_be_shorter = |(shortest, ended): (Duration, Instant)| now - ended < shortest.max(PATIENCE);
-        now - self.left.1 < PATIENCE && self.shortest.is_none_or(may_be_shorter)
+        let may_be_shorter = |(shortest, ended): (Duration, Instant)| now - ended < shortest.max(MIN_WAIT);
+        now - self.left.1 < MIN_WAIT && self.shortest.is_none_or(may_be_shorter)
     }
 }
 

@@ -30,7 +30,7 @@ impl ReplicaManager {
         &self.shared.catch_up_paces
     }
 
-    /// Takes the samples that are due. A copy's trend begins anew after its destination was down.
+    /// Takes the samples that are due. A copy's trend begins again after its destination was down.
     pub(super) fn sample_copies(&self) {
         let (image, now) = (self.image(), self.shared.now());
         let mut trends = self.copy_trends.lock();

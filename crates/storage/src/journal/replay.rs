@@ -481,7 +481,7 @@ pub(crate) fn tokens_in(log: &Path) -> Result<Vec<JournalToken>, StorageError> {
 
 /// Reads a journal file, and again after each of a few pauses while a block is unreadable. No later startup replays
 /// what this one gives up, so an error that passes must not count as damage.
-fn read_patiently(path: &Path, mut pause: impl FnMut(Duration)) -> Result<FileContents, StorageError> {
+fn read_with_retries(path: &Path, mut pause: impl FnMut(Duration)) -> Result<FileContents, StorageError> {
     let mut contents = file::read(path)?;
     for delay in REREAD_DELAYS_MS {
         if contents.is_complete {
@@ -498,7 +498,7 @@ fn scan(files: &[FoundFile], last_synced: Option<u64>) -> Result<JournalContents
     let (mut sequences, mut replay_from) = (Vec::new(), 1);
     let mut last_begun = last_synced.map_or(0, |synced| synced.saturating_add(1));
     for (index, &FoundFile { id, ref path }) in files.iter().enumerate() {
-        let FileContents { bytes, is_complete } = read_patiently(path, std::thread::sleep)?;
+        let FileContents { bytes, is_complete } = read_with_retries(path, std::thread::sleep)?;
         contents.has_unreadable |= !is_complete;
         last_begun = format::last_begun(id, &bytes).unwrap_or(0).max(last_begun);
         for group in format::groups(id, &bytes) {
@@ -570,7 +570,7 @@ mod tests {
         for (failed_reads, is_complete) in [(REREAD_DELAYS_MS.len(), true), (usize::MAX, false)] {
             let (_dir, journal, batch) = journal_and_segment();
             let (mut sector, mut pauses) = (Some(BadSector::at(&journal, 0)), 0);
-            let read = read_patiently(&journal, |_| {
+            let read = read_with_retries(&journal, |_| {
                 pauses += 1;
                 sector.take_if(|_| pauses == failed_reads);
             });

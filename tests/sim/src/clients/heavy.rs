@@ -133,7 +133,8 @@ impl HeavyLoad {
             client.refresh().await;
             let (leader, mut result) = (client.routes[partition].leader, Ok(()));
             let mut on_response = |_, response: ProduceResponse| {
-                result = result.and(check(response.responses[0].partition_responses[0].error_code));
+                let checked = check(response.responses[0].partition_responses[0].error_code);
+                result = result.and(checked);
             };
             let sent = client
                 .pipeline(
