@@ -281,11 +281,23 @@ impl Cluster {
 
     /// Repeats a command until it succeeds, and fails `check` if it has not by the timeout, which is [`scaled`].
     pub(crate) async fn insist(&self, check: &str, line: &str, timeout: Duration) -> String {
+        self.insist_unless(check, line, timeout, |_| false).await
+    }
+
+    /// Like [`Self::insist`], but also ends at a failure whose output `is_done` accepts.
+    pub(crate) async fn insist_unless(
+        &self,
+        check: &str,
+        line: &str,
+        timeout: Duration,
+        mut is_done: impl FnMut(&str) -> bool,
+    ) -> String {
         let timeout = scaled(timeout);
         let deadline = Instant::now() + timeout;
         loop {
             match self.command(line).await {
                 Ok(output) => return output,
+                Err(output) if is_done(&output) => return output,
                 Err(output) if Instant::now() > deadline => report::fail(
                     check,
                     format_args!("`ottla {line}` still fails after {timeout:?}:\n{output}"),

@@ -262,8 +262,15 @@ impl<'a> Operator<'a> {
             while self.reassignments.get() > 0 {
                 sleep(Duration::from_secs(1)).await;
             }
+            // An attempt whose response was lost may have unregistered the broker.
+            let mut may_be_applied = false;
+            let is_done = |output: &str| {
+                may_be_applied |= output.contains("may or may not have been applied");
+                may_be_applied && output.contains("no broker 4 is registered")
+            };
+            let line = "brokers decommission 4";
             self.cluster
-                .insist("command-fails", "brokers decommission 4", COMPLETION_TIMEOUT)
+                .insist_unless("command-fails", line, COMPLETION_TIMEOUT, is_done)
                 .await;
             node.is_member.set(false);
             kernel(|kernel| kernel.cause(&Outage::Crash(node.machine)));
