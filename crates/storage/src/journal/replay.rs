@@ -562,7 +562,7 @@ mod tests {
         let journal = dir.path().join("entries");
         std::fs::write(&journal, &batch).expect("write");
         std::fs::write(FileKind::Log.path(dir.path(), Offset::ZERO), []).expect("write");
-        (dir, journal, batch.to_vec())
+        (dir, journal, batch)
     }
 
     #[test]
