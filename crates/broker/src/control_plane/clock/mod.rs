@@ -8,6 +8,7 @@ mod agreement;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use arc_swap::ArcSwap;
 use coordinator::runtime::WallClock;
 use parking_lot::Mutex;
 use protocol::wall_ms;
@@ -34,14 +35,10 @@ pub struct ClusterClock(Arc<ClusterClockInner>);
 #[derive(Debug)]
 struct ClusterClockInner {
     started: Instant,
-    state: Mutex<ClusterClockState>,
-}
-
-#[derive(Debug)]
-struct ClusterClockState {
-    agreement: ClusterTimeEstimate,
+    /// Every produced batch reads it, so readers take no lock.
+    agreement: ArcSwap<ClusterTimeEstimate>,
     /// When the last warning about skew or an unknown cluster time was logged.
-    last_warning: Option<Instant>,
+    last_warning: Mutex<Option<Instant>>,
 }
 
 impl Default for ClusterClock {
@@ -55,10 +52,8 @@ impl ClusterClock {
     pub fn new() -> Self {
         Self(Arc::new(ClusterClockInner {
             started: Instant::now(),
-            state: Mutex::new(ClusterClockState {
-                agreement: ClusterTimeEstimate::new(wall_ms()),
-                last_warning: None,
-            }),
+            agreement: ArcSwap::from_pointee(ClusterTimeEstimate::new(wall_ms())),
+            last_warning: Mutex::default(),
         }))
     }
 
@@ -66,13 +61,13 @@ impl ClusterClock {
     /// not know it. Warns if the local clock differs.
     pub fn on_message(&self, cluster_ms: i64) {
         let (wall_ms, moment) = (wall_ms(), self.moment());
-        let (cluster_ms, trusted_ms) = {
-            let mut state = self.0.state.lock();
-            state.agreement.on_message(cluster_ms, moment);
-            let agreement = &state.agreement;
-            (agreement.cluster_ms(moment), agreement.trusted_ms(moment))
-        };
-        let known = cluster_ms.zip(trusted_ms);
+        self.0.agreement.rcu(|old| {
+            let mut new = **old;
+            new.on_message(cluster_ms, moment);
+            new
+        });
+        let agreement = self.0.agreement.load();
+        let known = agreement.cluster_ms(moment).zip(agreement.trusted_ms(moment));
         metrics::gauge!(metric_names::DELETION_CLOCK_KNOWN).set(f64::from(u8::from(known.is_some())));
         let Some((cluster_ms, trusted_ms)) = known else {
             if self.0.started.elapsed() >= UNKNOWN_TIME_TIMEOUT && self.may_log() {
@@ -104,7 +99,7 @@ impl ClusterClock {
                     "the cluster's clocks jumped forward; retention ignores the clock jump until this broker restarts"
                 );
             }
-        } else if self.0.state.lock().last_warning.take().is_some() {
+        } else if self.0.last_warning.lock().take().is_some() {
             info!("this machine's clock matches the cluster time (that of most brokers) again");
         }
     }
@@ -113,23 +108,21 @@ impl ClusterClock {
     /// time.
     pub fn stamp_ms(&self) -> i64 {
         let moment = self.moment();
-        self.0.state.lock().agreement.stamp_ms(wall_ms(), moment)
+        self.0.agreement.load().stamp_ms(wall_ms(), moment)
     }
 
     /// The append time of a record that waits for a delivery delay. It is within a second of the cluster time.
     pub fn wait_start_ms(&self) -> i64 {
         let moment = self.moment();
-        self.0.state.lock().agreement.wait_start_ms(wall_ms(), moment)
+        self.0.agreement.load().wait_start_ms(wall_ms(), moment)
     }
 
     /// Whether enough time has passed since the last clock warning to log another.
     fn may_log(&self) -> bool {
-        let mut state = self.0.state.lock();
-        let may = state
-            .last_warning
-            .is_none_or(|last_warning| last_warning.elapsed() >= WARN_INTERVAL);
+        let mut last_warning = self.0.last_warning.lock();
+        let may = last_warning.is_none_or(|at| at.elapsed() >= WARN_INTERVAL);
         if may {
-            state.last_warning = Some(Instant::now());
+            *last_warning = Some(Instant::now());
         }
         may
     }
@@ -142,12 +135,12 @@ impl ClusterClock {
 impl RetentionClock for ClusterClock {
     fn now_ms(&self) -> Option<i64> {
         let moment = self.moment();
-        self.0.state.lock().agreement.deletion_ms(wall_ms(), moment)
+        self.0.agreement.load().deletion_ms(wall_ms(), moment)
     }
 
     fn cluster_ms(&self) -> i64 {
         let moment = self.moment();
-        let known = self.0.state.lock().agreement.cluster_ms(moment);
+        let known = self.0.agreement.load().cluster_ms(moment);
         known.unwrap_or_else(wall_ms)
     }
 }
