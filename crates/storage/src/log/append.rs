@@ -164,9 +164,9 @@ impl PendingBatch {
     }
 }
 
-/// Checks that `bytes` are whole batches, back to back.
-fn parse(bytes: &[u8]) -> Result<SmallVec<[PendingBatch; 2]>, AppendError> {
-    let mut batches = SmallVec::new();
+/// Checks that `bytes` are whole batches, back to back, and lists them in the empty `batches`. Returning the list would copy
+/// it twice for every append.
+fn parse(bytes: &[u8], batches: &mut SmallVec<[PendingBatch; 4]>) -> Result<(), AppendError> {
     let mut at = 0;
     while at < bytes.len() {
         let header = BatchHeader::parse(&bytes[at..])?;
@@ -185,7 +185,7 @@ fn parse(bytes: &[u8]) -> Result<SmallVec<[PendingBatch; 2]>, AppendError> {
     if batches.is_empty() {
         return Err(AppendError::Empty);
     }
-    Ok(batches)
+    Ok(())
 }
 
 /// Returns a copy of the batches with their timestamps set to the leader's LogAppendTime.
@@ -220,7 +220,8 @@ impl Log {
         mode: AppendMode,
         append: &LeaderAppend,
     ) -> Result<AppendOutcome, AppendError> {
-        let mut batches = parse(&append.batches)?;
+        let mut batches = SmallVec::new();
+        parse(&append.batches, &mut batches)?;
         let stamped = append
             .log_append_time
             .map(|time| stamped(&append.batches, &mut batches, time))
@@ -291,7 +292,8 @@ impl Log {
 
     /// [`Log::append_as_follower`] in the given mode.
     pub fn append_as_follower_in(&self, mode: AppendMode, batches: &[u8]) -> Result<AppendInfo, AppendError> {
-        let placed = parse(batches)?;
+        let mut placed = SmallVec::new();
+        parse(batches, &mut placed)?;
         for batch in &placed {
             verify_crc(&batches[batch.range.clone()])?;
         }

@@ -100,6 +100,15 @@ pub struct PreparedLogRead {
 }
 
 impl Log {
+    /// Returns the last `len` bytes of the log without a copy, if the write buffer can share them. The caller must keep
+    /// other appends out, and knows `len` from its own. Not blocking.
+    pub fn share_last_append(&self, len: u64) -> Option<Bytes> {
+        let segments = self.segments.load();
+        let active = segments.last()?;
+        let shared = active.share_buffered(active.size().checked_sub(len)?)?;
+        (shared.len() as u64 == len).then_some(shared)
+    }
+
     /// Prepares a read that will not wait for the disk. Not blocking.
     pub fn cached_read(self: &Arc<Self>, mut request: ReadRequest) -> Option<PreparedLogRead> {
         let generation = self.generation();
@@ -319,8 +328,14 @@ impl PreparedLogRead {
         if len > COPY_BYTES_MAX || self.has_missed.load(Ordering::Relaxed) {
             return None;
         }
-        let mut buffer = vec![0; len];
-        self.read(file, start, &mut buffer)?;
+        let mut buffer = match self.share_only_batch() {
+            Some(batch) => batch,
+            None => {
+                let mut buffer = vec![0; len];
+                self.read(file, start, &mut buffer)?;
+                buffer.into()
+            }
+        };
         let selection = self.limits(&*self.log.epochs.try_read()?).select(&buffer);
         match selection {
             BatchSelection::Batches {
@@ -342,14 +357,21 @@ impl PreparedLogRead {
                 self.log.note_verified(&self.segment, self.generation, bytes);
                 *self.no_transactions_until.lock() = (!has_transactions).then_some(next);
                 // Unlike `slice`, this allocates no reference count if the batches reach the buffer's end.
-                let mut batches = Bytes::from(buffer);
-                batches.truncate(range.end);
-                batches.advance(range.start);
-                Some((Records::Memory(batches), next))
+                buffer.truncate(range.end);
+                buffer.advance(range.start);
+                Some((Records::Memory(buffer), next))
             }
             BatchSelection::Nothing => Some(self.nothing()),
             BatchSelection::Further { .. } | BatchSelection::Lost | BatchSelection::Damaged { .. } => None,
         }
+    }
+
+    /// The write buffer's own bytes, if the read is for exactly one batch. That is usual for a consumer that keeps up.
+    fn share_only_batch(&self) -> Option<Bytes> {
+        let mut shared = self.segment.share_buffered(self.bytes.start)?;
+        let header = BatchHeader::parse(&shared).ok()?;
+        shared.truncate(header.size);
+        (header.next_offset() == self.request.upper).then_some(shared)
     }
 
     fn read(&self, file: &File, position: u64, buffer: &mut [u8]) -> Option<()> {

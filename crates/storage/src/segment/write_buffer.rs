@@ -1,7 +1,7 @@
 //! The last bytes of an active segment, in memory.
 //!
-//! A small append to a [journaled](crate::journal) log goes only to this buffer. The journal and consumers copy from it,
-//! and the segment's file receives it later in one larger write.
+//! A small append to a [journaled](crate::journal) log goes only to this buffer. The journal copies from it, followers
+//! and consumers share or copy its bytes, and the segment's file receives them later in one larger write.
 //!
 //! [`Segment::size`] includes the buffered bytes. Code that reads the file must take its limit from
 //! [`Segment::stored_size`], which writes them first.
@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use bytes::BufMut;
+use bytes::{BufMut, Bytes, BytesMut};
 use memory_budget::Share;
 use parking_lot::Mutex;
 
@@ -26,8 +26,10 @@ use crate::fs::disk;
 const LARGE_WRITE_BYTES: usize = 256 << 10;
 /// The number of bytes from which a buffer is written while memory is plentiful.
 const WRITE_BYTES: usize = 56 << 10;
-/// The largest chunk that several appends share.
+/// The largest allocation that several appends share.
 const SHARED_CHUNK_BYTES: usize = 16 << 10;
+/// The size below which readers copy buffered bytes. Sharing closes a chunk, which costs more than such a copy.
+const MIN_SHARED_BYTES: usize = 512;
 
 /// Tracks the memory of one log directory's write buffers.
 #[derive(Debug, Default)]
@@ -66,13 +68,24 @@ pub(super) struct WriteBuffer {
     writing: Mutex<()>,
 }
 
+/// Buffered bytes that take no more appends. Consecutive chunks can be parts of one allocation.
+#[derive(Clone, Debug)]
+struct ClosedChunk {
+    /// The position in the segment.
+    position: u64,
+    bytes: Bytes,
+    /// The size of the allocation, if this is its last chunk. Otherwise 0.
+    charged: usize,
+}
+
 /// The bytes are in chunks that never move, so an append is copied once, and a write to the file needs no lock or copy.
 #[derive(Debug, Default)]
 struct BufferState {
-    /// The chunks that take no more appends, each with its position in the segment.
-    closed: VecDeque<(u64, Arc<Vec<u8>>)>,
-    /// The last chunk. It is empty only if it has no capacity.
-    open: Vec<u8>,
+    closed: VecDeque<ClosedChunk>,
+    /// The last chunk, with the unused rest of its allocation.
+    open: BytesMut,
+    /// The size of that allocation.
+    open_charged: usize,
     /// The position after the last chunk.
     end: u64,
     /// How many of the last bytes the file lacks.
@@ -97,7 +110,7 @@ impl BufferState {
     fn start(&self) -> u64 {
         self.closed
             .front()
-            .map_or_else(|| self.open_start(), |first| first.0)
+            .map_or_else(|| self.open_start(), |first| first.position)
     }
 
     fn written(&self) -> u64 {
@@ -105,12 +118,12 @@ impl BufferState {
     }
 
     /// The closed chunks from the one that holds `position` on.
-    fn closed_from(&self, position: u64) -> impl Iterator<Item = &(u64, Arc<Vec<u8>>)> {
+    fn closed_from(&self, position: u64) -> impl Iterator<Item = &ClosedChunk> {
         let first = if position >= self.open_start() {
             self.closed.len()
         } else {
             self.closed
-                .partition_point(|chunk| chunk.0 <= position)
+                .partition_point(|chunk| chunk.position <= position)
                 .saturating_sub(1)
         };
         self.closed.range(first..)
@@ -118,7 +131,9 @@ impl BufferState {
 
     /// The buffered bytes in `range`, in order.
     fn slices(&self, range: Range<u64>) -> impl Iterator<Item = &[u8]> {
-        let closed = self.closed_from(range.start).map(|(at, chunk)| (*at, &chunk[..]));
+        let closed = self
+            .closed_from(range.start)
+            .map(|chunk| (chunk.position, &chunk.bytes[..]));
         closed
             .chain([(self.open_start(), &self.open[..])])
             .map(move |(at, chunk)| overlap(at, chunk, &range))
@@ -126,9 +141,22 @@ impl BufferState {
 
     fn close_chunk(&mut self) {
         if !self.open.is_empty() {
-            let start = self.open_start();
-            self.closed
-                .push_back((start, Arc::new(std::mem::take(&mut self.open))));
+            self.closed.push_back(ClosedChunk {
+                position: self.open_start(),
+                bytes: self.open.split().freeze(),
+                charged: 0,
+            });
+        }
+    }
+
+    /// Continues in a new allocation, which the caller has charged to the budget.
+    fn open_allocation(&mut self, capacity: usize) {
+        self.close_chunk();
+        self.open = BytesMut::with_capacity(capacity);
+        let previous = std::mem::replace(&mut self.open_charged, capacity);
+        match self.closed.back_mut() {
+            Some(last) => last.charged += previous,
+            None => debug_assert_eq!(previous, 0, "an empty buffer keeps no allocation"),
         }
     }
 
@@ -139,14 +167,15 @@ impl BufferState {
 
     fn drop_below(&mut self, position: u64) {
         let mut freed = 0;
-        while let Some((at, chunk)) = self.closed.front()
-            && at + chunk.len() as u64 <= position
+        while let Some(chunk) = self.closed.front()
+            && chunk.position + chunk.bytes.len() as u64 <= position
         {
-            freed += chunk.capacity();
+            freed += chunk.charged;
             self.closed.pop_front();
         }
         if self.end <= position {
-            freed += std::mem::take(&mut self.open).capacity();
+            self.open = BytesMut::new();
+            freed += std::mem::take(&mut self.open_charged);
             self.closed.shrink_to(8);
         }
         if freed > 0
@@ -224,8 +253,7 @@ impl Segment {
             if !budget.reserve(capacity) {
                 return false;
             }
-            state.close_chunk();
-            state.open = Vec::with_capacity(capacity);
+            state.open_allocation(capacity);
         }
         slices.for_each(|slice| state.open.extend_from_slice(slice));
         state.end += len as u64;
@@ -269,6 +297,20 @@ impl Segment {
         from_file
     }
 
+    /// Returns the buffered bytes from `position` to the end of their chunk without a copy, unless they are few. They keep
+    /// an allocation alive that is no larger than 16 KiB or their append. Not blocking.
+    pub(crate) fn share_buffered(&self, position: u64) -> Option<Bytes> {
+        let mut state = self.write_buffer.state.lock();
+        if position < state.start() || position + MIN_SHARED_BYTES as u64 > state.end {
+            return None;
+        }
+        if position >= state.open_start() {
+            state.close_chunk();
+        }
+        let chunk = state.closed_from(position).next()?;
+        Some(chunk.bytes.slice((position - chunk.position) as usize..))
+    }
+
     /// The number of bytes that the file lacks. Not blocking.
     pub(crate) fn unwritten_bytes(&self) -> usize {
         self.write_buffer.state.lock().unwritten
@@ -307,7 +349,9 @@ impl Segment {
         }
         let file = self.hold_for_write()?;
         self.check_length(&file, range.start);
-        let slices = chunks.iter().map(|(at, chunk)| overlap(*at, chunk, &range));
+        let slices = chunks
+            .iter()
+            .map(|chunk| overlap(chunk.position, &chunk.bytes, &range));
         let mut slices: Vec<_> = slices.map(IoSlice::new).collect();
         disk::write_at(&file, &self.path(FileKind::Log), &mut slices, range.start)?;
         let mut state = self.write_buffer.state.lock();

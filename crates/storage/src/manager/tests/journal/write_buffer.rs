@@ -71,6 +71,33 @@ fn a_consumer_reads_buffered_records_without_writing_them() {
 }
 
 #[test]
+fn followers_and_consumers_share_a_buffered_batch_which_outlives_the_buffer() {
+    let fixture = with_buffered_record();
+    let log = &fixture.logs[0];
+    let mut shared = Vec::new();
+    for value_bytes in [600, 600, 600, 600, 20_000, 600] {
+        let (from, size) = (log.log_end_offset(), log.size_bytes());
+        append(log, &"x".repeat(value_bytes));
+        let batch = log.share_last_append(log.size_bytes() - size).expect("buffered");
+        let request = ReadRequest::new(from..log.log_end_offset(), 1 << 20);
+        let read = || log.cached_read(request)?.records(TransferMode::Copy);
+        // The first read tells the log where the next one begins.
+        if shared.is_empty() {
+            log.read(request).expect("read");
+        } else {
+            assert!(matches!(read(), Some((Records::Memory(read), _)) if read.as_ptr() == batch.as_ptr()));
+        }
+        shared.push((request, batch));
+    }
+    log.flush().expect("flush");
+    assert!(fixture.logs[1].flush().is_ok());
+    assert_eq!(fixture.journal().write_buffers().used_bytes(), 0);
+    for (request, batch) in shared {
+        assert_eq!(log.read(request).expect("read").bytes, batch);
+    }
+}
+
+#[test]
 fn appends_of_any_size_reach_consumers_the_journal_and_the_file_unchanged() {
     let fixture = with_buffered_record();
     fixture.journal().set_capacity(64 << 20);
