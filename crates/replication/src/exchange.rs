@@ -1,12 +1,13 @@
 //! The types that partitions, replication streams and the broker exchange: a follower's fetch and its response, and the
 //! traits through which a partition calls the rest of the broker.
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use protocol::{
     BrokerEpoch, BrokerId, DirectoryId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch, TopicPartition,
 };
 use storage::{CompactionProgress, TombstoneRemovalBounds};
+
+use crate::BatchChunks;
 
 /// The state of a follower's log.
 ///
@@ -106,7 +107,7 @@ pub struct LeaderOffsets {
 #[derive(Clone, Debug)]
 pub struct BatchesForFollower {
     /// Complete batches as stored in the log. Empty if there are no records after `base`.
-    pub batches: Bytes,
+    pub batches: BatchChunks,
     /// The base offset of the first batch, or the requested offset if there is no batch.
     pub base: Offset,
     /// The offset after the last batch.

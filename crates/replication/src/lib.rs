@@ -16,6 +16,7 @@
 
 mod append_pools;
 mod backlog_trend;
+mod batch_chunks;
 mod bulk_queue;
 mod catch_up_pace;
 mod change_log;
@@ -42,6 +43,7 @@ mod time;
 mod waiters;
 
 pub use backlog_trend::CopyProgress;
+pub use batch_chunks::BatchChunks;
 pub use bulk_queue::LargeCopyQueue;
 pub use error::{
     FollowerFetchError, MirrorAppendError, PartitionAppendError, PartitionReadError, ReplicationError,

@@ -210,6 +210,20 @@ impl ReplicaManager {
         }
     }
 
+    /// Replaces or removes a partition's replica, and returns the previous one. Every change of the map goes through here,
+    /// because streams remember their replicas.
+    fn set_hosted(&self, tp: TopicPartition, new: Option<HostedReplica>) -> Option<HostedReplica> {
+        let mut partitions = self.partitions.write();
+        let old = match new {
+            Some(new) => partitions.insert(tp, new),
+            None => partitions.remove(&tp),
+        };
+        if let Some(HostedReplica::Online(old)) = &old {
+            old.end_hosting();
+        }
+        old
+    }
+
     /// Every replica whose log is open.
     pub fn partitions(&self) -> Vec<Arc<Partition>> {
         let partitions = self.partitions.read();

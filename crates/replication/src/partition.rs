@@ -45,7 +45,7 @@ mod traffic;
 mod transactions;
 mod turns;
 
-use std::sync::atomic::{AtomicBool, AtomicI32};
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
@@ -97,6 +97,8 @@ pub struct Partition {
     listeners: Arc<ProgressListeners>,
     traffic: TrafficCounters,
     follower_turn: turns::FollowerTurn,
+    /// See [`Partition::is_hosted`].
+    is_hosted: AtomicBool,
     /// Whether a move between disks is copying the log.
     is_moving: AtomicBool,
     /// The last leader epoch in which this follower had no records below the leader's local log, or −1.
@@ -271,6 +273,7 @@ impl Partition {
             listeners: Arc::default(),
             traffic: TrafficCounters::default(),
             follower_turn: turns::FollowerTurn::default(),
+            is_hosted: AtomicBool::new(true),
             is_moving: AtomicBool::new(false),
             aligned_epoch: AtomicI32::new(-1),
             repair: RepairTracker::default(),
@@ -297,6 +300,16 @@ impl Partition {
     /// Returns the replica's log. Callers outside this type must not modify it.
     pub fn log(&self) -> Arc<Log> {
         self.log.load_full()
+    }
+
+    /// Whether the replica manager still returns this replica for its partition. Once false, it stays false.
+    pub(crate) fn is_hosted(&self) -> bool {
+        self.is_hosted.load(Ordering::Acquire)
+    }
+
+    /// Records that the replica manager has removed or replaced this replica.
+    pub(crate) fn end_hosting(&self) {
+        self.is_hosted.store(false, Ordering::Release);
     }
 
     pub(crate) fn shared(&self) -> &Arc<SharedReplicaContext> {

@@ -6,8 +6,9 @@ mod cleanup;
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::{BrokerEpoch, Offset};
-use replication::Acks;
+use protocol::{BrokerEpoch, ErrorCode, Offset, TopicPartition};
+use replication::streams::StreamPartitions;
+use replication::{Acks, ProduceAppendRequest, ProgressListener};
 use tempfile::TempDir;
 
 use crate::network::{ALL, Node, THREE, all_in_sync, assert_same, catch_up, start, stop};
@@ -35,6 +36,59 @@ async fn acks_all_over_three_brokers() {
     assert_same(&nodes, tp).await;
     assert!(cluster.proposals.lock().is_empty(), "nobody left the ISR");
     stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn followers_store_the_leaders_bytes_for_every_size_and_timestamp_type() {
+    let cluster = Cluster::with_brokers(&ALL);
+    let tp = cluster.create_topic("events", &ALL);
+    let nodes = start(&cluster).await;
+    let leader = nodes[0].broker.partition(tp);
+    for round in 0..12 {
+        let appends = [10, 600, 600, 16_000, 9_000, 100_000].map(|size| {
+            leader.append(ProduceAppendRequest {
+                log_append_time: (round % 2 == 0).then_some(round),
+                ..produce(&[&(round % 10).to_string().repeat(size)], Acks::All)
+            })
+        });
+        for append in appends {
+            append.committed(soon()).await.expect("kept");
+        }
+    }
+    assert_same(&nodes, tp).await;
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_does_not_use_a_replica_that_was_removed_or_replaced() {
+    struct Unheard;
+    impl ProgressListener for Unheard {
+        fn progressed(&self, _: TopicPartition) {}
+    }
+
+    let cluster = Cluster::with_brokers(&[ONE, TWO]);
+    let tp = cluster.create_topic("events", &[ONE]);
+    let broker = Broker::start(&cluster, ONE);
+    broker.catch_up().await;
+    let old = broker.partition(tp);
+    append(&old, &["a"], Acks::All).await.expect("kept");
+    let mut stream = Arc::clone(&broker.manager).for_leader_stream();
+    stream.subscribe(tp, Arc::new(Unheard));
+    assert!(stream.is_subscribed(tp));
+    assert_eq!(stream.positions(tp).map(|at| at.log_end), Ok(Offset(1)));
+
+    cluster.reset_log(tp, ONE);
+    broker.catch_up().await;
+    assert!(!Arc::ptr_eq(&old, &broker.partition(tp)) && !stream.is_subscribed(tp));
+    assert_eq!(stream.positions(tp).map(|at| at.log_end), Ok(Offset(0)));
+
+    let _kept_alive = broker.partition(tp);
+    stream.subscribe(tp, Arc::new(Unheard));
+    assert!(stream.is_subscribed(tp));
+    cluster.delete_topic(tp);
+    broker.catch_up().await;
+    assert_eq!(stream.positions(tp), Err(ErrorCode::UnknownTopicId));
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -299,7 +299,13 @@ async fn batches_from_an_old_leader_or_at_a_wrong_offset_are_rejected() {
         .unwrap();
     let follower = two.partition(tp);
     let send = |epoch, previous| {
-        follower.append_replicated(epoch, previous, read.batches.clone(), Offset(0), Offset(0))
+        follower.append_replicated(
+            epoch,
+            previous,
+            read.batches.clone().into_bytes(),
+            Offset(0),
+            Offset(0),
+        )
     };
     assert!(send(LeaderEpoch(0), Offset(7)).await.is_err(), "not next");
     let before = follower.following().expect("it follows").position;
@@ -350,7 +356,13 @@ async fn a_leader_cannot_pass_on_records_of_a_later_epoch() {
         .await
         .unwrap();
     let follower = two.partition(tp);
-    let appended = follower.append_replicated(LeaderEpoch(0), Offset(0), read.batches, Offset(0), Offset(0));
+    let appended = follower.append_replicated(
+        LeaderEpoch(0),
+        Offset(0),
+        read.batches.into_bytes(),
+        Offset(0),
+        Offset(0),
+    );
     let later = ReplicationError::LaterEpoch {
         found: LeaderEpoch(1),
         leader_epoch: LeaderEpoch(0),
@@ -399,7 +411,7 @@ async fn cached_batches_equal_those_in_the_log() {
         };
         let read = leader.log().read(read).unwrap();
         assert_eq!(
-            (sent.batches, sent.next),
+            (sent.batches.into_bytes(), sent.next),
             (read.bytes, read.next_offset),
             "{from}"
         );

@@ -290,12 +290,12 @@ impl ReplicaManager {
             {
                 Ok(partition) => {
                     let online = HostedReplica::Online(Arc::clone(&partition));
-                    self.partitions.write().insert(tp, online);
+                    self.set_hosted(tp, Some(online));
                     partition
                 }
                 Err(error) => {
                     tracing::error!(topic = %topic.name, partition = %tp.partition, %error, "replica is offline");
-                    self.partitions.write().insert(tp, HostedReplica::Offline);
+                    self.set_hosted(tp, Some(HostedReplica::Offline));
                     self.shared.failed.lock().insert(tp);
                     return;
                 }

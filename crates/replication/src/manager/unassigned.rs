@@ -59,7 +59,7 @@ impl ReplicaManager {
     /// Stops a replica that an earlier metadata image assigned to this broker process, if `image` no longer assigns it
     /// or has reset the partition to an empty log.
     pub(super) async fn stop_replica(&self, tp: TopicPartition, image: &ClusterImage) {
-        let Some(hosted) = self.partitions.write().remove(&tp) else {
+        let Some(hosted) = self.set_hosted(tp, None) else {
             return;
         };
         let (was_serving, hint) = match &hosted {

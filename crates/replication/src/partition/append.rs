@@ -237,10 +237,8 @@ impl Partition {
                 after.moved = true;
                 after.flush = info.flush_due;
                 BYTES_IN.increment(info.bytes);
-                // With LogAppendTime, the log stores other bytes than the request has.
-                if has_followers && append.log_append_time.is_none() {
-                    piece =
-                        TailCacheEntry::placed(&append.batches, info.first_offset, info.next_offset, epoch);
+                if has_followers {
+                    piece = TailCacheEntry::of_append(&log, &append.batches, &info, epoch);
                 }
                 (info.first_offset, info.next_offset, info.log_append_time)
             }

@@ -1,13 +1,23 @@
 //! The leader's side of replication: handling followers' fetches and reading batches for them.
 
+use protocol::batch::BatchHeader;
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset};
-use storage::ReadRequest;
+use storage::{ReadRequest, Records, TransferMode};
 
-use super::Partition;
+use super::{Partition, read_guard::TruncationGuard};
 use crate::{
-    BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerStatus,
-    LeaderOffsets, PartitionEffects, PartitionReadError, RoleError,
+    BatchChunks, BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerFetchError,
+    FollowerStatus, LeaderOffsets, PartitionEffects, PartitionReadError, RoleError,
 };
+
+/// Reads from the write buffer and the page cache. Returns the batches, their base offset and the offset after them.
+fn read_from_memory(guard: &TruncationGuard, read: ReadRequest) -> Option<(BatchChunks, Offset, Offset)> {
+    let (Records::Memory(batches), next) = guard.cached_read(read)?.records(TransferMode::Copy)? else {
+        return None;
+    };
+    let base = BatchHeader::parse(&batches).ok()?.base_offset;
+    Some((batches.into(), base, next))
+}
 
 impl Partition {
     /// Returns the leader's epoch and offsets, or an error if this replica is not the leader.
@@ -96,7 +106,7 @@ impl Partition {
         Some(BatchesForFollower {
             base: from,
             next: found.next,
-            batches: found.into_bytes(),
+            batches: found.batches,
             high_watermark,
             log_start,
         })
@@ -124,7 +134,7 @@ impl Partition {
             (view.end, high_watermark, view.start, self.read_guard())
         };
         let nothing = BatchesForFollower {
-            batches: bytes::Bytes::new(),
+            batches: BatchChunks::default(),
             base: from,
             next: from,
             high_watermark,
@@ -147,6 +157,17 @@ impl Partition {
             None => upper,
         };
         let read = ReadRequest::new(from..upper, max_bytes);
+        // Producers wait for this follower, so it must not queue behind cold reads when the tail cache is full.
+        if from >= high_watermark
+            && let Some((batches, base, next)) = read_from_memory(&read_guard, read)
+        {
+            return Ok(BatchesForFollower {
+                batches,
+                base,
+                next,
+                ..nothing
+            });
+        }
         match self.read_guarded(read_guard, move |log| log.read(read)).await {
             Err(PartitionReadError::Role(_)) => Ok(nothing),
             Err(busy) => Err(busy.code()),
@@ -165,7 +186,7 @@ impl Partition {
             Ok(Ok(outcome)) => Ok(BatchesForFollower {
                 base: outcome.first.unwrap_or(from),
                 next: outcome.next_offset,
-                batches: outcome.bytes,
+                batches: outcome.bytes.into(),
                 ..nothing
             }),
         }

@@ -70,7 +70,7 @@ mod tests {
     use std::time::Duration;
 
     use futures::future::{BoxFuture, pending};
-    use futures::poll;
+    use futures::{FutureExt, poll};
     use metadata::PartitionRegistration;
     use protocol::batch::BatchBuilder;
     use protocol::{
@@ -177,7 +177,7 @@ mod tests {
                 .expect("it is applied");
         }
 
-        /// Returns a leader in epoch 0 with two committed records, neither of which is in the tail cache.
+        /// Returns a leader in epoch 0 with two committed records, which the tail cache has therefore evicted.
         async fn leading() -> Self {
             let replica = Self::new();
             replica.elect(ME, 0).await;
@@ -243,6 +243,35 @@ mod tests {
         drop(disk);
         let read = read.await.expect("no fault of the log's");
         assert_eq!((read.batches.len(), read.next), (0, Offset(0)));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_in_sync_follower_does_not_wait_for_the_read_threads() {
+        let replica = Replica::leading().await;
+        let (_disk, busy) = mpsc::channel::<()>();
+        let mut blocked = Box::pin(replica.shared.reads.run(move || busy.recv()));
+        assert!(poll!(&mut blocked).is_pending());
+        let mut append = replica.partition.append(ProduceAppendRequest {
+            batches: value(b"c", 0, 0),
+            acks: Acks::None,
+            leader_epoch: None,
+            log_append_time: Some(2),
+        });
+        append.appended().await.expect("it is written");
+        let (log, request) = (replica.partition.log(), ReadRequest::new(Offset(2)..Offset(3), 1));
+        let stored = log.read(request).expect("it is read").bytes;
+        let sent = || {
+            let read = replica.partition.read_for_follower(Offset(2), 1, LeaderEpoch(0));
+            Some(read.now_or_never()?.expect("it leads").batches.into_bytes())
+        };
+        assert_eq!(sent(), Some(stored.clone()), "from the tail cache");
+
+        replica.partition.core.lock().tail.clear();
+        // Some file systems cannot tell whether a page is cached.
+        let cached = log.cached_read(request);
+        if cached.is_some_and(|read| read.records(storage::TransferMode::Copy).is_some()) {
+            assert_eq!(sent(), Some(stored), "from the page cache");
+        }
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -12,16 +12,21 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use memory_budget::Share;
-use protocol::batch::{BatchHeader, placed_prefix};
+use protocol::batch::{BatchHeader, placed_prefix, set_log_append_time};
 use protocol::{LeaderEpoch, Offset};
-use smallvec::SmallVec;
+use storage::{AppendInfo, Log};
 
-/// The maximum size of one partition's tail cache. Followers that keep up lag by less than this.
-const PARTITION_BYTES_MAX: usize = 4 << 20;
+use crate::BatchChunks;
+
 /// The memory that one cached append uses in addition to its batches, in bytes.
 const PIECE_OVERHEAD: usize = 128;
 /// The size of a buffer that consecutive small appends share. Any one of them can keep the whole buffer allocated.
 const SHARED_BUFFER_BYTES: usize = 8 << 10;
+
+/// The maximum size of one partition's tail cache, out of the broker's `share`. Followers that keep up lag by less.
+fn partition_bytes_max(share: usize) -> usize {
+    (share / 8).max(4 << 20)
+}
 
 /// Copies an append. Small ones share a buffer, which saves two allocations each.
 fn copy_of(bytes: &[u8]) -> BytesMut {
@@ -38,6 +43,24 @@ fn copy_of(bytes: &[u8]) -> BytesMut {
         unused.extend_from_slice(bytes);
         unused.split()
     })
+}
+
+/// Copies a producer's batches, and sets the fields that the log assigned when it appended them at `base`.
+fn placed(bytes: &[u8], base: Offset, epoch: LeaderEpoch, log_append_time: Option<i64>) -> Option<Bytes> {
+    let mut copy = copy_of(bytes);
+    let (mut at, mut offset) = (0, base);
+    while at < copy.len() {
+        let header = BatchHeader::parse(&copy[at..]).ok()?;
+        let batch = &mut copy[at..at + header.size];
+        let prefix = placed_prefix(batch, offset, epoch);
+        batch[..prefix.len()].copy_from_slice(&prefix);
+        if let Some(time) = log_append_time {
+            set_log_append_time(batch, time);
+        }
+        offset = offset.checked_add(i64::from(header.last_offset_delta) + 1)?;
+        at += header.size;
+    }
+    Some(copy.freeze())
 }
 
 /// Tracks the total size of a broker's tail caches, which hold each led partition's newest batches.
@@ -72,24 +95,35 @@ pub(super) struct TailCacheEntry {
 }
 
 impl TailCacheEntry {
-    /// Copies the batches that were appended at `base..next` in `epoch`, and sets the offsets and the epoch that the
-    /// log assigned. Returns `None` if the batches do not fill that range exactly.
-    pub(super) fn placed(bytes: &[u8], base: Offset, next: Offset, epoch: LeaderEpoch) -> Option<Self> {
-        let mut copy = copy_of(bytes);
+    /// Returns the entry for the log's last append, which stored the producer's `batches` in `epoch`. It shares the write
+    /// buffer's bytes if it can. Runs on the partition's serial executor.
+    pub(super) fn of_append(
+        log: &Log,
+        batches: &[u8],
+        info: &AppendInfo,
+        epoch: LeaderEpoch,
+    ) -> Option<Self> {
+        let stored = log
+            .share_last_append(info.bytes)
+            .or_else(|| placed(batches, info.first_offset, epoch, info.log_append_time))?;
+        Self::new(stored, info.first_offset, info.next_offset)
+    }
+
+    /// Returns `None` unless the batches fill `base..next` exactly.
+    fn new(bytes: Bytes, base: Offset, next: Offset) -> Option<Self> {
         let (mut at, mut offset, mut batches) = (0, base, 0);
-        while at < copy.len() {
-            let header = BatchHeader::parse(&copy[at..]).ok()?;
-            let prefix = placed_prefix(&copy[at..], offset, epoch);
-            copy[at..at + prefix.len()].copy_from_slice(&prefix);
-            offset = offset.checked_add(i64::from(header.last_offset_delta) + 1)?;
+        while at < bytes.len() {
+            let header = BatchHeader::parse(&bytes[at..]).ok();
+            let header = header.filter(|header| header.base_offset == offset)?;
+            offset = header.next_offset();
             at += header.size;
             batches += 1;
         }
-        (offset == next).then(|| Self {
+        (offset == next).then_some(Self {
             base,
             next,
             batches,
-            bytes: copy.freeze(),
+            bytes,
         })
     }
 
@@ -103,21 +137,7 @@ impl TailCacheEntry {
 pub(super) struct TailCacheHit {
     /// The offset after the last batch.
     pub(super) next: Offset,
-    pieces: SmallVec<[Bytes; 2]>,
-}
-
-impl TailCacheHit {
-    /// Returns the concatenated batches. The batches of a single append are not copied.
-    pub(super) fn into_bytes(mut self) -> Bytes {
-        match self.pieces.pop() {
-            Some(sole) if self.pieces.is_empty() => sole,
-            Some(last) => {
-                self.pieces.push(last);
-                self.pieces.concat().into()
-            }
-            None => Bytes::new(),
-        }
-    }
+    pub(super) batches: BatchChunks,
 }
 
 /// A cache of one partition's newest batches, oldest first.
@@ -145,7 +165,8 @@ impl TailCache {
         if self.pieces.back().is_some_and(|last| last.next != piece.base) {
             self.clear();
         }
-        while self.taken + cost > PARTITION_BYTES_MAX || !self.budget.take(cost) {
+        let most = partition_bytes_max(Share::ReplicationTails.bytes());
+        while self.taken + cost > most || !self.budget.take(cost) {
             if !self.drop_oldest() {
                 return;
             }
@@ -179,21 +200,20 @@ impl TailCache {
     /// `max_bytes`.
     pub(super) fn find(&self, from: Offset, max_bytes: usize) -> Option<TailCacheHit> {
         let at = self.pieces.binary_search_by_key(&from, |piece| piece.base).ok()?;
-        let mut found = TailCacheHit {
-            next: from,
-            pieces: SmallVec::new(),
-        };
-        let mut bytes = 0;
+        let (mut bytes, mut count, mut next) = (0, 0, from);
         for piece in self.pieces.range(at..) {
             bytes += piece.bytes.len();
-            let is_large_batch = found.pieces.is_empty() && piece.batches == 1;
+            let is_large_batch = count == 0 && piece.batches == 1;
             if bytes > max_bytes && !is_large_batch {
                 break;
             }
-            found.pieces.push(piece.bytes.clone());
-            found.next = piece.next;
+            (count, next) = (count + 1, piece.next);
         }
-        (!found.pieces.is_empty()).then_some(found)
+        let found = self.pieces.range(at..at + count);
+        (count > 0).then(|| TailCacheHit {
+            next,
+            batches: found.map(|piece| piece.bytes.clone()).collect(),
+        })
     }
 
     /// Evicts the oldest entry, and returns whether there was one.
@@ -225,7 +245,15 @@ mod tests {
     fn piece(base: i64, value: &[u8]) -> TailCacheEntry {
         let mut bytes = BatchBuilder::default().build_records(&[(None, Some(value)), (None, None)]);
         bytes.extend_from_slice(&BatchBuilder::default().build_records(&[(None, Some(value))]));
-        TailCacheEntry::placed(&bytes, Offset(base), Offset(base + 3), EPOCH).expect("three offsets")
+        entry(&bytes, base, base + 3).expect("three offsets")
+    }
+
+    fn entry(bytes: &[u8], base: i64, next: i64) -> Option<TailCacheEntry> {
+        TailCacheEntry::new(
+            placed(bytes, Offset(base), EPOCH, None)?,
+            Offset(base),
+            Offset(next),
+        )
     }
 
     fn tail() -> TailCache {
@@ -241,7 +269,7 @@ mod tests {
         let offsets: Vec<_> = headers.iter().map(|h| (h.base_offset, h.last_offset())).collect();
         assert_eq!(offsets, [(Offset(40), Offset(41)), (Offset(42), Offset(42))]);
         assert!(headers.iter().all(|header| header.leader_epoch == EPOCH));
-        let other = TailCacheEntry::placed(&bytes, Offset(40), Offset(44), EPOCH);
+        let other = entry(&bytes, 40, 44);
         assert!(other.is_none(), "not the offsets that were appended");
     }
 
@@ -261,21 +289,21 @@ mod tests {
         let two = tail.find(Offset(3), 2 * one).expect("it is there");
         assert_eq!(two.next, Offset(9));
         assert_eq!(
-            two.into_bytes(),
+            two.batches.into_bytes(),
             [piece(3, b"v").bytes, piece(6, b"v").bytes].concat()
         );
         let first = tail.find(Offset(0), 2 * one - 1).expect("it is there");
         assert_eq!(first.next, Offset(3));
-        assert_eq!(first.into_bytes(), piece(0, b"v").bytes);
+        assert_eq!(first.batches.into_bytes(), piece(0, b"v").bytes);
     }
 
     #[test]
     fn a_batch_larger_than_max_bytes_is_returned() {
         let mut tail = tail();
         let bytes = BatchBuilder::default().build_records(&[(None, Some(b"v"))]);
-        tail.push(TailCacheEntry::placed(&bytes, Offset(5), Offset(6), EPOCH).expect("one offset"));
+        tail.push(entry(&bytes, 5, 6).expect("one offset"));
         let found = tail.find(Offset(5), 1).expect("it is there");
-        assert_eq!((found.next, found.into_bytes().len()), (Offset(6), bytes.len()));
+        assert_eq!((found.next, found.batches.len()), (Offset(6), bytes.len()));
     }
 
     #[test]
@@ -309,15 +337,21 @@ mod tests {
     #[test]
     fn memory_is_bounded_and_released() {
         let budget = Arc::new(TailCacheMemoryBudget::default());
-        let large = vec![0; 700 << 10];
-        let mut tails: Vec<_> = (0..10).map(|_| TailCache::new(&budget)).collect();
+        let share = Share::ReplicationTails.bytes();
+        // The pieces share their bytes, so that the test's memory does not grow with the budget.
+        let large = piece(0, &vec![0; share / 48]);
+        let mut tails: Vec<_> = (0..20).map(|_| TailCache::new(&budget)).collect();
         for tail in &mut tails {
             for i in 0..10 {
-                tail.push(piece(3 * i, &large));
-                assert!(tail.taken <= PARTITION_BYTES_MAX);
+                tail.push(TailCacheEntry {
+                    base: Offset(3 * i),
+                    next: Offset(3 * i + 3),
+                    ..large.clone()
+                });
+                assert!(tail.taken <= partition_bytes_max(share));
             }
         }
-        assert!(budget.taken.load(Ordering::Relaxed) <= Share::ReplicationTails.bytes());
+        assert!(budget.taken.load(Ordering::Relaxed) <= share);
         assert!(
             tails[0].find(Offset(27), usize::MAX).is_some(),
             "the newest stays"

@@ -16,7 +16,7 @@ use super::follower_stream::{
 };
 use super::link::LeaderConnector;
 use super::lost_leaders::DisconnectedLeaders;
-use super::ports::{FollowerPartitions, LocalBroker};
+use super::ports::{LocalBroker, StreamPartitions};
 use super::receive_window::ReceiveBudget;
 use super::stream_state::ReplicationStreamKind;
 use crate::exchange::{FollowerSnapshot, ReplicaFetcher};
@@ -39,7 +39,7 @@ impl std::fmt::Debug for FetcherManager {
 
 struct FetcherManagerInner {
     local: Arc<dyn LocalBroker>,
-    partitions: Arc<dyn FollowerPartitions>,
+    partitions: Arc<dyn StreamPartitions>,
     budget: ReceiveBudget,
     runtime: Handle,
     stop: CancellationToken,
@@ -156,7 +156,7 @@ impl FetcherManager {
     /// Panics outside a tokio runtime.
     pub fn new(
         local: Arc<dyn LocalBroker>,
-        partitions: Arc<dyn FollowerPartitions>,
+        partitions: Arc<dyn StreamPartitions>,
         buffer_bytes: usize,
     ) -> Self {
         let stop = CancellationToken::new();
@@ -333,7 +333,7 @@ impl FetcherManagerInner {
                     lane,
                     link: Arc::clone(&link),
                     local: Arc::clone(&shared.local),
-                    partitions: Arc::clone(&shared.partitions),
+                    partitions: Arc::clone(&shared.partitions).for_follower_stream(),
                     on_move: Box::new(move |moved| Self::on_move(&weak, moved, lane)),
                 },
                 shared.budget.clone(),

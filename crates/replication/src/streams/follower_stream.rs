@@ -19,7 +19,7 @@ use super::completed_appends::{CompletedAppend, CompletedAppends};
 use super::grpc::{self, LeaderMessages};
 use super::in_flight::InFlightFutures;
 use super::link::LeaderConnector;
-use super::ports::{FollowerPartitions, LocalBroker, SubscriptionGuard};
+use super::ports::{FollowerPartitions, LocalBroker};
 use super::receive_window::{ReceiveBudget, ReceiveWindow};
 use super::stream_state::{FollowerStream, LogOperation, ReplicationStreamKind, StreamMessage};
 use super::timer::DeadlineTimer;
@@ -67,7 +67,7 @@ pub(super) struct FollowerStreamContext {
     pub(super) lane: ReplicationStreamKind,
     pub(super) link: Arc<LeaderConnector>,
     pub(super) local: Arc<dyn LocalBroker>,
-    pub(super) partitions: Arc<dyn FollowerPartitions>,
+    pub(super) partitions: Box<dyn FollowerPartitions>,
     /// Called when a partition must switch between the in-sync and the catch-up replication stream, after this stream
     /// has released it.
     pub(super) on_move: Box<dyn Fn(MovePartitionToOtherStreamRequest) + Send + Sync>,
@@ -118,7 +118,7 @@ pub(super) struct FollowerStreamTask {
     stream: StreamState,
     began: Instant,
     moved: Arc<ChangedPartitions>,
-    assigned: HashMap<TopicPartition, (PartitionToStreamAssignmentId, Option<SubscriptionGuard>)>,
+    assigned: HashMap<TopicPartition, PartitionToStreamAssignmentId>,
     appends: Arc<CompletedAppends>,
     /// An empty buffer for the results that are taken from `appends`.
     completed: Vec<CompletedAppend>,
@@ -213,14 +213,9 @@ impl FollowerStreamTask {
                 leader_epoch,
                 serial,
             }) => {
-                let subscription = match self.assigned.remove(&partition) {
-                    Some((_, Some(subscription))) => Some(subscription),
-                    _ => {
-                        let listener = Arc::clone(&self.moved);
-                        self.context.partitions.subscribe(partition, listener)
-                    }
-                };
-                self.assigned.insert(partition, (serial, subscription));
+                let listener = Arc::clone(&self.moved);
+                self.context.partitions.subscribe(partition, listener);
+                self.assigned.insert(partition, serial);
                 self.state.assign(partition, leader_epoch);
                 // The metadata has named this leader again, so it may be back. Reconnect soon.
                 if let StreamState::Down { retry_at } = &mut self.stream {
@@ -229,6 +224,7 @@ impl FollowerStreamTask {
             }
             FollowerStreamEvent::Command(FollowerStreamCommand::Unassign(partition)) => {
                 self.assigned.remove(&partition);
+                self.context.partitions.unsubscribe(partition);
                 self.state.unassign(partition);
             }
             FollowerStreamEvent::Command(FollowerStreamCommand::SetMoving(partition, is_moving)) => {
@@ -300,7 +296,8 @@ impl FollowerStreamTask {
         });
         self.moved.drain(|partition| self.state.on_progress(partition));
         for partition in self.state.take_moves() {
-            if let Some((serial, _)) = self.assigned.remove(&partition) {
+            self.context.partitions.unsubscribe(partition);
+            if let Some(serial) = self.assigned.remove(&partition) {
                 (self.context.on_move)(MovePartitionToOtherStreamRequest { partition, serial });
             }
         }

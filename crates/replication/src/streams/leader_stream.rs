@@ -1,28 +1,29 @@
 //! The leader's `Replication` service on the inter-broker listener, with one task per stream.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
+use futures::{FutureExt, StreamExt};
 use metadata::ClusterImage;
-use protocol::grpc::v1::replication_server::Replication;
-use protocol::grpc::v1::{FollowerMessage, LeaderMessage};
+use protocol::grpc::v1::FollowerMessage;
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
 use storage::CompactionProgress;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Status, Streaming};
 
+use super::grpc::{OutgoingMessages, ReplicateHandler};
 use super::in_flight::InFlightFutures;
 use super::leader_changes::LeaderChanges;
 use super::outbox::FollowerOutbox;
-use super::ports::{LeaderPartitions, LocalBroker, SubscriptionGuard};
+use super::ports::{LeaderPartitions, LocalBroker, StreamPartitions};
 use super::stream_state::{FollowerReadRequest, LeaderAction, LeaderPartitionLookup, LeaderStream};
 use super::timer::DeadlineTimer;
-use super::wire::{PartitionFetchInSession, PartitionUpdate, WireError, partition_from_wire};
+use super::wire::{
+    OutgoingMessage, PartitionFetchInSession, PartitionUpdate, WireError, partition_from_wire,
+};
 use super::{HEARTBEAT, IDLE_TIMEOUT};
 use crate::exchange::{
     BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerStatus, LeaderOffsets,
@@ -49,7 +50,7 @@ const FOLLOWER_IDLE_TIMEOUT: Duration = IDLE_TIMEOUT.saturating_mul(2);
 #[derive(Clone)]
 pub struct LeaderService {
     local: Arc<dyn LocalBroker>,
-    partitions: Arc<dyn LeaderPartitions>,
+    partitions: Arc<dyn StreamPartitions>,
     commit_interval: Duration,
     stop: CancellationToken,
 }
@@ -64,7 +65,7 @@ impl LeaderService {
     /// Creates a service whose streams end when `stop` is cancelled.
     pub fn new(
         local: Arc<dyn LocalBroker>,
-        partitions: Arc<dyn LeaderPartitions>,
+        partitions: Arc<dyn StreamPartitions>,
         stop: CancellationToken,
     ) -> Self {
         Self {
@@ -133,15 +134,8 @@ impl FollowerIdentity {
     }
 }
 
-#[tonic::async_trait]
-impl Replication for LeaderService {
-    type ReplicateStream = ReceiverStream<Result<LeaderMessage, Status>>;
-
-    async fn replicate(
-        &self,
-        request: Request<Streaming<FollowerMessage>>,
-    ) -> Result<Response<Self::ReplicateStream>, Status> {
-        let mut inbound = request.into_inner();
+impl ReplicateHandler for LeaderService {
+    async fn replicate(&self, mut inbound: Streaming<FollowerMessage>) -> Result<OutgoingMessages, Status> {
         let first = timeout(IDLE_TIMEOUT, inbound.message())
             .await
             .map_err(|_| {
@@ -157,13 +151,12 @@ impl Replication for LeaderService {
         let (outbound, messages) = mpsc::channel(CHANNEL_MESSAGES);
         let view = FollowerPartitionView {
             follower,
-            partitions: Arc::clone(&self.partitions),
+            partitions: Arc::clone(&self.partitions).for_leader_stream(),
         };
         let task = LeaderStreamTask {
             view,
             state: LeaderStream::new(),
             moved: Arc::new(LeaderChanges::new(self.commit_interval, Instant::now())),
-            subscriptions: HashMap::default(),
             reads: InFlightFutures::new(),
             outbox: FollowerOutbox::default(),
             last_received: Instant::now(),
@@ -186,14 +179,14 @@ impl Replication for LeaderService {
                 }
             }
         });
-        Ok(Response::new(ReceiverStream::new(messages)))
+        Ok(ReceiverStream::new(messages).boxed())
     }
 }
 
 /// The leader's partitions, as seen by one follower's stream.
 struct FollowerPartitionView {
     follower: FollowerIdentity,
-    partitions: Arc<dyn LeaderPartitions>,
+    partitions: Box<dyn LeaderPartitions>,
 }
 
 impl LeaderPartitionLookup for FollowerPartitionView {
@@ -261,7 +254,6 @@ struct LeaderStreamTask {
     view: FollowerPartitionView,
     state: LeaderStream,
     moved: Arc<LeaderChanges>,
-    subscriptions: HashMap<TopicPartition, SubscriptionGuard, crate::hasher::FastHasher>,
     reads: InFlightFutures<ReadOutcome>,
     outbox: FollowerOutbox,
     last_received: Instant,
@@ -279,7 +271,7 @@ impl LeaderStreamTask {
         mut self,
         first: FollowerMessage,
         mut inbound: Streaming<FollowerMessage>,
-        outbound: mpsc::Sender<Result<LeaderMessage, Status>>,
+        outbound: mpsc::Sender<Result<OutgoingMessage, Status>>,
     ) -> Result<(), Status> {
         self.on_message(first)?;
         let mut timer = DeadlineTimer::default();
@@ -351,7 +343,7 @@ impl LeaderStreamTask {
         for stopped in &message.stop {
             let partition = partition_from_wire(stopped).map_err(malformed)?;
             self.state.on_stop(partition);
-            self.subscriptions.remove(&partition);
+            self.view.partitions.unsubscribe(partition);
         }
         self.state.on_credit(message.credit);
         if message.throttled_ms > 0 {
@@ -377,18 +369,16 @@ impl LeaderStreamTask {
     /// Subscribes to changes of a partition that the follower has just begun to fetch on this stream. It is called
     /// before the state machine first reads the partition's offsets, so that no change is missed.
     fn subscribe(&mut self, partition: TopicPartition) {
-        if self.state.contains(partition) && !self.subscriptions.contains_key(&partition) {
+        if self.state.contains(partition) && !self.view.partitions.is_subscribed(partition) {
             let listener = Arc::clone(&self.moved);
-            if let Some(subscription) = self.view.partitions.subscribe(partition, listener) {
-                self.subscriptions.insert(partition, subscription);
-            }
+            self.view.partitions.subscribe(partition, listener);
         }
     }
 
     fn enqueue(&mut self, update: Option<PartitionUpdate>) {
         if let Some(update) = update {
             if !self.state.contains(update.partition) {
-                self.subscriptions.remove(&update.partition);
+                self.view.partitions.unsubscribe(update.partition);
             }
             self.outbox.push(update, Instant::now());
         }

@@ -30,10 +30,10 @@ pub mod wire;
 
 pub use completed_appends::AppendCompletion;
 pub use fetcher::FetcherManager;
-pub use grpc::{ReplicationServer, add_replication, replication_server};
+pub use grpc::{OutgoingMessages, ReplicateHandler, ReplicationServer, add_replication, replication_server};
 pub use leader_stream::LeaderService;
 pub use lost_leaders::{DisconnectedLeaders, LOST_FOR};
-pub use ports::{FollowerPartitions, LeaderPartitions, LocalBroker, SubscriptionGuard};
+pub use ports::{FollowerPartitions, LeaderPartitions, LocalBroker, StreamPartitions};
 
 /// The heartbeat interval: the longest time for which either side of a stream sends nothing.
 pub const HEARTBEAT: Duration = crate::sweep::TICK;

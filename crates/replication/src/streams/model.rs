@@ -176,7 +176,7 @@ impl PartitionModel {
             next += 1;
         }
         BatchesForFollower {
-            batches: bytes.into(),
+            batches: Bytes::from(bytes).into(),
             base: order.from,
             next: Offset(next as i64),
             high_watermark: Offset(validated.high_watermark as i64),

@@ -3,12 +3,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use protocol::grpc::v1::LeaderMessage;
 use tokio::time::Instant;
 
-use super::wire::{PartitionUpdate, PartitionUpdateBody};
+use super::wire::{OutgoingMessage, PartitionUpdate, PartitionUpdateBody};
 
-/// The least size with which an update's batches count. Small ones can keep a shared buffer of the tail cache allocated.
+/// The least size with which the batches of one append count. Small ones can keep a shared buffer allocated.
 const MIN_CHARGED_BYTES: usize = 1 << 10;
 /// The maximum bytes of batches that are packed into one message.
 const MESSAGE_BYTES: usize = 1 << 20;
@@ -22,7 +21,7 @@ const LINGER: Duration = Duration::from_millis(5);
 /// The queue of messages to one follower. Updates are sent in the order in which they were added.
 #[derive(Debug, Default)]
 pub(super) struct FollowerOutbox {
-    messages: VecDeque<(LeaderMessage, usize)>,
+    messages: VecDeque<(OutgoingMessage, usize)>,
     bytes: usize,
     update_count: usize,
     /// The time until which sending is delayed so that updates can share a message. It is set only while the queue is
@@ -65,25 +64,28 @@ impl FollowerOutbox {
             PartitionUpdateBody::Positions => {}
             _ => self.lingers_until = None,
         }
-        let bytes = match update.batch_bytes() {
-            0 => 0,
-            bytes => bytes.max(MIN_CHARGED_BYTES),
+        let bytes = match &update.content {
+            PartitionUpdateBody::Batches { batches, .. } => {
+                let chunks = batches.chunks().iter();
+                chunks.map(|chunk| chunk.len().max(MIN_CHARGED_BYTES)).sum()
+            }
+            _ => 0,
         };
         let bytes = bytes + update.append_times.as_deref().map_or(0, <[u8]>::len);
         self.bytes += bytes;
         self.update_count += 1;
         match self.messages.back_mut() {
             Some((message, size))
-                if *size + bytes <= MESSAGE_BYTES && message.data.len() < MESSAGE_UPDATES =>
+                if *size + bytes <= MESSAGE_BYTES && message.updates.len() < MESSAGE_UPDATES =>
             {
-                message.data.push(update.into_wire());
+                message.updates.push(update.into_wire());
                 *size += bytes;
             }
             _ => {
-                let mut data = Vec::with_capacity(16);
-                data.push(update.into_wire());
-                let message = LeaderMessage {
-                    data,
+                let mut updates = Vec::with_capacity(16);
+                updates.push(update.into_wire());
+                let message = OutgoingMessage {
+                    updates,
                     heartbeat: false,
                 };
                 self.messages.push_back((message, bytes));
@@ -92,17 +94,17 @@ impl FollowerOutbox {
     }
 
     pub(super) fn push_heartbeat(&mut self) {
-        let message = LeaderMessage {
-            data: Vec::new(),
+        let message = OutgoingMessage {
+            updates: Vec::new(),
             heartbeat: true,
         };
         self.messages.push_back((message, 0));
     }
 
-    pub(super) fn pop(&mut self) -> Option<LeaderMessage> {
+    pub(super) fn pop(&mut self) -> Option<OutgoingMessage> {
         let (message, bytes) = self.messages.pop_front()?;
         self.bytes -= bytes;
-        self.update_count -= message.data.len();
+        self.update_count -= message.updates.len();
         Some(message)
     }
 }
@@ -134,12 +136,12 @@ mod tests {
         let batches = PartitionUpdateBody::Batches {
             previous: Offset::ZERO,
             base: Offset::ZERO,
-            batches: "batches".into(),
+            batches: bytes::Bytes::from("batches").into(),
         };
         outbox.push(update(batches), now);
         outbox.push(update(PartitionUpdateBody::Positions), now);
         assert!(outbox.is_due());
-        assert_eq!(outbox.pop().map(|message| message.data.len()), Some(3));
+        assert_eq!(outbox.pop().map(|message| message.updates.len()), Some(3));
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! The traits through which streams reach the rest of the broker: its identity, the partitions that it leads and the
 //! partitions that it follows.
 
-use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,9 +20,6 @@ use crate::exchange::{
     BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerStatus, LeaderOffsets, ProgressListener,
 };
 
-/// Ends a subscription when it is dropped.
-pub type SubscriptionGuard = Box<dyn Any + Send + Sync>;
-
 /// This broker's identity, for the stream handshake.
 pub trait LocalBroker: Send + Sync {
     /// Returns the hello (handshake message) to send to broker `expected`.
@@ -42,8 +38,20 @@ pub trait LocalBroker: Send + Sync {
     }
 }
 
-/// The partitions that this broker leads.
-pub trait LeaderPartitions: Send + Sync {
+/// This broker's replicas. Each stream gets its own access to them, which can remember the stream's partitions.
+pub trait StreamPartitions: Send + Sync {
+    /// Returns the metadata image that the partitions use.
+    fn image(&self) -> Arc<ClusterImage>;
+
+    /// Returns the access for a new stream to a follower.
+    fn for_leader_stream(self: Arc<Self>) -> Box<dyn LeaderPartitions>;
+
+    /// Returns the access for a new stream from a leader.
+    fn for_follower_stream(self: Arc<Self>) -> Box<dyn FollowerPartitions>;
+}
+
+/// One stream's access to the partitions that this broker leads.
+pub trait LeaderPartitions: Send {
     /// Returns the metadata image that the partitions use.
     fn image(&self) -> Arc<ClusterImage>;
 
@@ -109,16 +117,19 @@ pub trait LeaderPartitions: Send + Sync {
     /// Reads batches for a follower. Dropping the future abandons the read.
     fn read(&self, order: FollowerReadRequest) -> BoxFuture<'static, Result<BatchesForFollower, ErrorCode>>;
 
-    /// Subscribes the listener to every change of the partition that followers need to know.
-    fn subscribe(
-        &self,
-        partition: TopicPartition,
-        listener: Arc<dyn ProgressListener>,
-    ) -> Option<SubscriptionGuard>;
+    /// Subscribes the listener to every change of the partition that followers need to know. It replaces the
+    /// stream's earlier subscription to the partition.
+    fn subscribe(&mut self, partition: TopicPartition, listener: Arc<dyn ProgressListener>);
+
+    /// Whether the stream is subscribed to the partition's current replica.
+    fn is_subscribed(&self, partition: TopicPartition) -> bool;
+
+    /// Ends the stream's subscription to the partition, if it has one.
+    fn unsubscribe(&mut self, partition: TopicPartition);
 }
 
-/// The partitions that this broker follows.
-pub trait FollowerPartitions: FollowerPartitionLookup + Send + Sync {
+/// One stream's access to the partitions that this broker follows.
+pub trait FollowerPartitions: FollowerPartitionLookup + Send {
     /// Returns the metadata image that the partitions use.
     fn image(&self) -> Arc<ClusterImage>;
 
@@ -128,10 +139,9 @@ pub trait FollowerPartitions: FollowerPartitionLookup + Send + Sync {
     /// Truncates or restarts the log. The future must be polled, and reports whether that succeeded.
     fn repair(&self, work: FollowerTruncationJob) -> BoxFuture<'static, bool>;
 
-    /// Subscribes the listener to every change of the partition.
-    fn subscribe(
-        &self,
-        partition: TopicPartition,
-        listener: Arc<dyn ProgressListener>,
-    ) -> Option<SubscriptionGuard>;
+    /// Subscribes the listener to every change of the partition. It replaces the stream's earlier subscription to it.
+    fn subscribe(&mut self, partition: TopicPartition, listener: Arc<dyn ProgressListener>);
+
+    /// Ends the stream's subscription to the partition, if it has one.
+    fn unsubscribe(&mut self, partition: TopicPartition);
 }

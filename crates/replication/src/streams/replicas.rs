@@ -1,7 +1,8 @@
 //! Implements the streams' partition traits for the replica manager.
 
+use std::collections::HashMap;
 use std::future::ready;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -10,21 +11,75 @@ use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
 use storage::{AppendTimes, CompactionProgress};
 
 use super::AppendCompletion;
-use super::ports::{FollowerPartitions, LeaderPartitions, SubscriptionGuard};
+use super::ports::{FollowerPartitions, LeaderPartitions, StreamPartitions};
 use super::stream_state::{
     FollowerAppendJob, FollowerPartitionLookup, FollowerReadRequest, FollowerTruncation,
     FollowerTruncationJob,
 };
 use crate::catch_up_pace::PacedCopy;
+use crate::hasher::FastHasher;
 use crate::partition::ReplicatedAppendOutcome;
 use crate::{
     BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerSnapshot,
-    FollowerStatus, LeaderOffsets, ProgressListener, ReplicaManager, RoleError,
+    FollowerStatus, LeaderOffsets, ListenerSubscription, Partition, ProgressListener, ReplicaManager,
+    RoleError,
 };
 
-impl LeaderPartitions for ReplicaManager {
+impl StreamPartitions for ReplicaManager {
     fn image(&self) -> Arc<ClusterImage> {
         Self::image(self)
+    }
+
+    fn for_leader_stream(self: Arc<Self>) -> Box<dyn LeaderPartitions> {
+        Box::new(StreamReplicas::new(self))
+    }
+
+    fn for_follower_stream(self: Arc<Self>) -> Box<dyn FollowerPartitions> {
+        Box::new(StreamReplicas::new(self))
+    }
+}
+
+/// The replicas of one stream. A stream needs a replica several times for each batch, and all cores would contend for the
+/// lock of the manager's map.
+struct StreamReplicas {
+    manager: Arc<ReplicaManager>,
+    /// The references are weak, so that a stalled stream keeps no deleted replica alive.
+    subscribed: HashMap<TopicPartition, (Weak<Partition>, ListenerSubscription), FastHasher>,
+}
+
+impl StreamReplicas {
+    fn new(manager: Arc<ReplicaManager>) -> Self {
+        let subscribed = HashMap::default();
+        Self { manager, subscribed }
+    }
+
+    /// Returns the replica that the stream is subscribed to, unless the manager has removed or replaced it.
+    fn remembered(&self, partition: TopicPartition) -> Option<Arc<Partition>> {
+        let (replica, _) = self.subscribed.get(&partition)?;
+        replica.upgrade().filter(|replica| replica.is_hosted())
+    }
+
+    /// Returns the same as [`ReplicaManager::partition`].
+    fn partition(&self, partition: TopicPartition) -> Result<Arc<Partition>, ErrorCode> {
+        self.remembered(partition)
+            .map_or_else(|| self.manager.partition(partition), Ok)
+    }
+
+    fn remember(
+        &mut self,
+        partition: TopicPartition,
+        subscribe: impl FnOnce(&Partition) -> ListenerSubscription,
+    ) {
+        if let Ok(replica) = self.partition(partition) {
+            let entry = (Arc::downgrade(&replica), subscribe(&replica));
+            self.subscribed.insert(partition, entry);
+        }
+    }
+}
+
+impl LeaderPartitions for StreamReplicas {
+    fn image(&self) -> Arc<ClusterImage> {
+        self.manager.image()
     }
 
     fn fetch(
@@ -90,11 +145,12 @@ impl LeaderPartitions for ReplicaManager {
     }
 
     fn share_of_heartbeat(&self, partitions: usize) -> usize {
-        self.share_of_tick(partitions)
+        self.manager.share_of_tick(partitions)
     }
 
     fn on_follower_throttled(&self, follower: BrokerId, delay: Duration) {
-        self.catch_up_paces()
+        self.manager
+            .catch_up_paces()
             .on_throttled(PacedCopy::Follower(follower), delay);
     }
 
@@ -123,17 +179,20 @@ impl LeaderPartitions for ReplicaManager {
         })
     }
 
-    fn subscribe(
-        &self,
-        partition: TopicPartition,
-        listener: Arc<dyn ProgressListener>,
-    ) -> Option<SubscriptionGuard> {
-        let replica = self.partition(partition).ok()?;
-        Some(Box::new(replica.subscribe_log(listener)))
+    fn subscribe(&mut self, partition: TopicPartition, listener: Arc<dyn ProgressListener>) {
+        self.remember(partition, |replica| replica.subscribe_log(listener));
+    }
+
+    fn is_subscribed(&self, partition: TopicPartition) -> bool {
+        self.remembered(partition).is_some()
+    }
+
+    fn unsubscribe(&mut self, partition: TopicPartition) {
+        self.subscribed.remove(&partition);
     }
 }
 
-impl FollowerPartitionLookup for ReplicaManager {
+impl FollowerPartitionLookup for StreamReplicas {
     fn following(&self, partition: TopicPartition) -> Option<FollowerSnapshot> {
         self.partition(partition).ok()?.following()
     }
@@ -144,9 +203,9 @@ impl FollowerPartitionLookup for ReplicaManager {
     }
 }
 
-impl FollowerPartitions for ReplicaManager {
+impl FollowerPartitions for StreamReplicas {
     fn image(&self) -> Arc<ClusterImage> {
-        Self::image(self)
+        self.manager.image()
     }
 
     fn append(&self, append: FollowerAppendJob, completion: AppendCompletion) {
@@ -207,12 +266,11 @@ impl FollowerPartitions for ReplicaManager {
         })
     }
 
-    fn subscribe(
-        &self,
-        partition: TopicPartition,
-        listener: Arc<dyn ProgressListener>,
-    ) -> Option<SubscriptionGuard> {
-        let replica = self.partition(partition).ok()?;
-        Some(Box::new(replica.subscribe_append(listener)))
+    fn subscribe(&mut self, partition: TopicPartition, listener: Arc<dyn ProgressListener>) {
+        self.remember(partition, |replica| replica.subscribe_append(listener));
+    }
+
+    fn unsubscribe(&mut self, partition: TopicPartition) {
+        self.subscribed.remove(&partition);
     }
 }

@@ -1,6 +1,6 @@
 //! Both tasks over a real connection on loopback, with partitions in memory.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +31,7 @@ use super::stream_state::{
 };
 use super::{
     FetcherManager, FollowerPartitions, IDLE_TIMEOUT, LeaderPartitions, LeaderService, LocalBroker,
-    SubscriptionGuard, replication_server,
+    StreamPartitions, replication_server,
 };
 use crate::exchange::{
     BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerSnapshot, FollowerStatus,
@@ -132,7 +132,32 @@ impl Partitions {
     }
 }
 
-impl LeaderPartitions for Partitions {
+impl StreamPartitions for Partitions {
+    fn image(&self) -> Arc<ClusterImage> {
+        Arc::clone(&self.image.lock())
+    }
+
+    fn for_leader_stream(self: Arc<Self>) -> Box<dyn LeaderPartitions> {
+        Box::new(Access(self, HashSet::new()))
+    }
+
+    fn for_follower_stream(self: Arc<Self>) -> Box<dyn FollowerPartitions> {
+        Box::new(Access(self, HashSet::new()))
+    }
+}
+
+/// One stream's access to the partitions, and those that it is subscribed to.
+struct Access(Arc<Partitions>, HashSet<TopicPartition>);
+
+impl std::ops::Deref for Access {
+    type Target = Partitions;
+
+    fn deref(&self) -> &Partitions {
+        &self.0
+    }
+}
+
+impl LeaderPartitions for Access {
     fn image(&self) -> Arc<ClusterImage> {
         Arc::clone(&self.image.lock())
     }
@@ -170,24 +195,28 @@ impl LeaderPartitions for Partitions {
         async move { read }.boxed()
     }
 
-    fn subscribe(
-        &self,
-        partition: TopicPartition,
-        listener: Arc<dyn ProgressListener>,
-    ) -> Option<SubscriptionGuard> {
+    fn subscribe(&mut self, partition: TopicPartition, listener: Arc<dyn ProgressListener>) {
         self.listeners.lock().entry(partition).or_default().push(listener);
-        Some(Box::new(()))
+        self.1.insert(partition);
+    }
+
+    fn is_subscribed(&self, partition: TopicPartition) -> bool {
+        self.1.contains(&partition)
+    }
+
+    fn unsubscribe(&mut self, partition: TopicPartition) {
+        self.1.remove(&partition);
     }
 }
 
-impl FollowerPartitionLookup for Partitions {
+impl FollowerPartitionLookup for Access {
     fn following(&self, partition: TopicPartition) -> Option<FollowerSnapshot> {
         let models = self.models.lock();
         Some(models.get(&partition)?.following(LEADER))
     }
 }
 
-impl FollowerPartitions for Partitions {
+impl FollowerPartitions for Access {
     fn image(&self) -> Arc<ClusterImage> {
         LeaderPartitions::image(self)
     }
@@ -212,12 +241,12 @@ impl FollowerPartitions for Partitions {
         async move { repaired }.boxed()
     }
 
-    fn subscribe(
-        &self,
-        partition: TopicPartition,
-        listener: Arc<dyn ProgressListener>,
-    ) -> Option<SubscriptionGuard> {
-        LeaderPartitions::subscribe(self, partition, listener)
+    fn subscribe(&mut self, partition: TopicPartition, listener: Arc<dyn ProgressListener>) {
+        LeaderPartitions::subscribe(self, partition, listener);
+    }
+
+    fn unsubscribe(&mut self, partition: TopicPartition) {
+        LeaderPartitions::unsubscribe(self, partition);
     }
 }
 
@@ -574,7 +603,8 @@ async fn stalled_fetchers_stay_within_the_limit_and_do_not_stop_another() {
     assert!((1..=LIMIT).contains(&bytes), "{bytes}");
     for (append, completion) in waiting {
         tokio::task::yield_now().await;
-        pair.partitions.append(append, completion);
+        let stream = Arc::clone(&pair.partitions).for_follower_stream();
+        stream.append(append, completion);
     }
     pair.partitions.wait_until_settled().await;
     for partition in all {

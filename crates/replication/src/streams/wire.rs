@@ -8,6 +8,7 @@ use protocol::grpc::v1;
 use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, StreamGeneration, TopicId, TopicPartition};
 use storage::{CompactionProgress, TombstoneRemovalBounds};
 
+use crate::BatchChunks;
 use crate::exchange::{FollowerFetch, LogPosition};
 
 /// A follower's fetch for one partition on a replication stream. The first one makes the leader start streaming the
@@ -63,7 +64,7 @@ pub enum PartitionUpdateBody {
         /// The first batch's base offset. It is above `previous` if compaction has left a gap.
         base: Offset,
         /// The batches as stored in the leader's log. Never empty.
-        batches: Bytes,
+        batches: BatchChunks,
     },
     /// The follower's (last epoch, log end) is not in the leader's log.
     Diverged {
@@ -75,6 +76,24 @@ pub enum PartitionUpdateBody {
     },
     /// The leader has stopped streaming the partition because of this error.
     Closed(ErrorCode),
+}
+
+/// A leader's message that is ready to be encoded.
+#[derive(Clone, Debug, Default)]
+pub struct OutgoingMessage {
+    /// `LeaderMessage.data`.
+    pub updates: Vec<OutgoingUpdate>,
+    /// `LeaderMessage.heartbeat`.
+    pub heartbeat: bool,
+}
+
+/// A `PartitionData` whose batches may be in several buffers.
+#[derive(Clone, Debug, Default)]
+pub struct OutgoingUpdate {
+    /// All fields except the batches.
+    pub fields: v1::PartitionData,
+    /// `PartitionData.batches`.
+    pub batches: BatchChunks,
 }
 
 /// A protocol violation in a message. It ends the stream.
@@ -204,6 +223,7 @@ impl PartitionFetchInSession {
 
 impl PartitionUpdate {
     /// Validates and converts a protobuf message. The batches are not inspected here.
+    #[inline]
     pub fn from_wire(message: v1::PartitionData) -> Result<Self, WireError> {
         let content = if message.error != 0 {
             let code = i16::try_from(message.error).ok().and_then(ErrorCode::from_code);
@@ -221,7 +241,7 @@ impl PartitionUpdate {
             PartitionUpdateBody::Batches {
                 previous: offset_from("previous_offset", message.previous_offset)?,
                 base: offset_from("base_offset", message.base_offset)?,
-                batches: message.batches,
+                batches: message.batches.into(),
             }
         };
         Ok(Self {
@@ -241,7 +261,9 @@ impl PartitionUpdate {
     }
 
     /// Converts the update to its protobuf message.
-    pub fn into_wire(self) -> v1::PartitionData {
+    #[inline]
+    pub fn into_wire(self) -> OutgoingUpdate {
+        let mut chunks = BatchChunks::default();
         let mut message = v1::PartitionData {
             topic_id: topic_id_of(self.partition),
             partition: self.partition.partition.get(),
@@ -264,7 +286,7 @@ impl PartitionUpdate {
             } => {
                 message.previous_offset = previous.get();
                 message.base_offset = base.get();
-                message.batches = batches;
+                chunks = batches;
             }
             PartitionUpdateBody::Diverged { epoch, end_offset } => {
                 message.diverged = Some(v1::Diverged {
@@ -274,7 +296,10 @@ impl PartitionUpdate {
             }
             PartitionUpdateBody::Closed(code) => message.error = code.code().into(),
         }
-        message
+        OutgoingUpdate {
+            fields: message,
+            batches: chunks,
+        }
     }
 
     /// Returns the size of the batches in bytes, which counts against the follower's flow-control credit.
@@ -326,7 +351,7 @@ mod tests {
                 .prop_map(|(previous, base, batches)| PartitionUpdateBody::Batches {
                     previous: Offset(previous),
                     base: Offset(base),
-                    batches: batches.into(),
+                    batches: Bytes::from(batches).into(),
                 }),
             (epoch(), 0..i64::MAX).prop_map(|(epoch, end)| PartitionUpdateBody::Diverged {
                 epoch,
@@ -360,7 +385,9 @@ mod tests {
                 high_watermark: Offset(high_watermark),
                 log_start: Offset(log_start),
             };
-            prop_assert_eq!(PartitionUpdate::from_wire(update.clone().into_wire()), Ok(update));
+            let OutgoingUpdate { mut fields, batches } = update.clone().into_wire();
+            fields.batches = batches.into_bytes();
+            prop_assert_eq!(PartitionUpdate::from_wire(fields), Ok(update));
         }
 
         #[test]

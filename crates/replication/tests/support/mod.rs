@@ -390,7 +390,7 @@ pub(crate) async fn fetch_once(leader: &Broker, follower: &Broker, tp: TopicPart
             to.append_replicated(
                 following.leader_epoch,
                 next,
-                read.batches,
+                read.batches.into_bytes(),
                 read.high_watermark,
                 read.log_start,
             )

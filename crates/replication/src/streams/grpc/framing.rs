@@ -3,11 +3,12 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
-use prost::encoding::{WireType, encode_key, encode_varint};
+use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 use protocol::grpc::v1::{LeaderMessage, PartitionData};
 use tonic::Status;
 
 use super::chunks::{EncodedChunks, SHARED_BYTES};
+use crate::streams::wire::{OutgoingMessage, OutgoingUpdate};
 
 /// The maximum size of a leader's message. Messages are packed up to 1 MiB, but a batch is never split. The leader's
 /// batch size limits may have changed, so only a batch's 32-bit length bounds it.
@@ -22,23 +23,42 @@ const BATCHES_FIELD: u32 = 9;
 
 /// Encodes a message. prost writes every field except the batches, which are appended last in their partition's entry.
 /// Protobuf allows any field order.
-pub(super) fn encode(mut message: LeaderMessage, out: &mut EncodedChunks) {
-    let len = message.encoded_len();
-    let sizes = message.data.iter().map(|data| data.batches.len());
-    let shared: usize = sizes.filter(|&size| size >= SHARED_BYTES).sum();
+pub(super) fn encode(mut message: OutgoingMessage, out: &mut EncodedChunks) {
+    let rest = LeaderMessage {
+        data: Vec::new(),
+        heartbeat: message.heartbeat,
+    };
+    let (mut len, mut shared) = (rest.encoded_len(), 0);
+    for update in &message.updates {
+        len += field_len(DATA_FIELD, update_len(update));
+        let sizes = update.batches.chunks().iter().map(Bytes::len);
+        shared += sizes.filter(|&size| size >= SHARED_BYTES).sum::<usize>();
+    }
     out.reserve(PREFIX_BYTES + len - shared);
     out.end().put_u8(UNCOMPRESSED);
     out.end().put_u32(len as u32);
-    for mut data in std::mem::take(&mut message.data) {
-        begin_field(DATA_FIELD, data.encoded_len(), out);
-        let batches = std::mem::take(&mut data.batches);
-        data.encode(out.end()).expect("the buffer grows");
-        if !batches.is_empty() {
-            begin_field(BATCHES_FIELD, batches.len(), out);
-            out.push(batches);
+    for update in &mut message.updates {
+        begin_field(DATA_FIELD, update_len(update), out);
+        update.fields.encode_raw(out.end());
+        if !update.batches.is_empty() {
+            begin_field(BATCHES_FIELD, update.batches.len(), out);
+            update.batches.drain().for_each(|chunk| out.push(chunk));
         }
     }
-    message.encode(out.end()).expect("the buffer grows");
+    rest.encode_raw(out.end());
+}
+
+/// The encoded size of an update's `PartitionData`.
+fn update_len(update: &OutgoingUpdate) -> usize {
+    match update.batches.len() {
+        0 => update.fields.encoded_len(),
+        len => update.fields.encoded_len() + field_len(BATCHES_FIELD, len),
+    }
+}
+
+/// The encoded size of a field with `len` bytes of content.
+fn field_len(number: u32, len: usize) -> usize {
+    key_len(number) + encoded_len_varint(len as u64) + len
 }
 
 fn begin_field(number: u32, len: usize, out: &mut EncodedChunks) {

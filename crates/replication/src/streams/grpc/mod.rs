@@ -13,6 +13,8 @@ mod server;
 mod tests;
 
 pub(super) use client::{LeaderMessages, replicate};
-pub use server::{ReplicationServer, add_replication, replication_server};
+pub use server::{
+    OutgoingMessages, ReplicateHandler, ReplicationServer, add_replication, replication_server,
+};
 
 const PATH: &str = "/ottla.v1.Replication/Replicate";

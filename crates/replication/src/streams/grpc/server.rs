@@ -11,8 +11,8 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Request, Response};
 use hyper::body::Frame;
 use prost::Message;
-use protocol::grpc::v1::replication_server::{Replication, SERVICE_NAME};
-use protocol::grpc::v1::{FollowerMessage, LeaderMessage};
+use protocol::grpc::v1::FollowerMessage;
+use protocol::grpc::v1::replication_server::SERVICE_NAME;
 use tonic::body::Body;
 use tonic::codec::{DecodeBuf, Decoder};
 use tonic::metadata::GRPC_CONTENT_TYPE;
@@ -23,11 +23,24 @@ use tonic::{Status, Streaming};
 use super::chunks::EncodedChunks;
 use super::{PATH, framing};
 use crate::streams::LeaderService;
+use crate::streams::wire::OutgoingMessage;
 
 /// The maximum size of a follower's message, which carries no records.
 const FOLLOWER_MESSAGE_BYTES: usize = 16 << 20;
 /// The encoded size of a fetch with small offsets.
 const SMALL_FETCH_BYTES: usize = 26;
+
+/// The messages of a leader's stream. An error is the last one.
+pub type OutgoingMessages = BoxStream<'static, Result<OutgoingMessage, Status>>;
+
+/// The leader's side of the `Replicate` call. Unlike in tonic's generated trait, batches need not be in one buffer.
+pub trait ReplicateHandler: Clone + Send + Sync + 'static {
+    /// Accepts a follower's stream, and returns the messages for it.
+    fn replicate(
+        &self,
+        inbound: Streaming<FollowerMessage>,
+    ) -> impl Future<Output = Result<OutgoingMessages, Status>> + Send;
+}
 
 /// A replacement for tonic's generated server of `ottla.v1.Replication` that does not copy batches.
 #[derive(Clone, Debug)]
@@ -35,7 +48,7 @@ pub struct ReplicationServer<S>(S);
 
 /// Wraps the replication service for the inter-broker listener. That listener's server must set the window and frame
 /// sizes from [`streams`](crate::streams), and TCP_NODELAY on accepted connections.
-pub fn replication_server<S: Replication + Clone>(service: S) -> ReplicationServer<S> {
+pub fn replication_server<S: ReplicateHandler>(service: S) -> ReplicationServer<S> {
     ReplicationServer(service)
 }
 
@@ -49,7 +62,7 @@ impl<S> NamedService for ReplicationServer<S> {
     const NAME: &'static str = SERVICE_NAME;
 }
 
-impl<S: Replication + Clone> tower::Service<Request<Body>> for ReplicationServer<S> {
+impl<S: ReplicateHandler> tower::Service<Request<Body>> for ReplicationServer<S> {
     type Response = Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
@@ -64,15 +77,14 @@ impl<S: Replication + Clone> tower::Service<Request<Body>> for ReplicationServer
     }
 }
 
-async fn response(service: impl Replication, request: Request<Body>) -> Result<Response<Body>, Status> {
+async fn response(service: impl ReplicateHandler, request: Request<Body>) -> Result<Response<Body>, Status> {
     if request.uri().path() != PATH {
         return Err(Status::unimplemented("no such method"));
     }
     let limit = Some(FOLLOWER_MESSAGE_BYTES);
-    let request = request.map(|body| Streaming::new_request(FollowerMessageDecoder, body, None, limit));
-    let messages = service.replicate(tonic::Request::from_http(request)).await?;
+    let inbound = Streaming::new_request(FollowerMessageDecoder, request.into_body(), None, limit);
     let mut response = Response::new(Body::new(ReplicationResponseBody {
-        messages: Some(messages.into_inner().boxed()),
+        messages: Some(service.replicate(inbound).await?),
         encoded: EncodedChunks::default(),
     }));
     response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
@@ -101,7 +113,7 @@ impl Decoder for FollowerMessageDecoder {
 /// The response's body: one message at a time, and then the trailers.
 struct ReplicationResponseBody {
     /// The messages that remain to be sent to the follower; `None` once the trailers have been sent.
-    messages: Option<BoxStream<'static, Result<LeaderMessage, Status>>>,
+    messages: Option<OutgoingMessages>,
     encoded: EncodedChunks,
 }
 

@@ -13,7 +13,8 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::chunks::{EncodedChunks, SHARED_BYTES};
 use super::framing::{GrpcMessageDecoder, encode};
-use super::{replicate, replication_server};
+use super::{OutgoingMessages, ReplicateHandler, replicate, replication_server};
+use crate::streams::wire::{OutgoingMessage, OutgoingUpdate};
 
 /// Returns a message with batches of these sizes, and with fields before and after the batches.
 fn message(sizes: &[usize]) -> LeaderMessage {
@@ -30,6 +31,20 @@ fn message(sizes: &[usize]) -> LeaderMessage {
     }
 }
 
+/// Returns the message with its batches in chunks of at most `chunk_bytes`.
+fn outgoing(message: LeaderMessage, chunk_bytes: usize) -> OutgoingMessage {
+    let update = |mut fields: PartitionData| {
+        let whole = std::mem::take(&mut fields.batches);
+        let chunks = whole.chunks(chunk_bytes).map(|chunk| whole.slice_ref(chunk));
+        let batches = chunks.collect();
+        OutgoingUpdate { fields, batches }
+    };
+    OutgoingMessage {
+        updates: message.data.into_iter().map(update).collect(),
+        heartbeat: message.heartbeat,
+    }
+}
+
 fn size() -> impl Strategy<Value = usize> {
     prop_oneof![0..3_usize, 100..200_usize, SHARED_BYTES - 2..SHARED_BYTES + 200]
 }
@@ -43,7 +58,7 @@ proptest! {
         let messages: Vec<_> = sizes.iter().map(|sizes| message(sizes)).collect();
         let mut encoded = EncodedChunks::default();
         for message in &messages {
-            encode(message.clone(), &mut encoded);
+            encode(outgoing(message.clone(), cuts[0] + 1), &mut encoded);
         }
         let mut wire = encoded.copy_to_bytes(encoded.remaining());
         let first = wire.slice(5..5 + messages[0].encoded_len());
@@ -75,7 +90,7 @@ proptest! {
 fn large_batches_are_never_copied() {
     let sent = message(&[SHARED_BYTES, 10, 1 << 20]);
     let (mut encoded, mut decoder) = (EncodedChunks::default(), GrpcMessageDecoder::default());
-    encode(sent.clone(), &mut encoded);
+    encode(outgoing(sent.clone(), usize::MAX), &mut encoded);
     while let Some(chunk) = encoded.pop() {
         decoder.push(chunk);
     }
@@ -83,6 +98,15 @@ fn large_batches_are_never_copied() {
     for at in [0, 2] {
         assert_eq!(received.data[at].batches.as_ptr(), sent.data[at].batches.as_ptr());
     }
+}
+
+#[test]
+fn the_large_batches_of_several_appends_are_sent_from_their_own_buffers() {
+    let (sent, mut encoded) = (message(&[3 * SHARED_BYTES]), EncodedChunks::default());
+    encode(outgoing(sent.clone(), SHARED_BYTES), &mut encoded);
+    let chunks = std::iter::from_fn(|| encoded.pop());
+    let shared = chunks.filter(|chunk| sent.data[0].batches.as_ptr_range().contains(&chunk.as_ptr()));
+    assert_eq!(shared.count(), 3);
 }
 
 #[test]
@@ -119,6 +143,16 @@ impl Replication for Echo {
             credit => Ok(message(&[credit as usize])),
         });
         Ok(Response::new(answers.boxed()))
+    }
+}
+
+impl ReplicateHandler for Echo {
+    async fn replicate(&self, inbound: Streaming<FollowerMessage>) -> Result<OutgoingMessages, Status> {
+        let messages = Replication::replicate(self, Request::new(inbound)).await?;
+        let chunked = messages
+            .into_inner()
+            .map(|message| Ok(outgoing(message?, 100_000)));
+        Ok(chunked.boxed())
     }
 }
 

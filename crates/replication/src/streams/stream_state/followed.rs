@@ -173,7 +173,7 @@ impl FollowedPartition {
             } => {
                 // The leader's log may start inside a batch; an empty log takes all of that batch.
                 let begins_inside = self.reported.log_start == self.expected;
-                match batches_end(batches, *base) {
+                match batches_end(&batches.contiguous(), *base) {
                     Ok(end)
                         if *previous == self.expected
                             && end > *previous

@@ -242,7 +242,7 @@ impl FollowerStream {
         let (previous, batches) = match update.content {
             PartitionUpdateBody::Batches {
                 previous, batches, ..
-            } => (previous, batches),
+            } => (previous, batches.into_bytes()),
             // An update without batches waits for the earlier appends. Only the latest one is kept.
             _ if self.in_flight.contains(partition) => {
                 followed.held = Some((update.high_watermark, update.log_start));
