@@ -103,8 +103,12 @@ impl DiskThreadPool {
 
     /// Starts a pool of the same size.
     pub(crate) fn start_another(&self) -> std::io::Result<Self> {
-        let threads = self.threads.lock().len();
-        Self::new(self.name, threads, self.shared.jobs_max)
+        Self::new(self.name, self.thread_count(), self.shared.jobs_max)
+    }
+
+    /// The number of threads, or 0 after a shutdown.
+    pub(crate) fn thread_count(&self) -> usize {
+        self.threads.lock().len()
     }
 
     /// Creates a [`SerialExecutor`] with an empty queue that runs its jobs on this pool.

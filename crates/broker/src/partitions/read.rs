@@ -6,6 +6,7 @@
 use std::sync::LazyLock;
 use std::{sync::Arc, time::Duration};
 
+use futures::future::join_all;
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 use replication::{
     ClientReadRequest, FetchAttempt, FetchIsolation, FetchedRecords, ListenerSubscription, Partition,
@@ -229,6 +230,8 @@ struct FetchAccumulator<'a> {
     /// Whether the per-partition results are out of date, so that all partitions must be read again before the response
     /// is sent.
     stale: bool,
+    /// How many partitions may be read at a time. It is 1 until a read has needed the disk.
+    concurrency: usize,
 }
 
 /// The records and offsets that a fetch has read from one partition.
@@ -243,6 +246,8 @@ struct PartitionFetchResult {
     full: bool,
     /// Whether the records are being downloaded from tiered storage.
     is_downloading: bool,
+    /// Whether a read thread had to get the records.
+    is_cold: bool,
 }
 
 impl PartitionFetchResult {
@@ -267,6 +272,7 @@ impl<'a> FetchAccumulator<'a> {
             total: 0,
             urgent: false,
             stale: false,
+            concurrency: 1,
         }
     }
 
@@ -297,15 +303,40 @@ impl<'a> FetchAccumulator<'a> {
 
     /// Reads the partitions at the end of `wanted` that have not been read yet.
     async fn read_new(&mut self, wanted: &[PartitionFetchParams]) {
-        let new = &wanted[self.parts.len()..];
-        self.parts.reserve(new.len());
-        for wanted in new {
-            let room = self.room(wanted.max_bytes);
-            let part = self.read_part(wanted, wanted.from, room).await;
-            self.total += part.bytes;
-            self.urgent |= part.is_urgent() || wanted.preferred_replica().is_some();
-            self.parts.push(part);
+        self.parts.reserve(wanted.len() - self.parts.len());
+        while let rest @ [next, ..] = &wanted[self.parts.len()..] {
+            let together = self.independent_reads(rest);
+            if together.len() > 1 {
+                let reads = together
+                    .iter()
+                    .map(|wanted| self.read_part(wanted, wanted.from, wanted.max_bytes));
+                for (part, wanted) in join_all(reads).await.into_iter().zip(together) {
+                    self.add(wanted, part);
+                }
+            } else {
+                let part = self.read_part(next, next.from, self.room(next.max_bytes)).await;
+                self.add(next, part);
+            }
         }
+    }
+
+    /// The first of the partitions `rest` that may be read concurrently, because the response has room for all that they
+    /// can return. Until the response has its first batch, any partition may exceed its limit.
+    fn independent_reads<'w>(&self, rest: &'w [PartitionFetchParams]) -> &'w [PartitionFetchParams] {
+        if self.concurrency == 1 || self.total == 0 {
+            return &[];
+        }
+        let limits = rest.iter().take(self.concurrency).map(|wanted| wanted.max_bytes);
+        &rest[..count_fitting(limits, self.room(usize::MAX))]
+    }
+
+    fn add(&mut self, wanted: &PartitionFetchParams, part: PartitionFetchResult) {
+        if let (true, Ok(replica)) = (part.is_cold, &wanted.replica) {
+            self.concurrency = replica.cold_reads_per_fetch();
+        }
+        self.total += part.bytes;
+        self.urgent |= part.is_urgent() || wanted.preferred_replica().is_some();
+        self.parts.push(part);
     }
 
     /// Reads the records that the partitions at these indexes gained since the previous read.
@@ -359,6 +390,15 @@ impl<'a> FetchAccumulator<'a> {
     }
 }
 
+/// How many of the first `sizes` fit in `room` together.
+fn count_fitting(sizes: impl Iterator<Item = usize>, room: usize) -> usize {
+    let left = sizes.scan(room, |left, size| {
+        *left = left.checked_sub(size)?;
+        Some(())
+    });
+    left.count()
+}
+
 /// The offset below which records are visible at this isolation level, if the replica reports it.
 pub(super) fn visible_end(read: &FetchedRecords<Records>, isolation: FetchIsolation) -> Option<Offset> {
     match isolation {
@@ -389,6 +429,7 @@ async fn read_part(
         next: from,
         full: false,
         is_downloading: false,
+        is_cold: false,
     };
     let replica = match &wanted.replica {
         Ok(replica) => replica,
@@ -415,6 +456,7 @@ async fn read_part(
         next,
         is_downloading,
         is_delayed,
+        is_cold,
     } = match attempt {
         Ok(read) => read,
         Err(error) => return failed(error.code()),
@@ -425,6 +467,7 @@ async fn read_part(
         next,
         // The end of the download wakes the fetch.
         is_downloading,
+        is_cold,
         full: !is_downloading
             && !is_delayed
             && read.diverging_epoch.is_none()

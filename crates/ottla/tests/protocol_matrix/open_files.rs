@@ -25,16 +25,21 @@ fn start_broker(cluster: &mut Cluster) {
 
 /// The number of batches in each partition, or `None` if a partition has an error.
 fn batch_counts(client: &mut Client) -> Option<Vec<usize>> {
+    batch_counts_within(client, 1 << 20, 1 << 24)
+}
+
+/// Like [`batch_counts`], for a fetch with these limits for each partition and for the response.
+fn batch_counts_within(client: &mut Client, partition_bytes: i32, max_bytes: i32) -> Option<Vec<usize>> {
     let partition = |index| {
         FetchPartition::default()
             .with_partition(index)
-            .with_partition_max_bytes(1 << 20)
+            .with_partition_max_bytes(partition_bytes)
     };
     let topic = FetchTopic::default()
         .with_topic(topic_name(TOPIC))
         .with_partitions((0..PARTITIONS).map(partition).collect());
     let request = FetchRequest::default()
-        .with_max_bytes(1 << 24)
+        .with_max_bytes(max_bytes)
         .with_topics(vec![topic]);
     let partitions = client
         .call(12, &request)
@@ -99,6 +104,22 @@ fn writes_succeed_with_more_partitions_and_connections_than_descriptors() {
     produce_to_all(&mut client);
     expect_batches(&mut client, 2);
     drop(connections);
+
+    // Closed files are read concurrently on the read threads, which must not change what fits in a response.
+    let size = batch(&[b"a"]).len() as i32;
+    for (partition_bytes, max_bytes, first) in [
+        (2 * size, 11 * size, &[2, 2, 2, 2, 2, 1][..]),
+        (size, 4 * size, &[1, 1, 1, 1]),
+        (1, 1 << 20, &[1]),
+    ] {
+        expect_batches(&mut client, 2);
+        let mut expected = first.to_vec();
+        expected.resize(PARTITIONS as usize, 0);
+        assert_eq!(
+            batch_counts_within(&mut client, partition_bytes, max_bytes),
+            Some(expected)
+        );
+    }
 
     // This kills the broker, which then recovers every log.
     start_broker(&mut cluster);

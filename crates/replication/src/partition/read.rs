@@ -94,6 +94,8 @@ pub struct FetchAttempt {
     pub is_downloading: bool,
     /// Whether the next record waits for the topic's delivery delay. The same listeners are notified when it may have passed.
     pub is_delayed: bool,
+    /// Whether the records were not in memory, so that a read thread had to get them.
+    pub is_cold: bool,
 }
 
 /// A read that has passed validation, with a guard that detects whether the log is truncated before the read completes.
@@ -169,6 +171,11 @@ impl Partition {
         }
     }
 
+    /// How many partitions one fetch may read from the disk at a time. It leaves most read threads to other fetches.
+    pub fn cold_reads_per_fetch(&self) -> usize {
+        (self.shared.reads.thread_count() / 4).max(1)
+    }
+
     /// Like [`Partition::try_fetch`], without the topic's delivery delay.
     pub async fn fetch_undelayed(
         &self,
@@ -195,6 +202,7 @@ impl Partition {
             next: request.from,
             is_downloading: false,
             is_delayed: false,
+            is_cold: false,
         };
         let Some(mut allowed) = allowed else {
             return Ok(attempt);
@@ -208,6 +216,7 @@ impl Partition {
                     (attempt.found.records, attempt.found.aborted, attempt.next) = cached;
                     return Ok(attempt);
                 }
+                attempt.is_cold = true;
                 zero_copy_guard = (transfer == TransferMode::ZeroCopy).then(|| allowed.read_guard.clone());
                 match self.read_disk(allowed).await {
                     // The local copy was evicted during the read.
