@@ -6,6 +6,7 @@
 //! transaction in its partition, the first phase also contacts the transaction coordinator. From version 12, that adds
 //! the partition to the transaction (KIP-890).
 
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -246,9 +247,11 @@ async fn begin(
                     TransactionVersion::V1
                 },
             };
-            merge_hand_offs_of(append_in_transaction(&request, &mut topics, transaction, options)).await;
+            // Boxed, so that other requests do not allocate and copy the state of this large future.
+            let appending = Box::pin(append_in_transaction(&request, &mut topics, transaction, options));
+            merge_hand_offs_of(appending).await;
         }
-        (Some(options), None) => merge_hand_offs_of(append(&request, &mut topics, options)).await,
+        (Some(options), None) => merge_hand_offs_of(pin!(append(&request, &mut topics, options))).await,
         (None, _) => reject_acks(&mut topics, message.acks),
     }
     finish(request, topics, acks, deadline)
@@ -435,9 +438,9 @@ fn partition_response(
                 .with_batch_index(record)
                 .with_batch_index_error_message(Some(StrBytes::from_string(message)))
         });
-        response = response
-            .with_record_errors(errors.collect())
-            .with_error_message(outcome.message.map(StrBytes::from_string));
+        // The `with_` methods would each copy the whole response.
+        response.record_errors = errors.collect();
+        response.error_message = outcome.message.map(StrBytes::from_string);
     }
     if let (Some((leader, epoch)), true) = (outcome.leader_hint, request.version >= 10) {
         response = response.with_current_leader(
