@@ -2,6 +2,7 @@
 
 use std::{
     fs::File,
+    io::{Seek, SeekFrom},
     os::unix::fs::MetadataExt,
     sync::{Arc, atomic::Ordering},
 };
@@ -46,8 +47,10 @@ impl Segment {
     }
 
     /// Notes if something else has cut `file` below `len`. Call it before the file is written or resized at `len`.
-    pub(crate) fn check_length(&self, file: &File, len: u64) {
-        if file.metadata().is_ok_and(|metadata| metadata.len() < len) {
+    pub(crate) fn check_length(&self, mut file: &File, len: u64) {
+        // A `stat` costs several times as much, and from Linux 6.13 on it makes the next write store a new modification time.
+        // All reads and writes of a segment name their position, so the file's own may move.
+        if file.seek(SeekFrom::End(0)).is_ok_and(|end| end < len) {
             self.has_hole.store(true, Ordering::Release);
         }
     }
