@@ -10,7 +10,9 @@ mod available;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The limits for which [`Share::row`] has a column, in MiB.
-const COLUMNS: [u64; 4] = [512, 1024, 2048, 5120];
+const COLUMNS: [u64; 5] = [512, 1024, 2048, 5120, 16_384];
+/// The limit that the shares assume if none was detected.
+const ASSUMED_LIMIT: u64 = 5120 << 20;
 
 static LIMIT: AtomicU64 = AtomicU64::new(u64::MAX);
 
@@ -49,7 +51,7 @@ pub enum Share {
     ReplicationTails,
     /// The batches that a follower has received from all of its leaders and not appended yet.
     ReplicaFetchers,
-    /// The write buffers of one log directory.
+    /// The write buffers of all log directories.
     WriteBuffers,
     /// The bytes that all fetchers of one mirror link request together.
     MirrorLink,
@@ -59,25 +61,28 @@ impl Share {
     /// The share in MiB at each of [`COLUMNS`].
     const fn row(self) -> [u64; COLUMNS.len()] {
         match self {
-            Self::Clients => [40, 144, 384, 512],
-            Self::GrpcFetches => [8, 32, 64, 256],
-            Self::GrpcProduces => [8, 16, 32, 128],
-            Self::Cleaner => [8, 32, 64, 128],
-            Self::TierCache => [24, 60, 192, 256],
-            Self::TierUploads => [32, 50, 96, 96],
-            Self::Tables => [60, 100, 200, 400],
-            Self::SchemaWorkers => [164, 177, 216, 1456],
-            Self::ReplicationTails => [4, 16, 32, 32],
-            Self::ReplicaFetchers => [6, 24, 32, 192],
-            Self::WriteBuffers => [8, 32, 32, 32],
-            Self::MirrorLink => [4, 16, 32, 64],
+            Self::Clients => [40, 144, 384, 512, 512],
+            Self::GrpcFetches => [8, 32, 64, 256, 256],
+            Self::GrpcProduces => [8, 16, 32, 128, 128],
+            Self::Cleaner => [8, 32, 64, 128, 128],
+            Self::TierCache => [24, 60, 192, 256, 256],
+            Self::TierUploads => [32, 50, 96, 96, 384],
+            Self::Tables => [60, 100, 200, 400, 400],
+            Self::SchemaWorkers => [164, 177, 216, 1456, 1456],
+            Self::ReplicationTails => [4, 16, 32, 32, 512],
+            Self::ReplicaFetchers => [6, 24, 32, 192, 192],
+            Self::WriteBuffers => [8, 32, 32, 32, 512],
+            Self::MirrorLink => [4, 16, 32, 64, 64],
         }
     }
 
     /// The share of this process's [`limit`].
     #[inline]
     pub fn bytes(self) -> usize {
-        self.bytes_of(limit())
+        match limit() {
+            u64::MAX => self.bytes_of(ASSUMED_LIMIT),
+            limit => self.bytes_of(limit),
+        }
     }
 
     /// The share of `limit`. It grows evenly between two columns, and is constant outside of them.
@@ -129,7 +134,7 @@ mod tests {
 
     #[test]
     fn all_shares_together_leave_a_quarter_of_every_limit() {
-        for limit in (COLUMNS[0]..8192).map(|mib| mib << 20).chain([u64::MAX]) {
+        for limit in (COLUMNS[0]..20_000).map(|mib| mib << 20).chain([u64::MAX]) {
             let shares: usize = SHARES
                 .iter()
                 .map(|(share, count)| count * share.bytes_of(limit))

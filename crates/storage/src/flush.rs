@@ -126,7 +126,7 @@ impl Flusher {
         Self::with_journals(threads, std::iter::empty())
     }
 
-    /// Like [`Flusher::new`] for the directory of each journal, with another thread for its group commits.
+    /// Like [`Flusher::new`] for the directory of each journal, with two more threads for its group commits.
     pub(crate) fn with_journals(
         threads: usize,
         journals: impl Iterator<Item = Arc<Journal>>,
@@ -144,11 +144,13 @@ impl Flusher {
         };
         flusher.shared.pools.iter().try_for_each(DirectFlushPool::start)?;
         for n in 0..flusher.shared.groups.len() {
-            let shared = Arc::clone(&flusher.shared);
-            let thread = thread::Builder::new()
-                .name(format!("ottla-commit-{n}"))
-                .spawn(move || shared.groups[n].run(&shared))?;
-            flusher.group_threads.lock().push(thread);
+            for run in [GroupCommitQueue::run_first, GroupCommitQueue::run_second] {
+                let shared = Arc::clone(&flusher.shared);
+                let thread = thread::Builder::new()
+                    .name(format!("ottla-commit-{n}"))
+                    .spawn(move || run(&shared.groups[n], &shared))?;
+                flusher.group_threads.lock().push(thread);
+            }
         }
         Ok(flusher)
     }
@@ -175,9 +177,9 @@ impl Flusher {
     }
 
     #[cfg(test)]
-    pub(crate) fn set_write_policy(&self, compresses: bool, syncs_per_mib: u64) {
+    pub(crate) fn set_write_policy(&self, compresses: bool, syncs_per_mib: u8) {
         for group in &self.shared.groups {
-            group.set_policy(write_policy::WritePolicy {
+            group.set_policy(crate::journal::WritePolicy {
                 compresses,
                 syncs_per_mib,
             });

@@ -64,7 +64,7 @@ pub use cached_read::{PreparedLogRead, TransferMode};
 pub(crate) use checkpoint_override::raise_recovery_point;
 pub use compact::{CompactError, CompactionRunOptions, CompactionStats};
 pub use file_range::{FileRange, Records};
-pub(crate) use journaled::AddToGroupCommitResult;
+pub(crate) use journaled::{AddToGroupCommitResult, JournaledEntry};
 pub use open::OpenOptions;
 pub use read::{ReadOutcome, ReadRequest};
 pub use scrub::ScrubProgress;

@@ -20,6 +20,12 @@ pub const JOURNAL_CHECKPOINT_SECONDS: &str = "ottla_log_journal_checkpoint_secon
 pub const JOURNAL_SIZE_BYTES: &str = "ottla_log_journal_size_bytes";
 /// Gauge for each log directory of the journal bytes that a restart would replay.
 pub const JOURNAL_USED_BYTES: &str = "ottla_log_journal_used_bytes";
+/// Gauge for each log directory: 1 while its journal compresses entries to spare the disk, also on trial.
+pub const JOURNAL_COMPRESSING: &str = "ottla_log_journal_compressing";
+/// Gauge for each log directory of the logs per MiB of a group commit that sync their own segments to spare the disk.
+pub const JOURNAL_DIRECT_SYNCS_PER_MIB: &str = "ottla_log_journal_direct_syncs_per_mib";
+/// Gauge for each log directory of the memory that its write buffers take.
+pub const WRITE_BUFFER_BYTES: &str = "ottla_log_write_buffer_bytes";
 /// Gauge for each log directory: 1 if `ottla.journal.dir` is set, but cannot be used.
 pub const JOURNAL_VOLUME_UNUSED: &str = "ottla_log_journal_volume_unused";
 /// Gauge of the producers whose state this broker keeps. Each counts once for every replica that it has written to.
@@ -93,6 +99,12 @@ pub(crate) fn describe() {
         JOURNAL_VOLUME_UNUSED,
         "1 if the configured journal volume is not used"
     );
+    metrics::describe_gauge!(JOURNAL_COMPRESSING, "1 while the journal compresses its entries");
+    metrics::describe_gauge!(
+        JOURNAL_DIRECT_SYNCS_PER_MIB,
+        "Direct syncs for each MiB of a group commit"
+    );
+    metrics::describe_gauge!(WRITE_BUFFER_BYTES, "Memory of the log directory's write buffers");
     metrics::describe_gauge!(JOURNAL_USED_BYTES, "Journal bytes that a restart would replay");
     metrics::describe_gauge!(
         PRODUCERS,

@@ -16,6 +16,7 @@ mod sync;
 mod truncation;
 mod unreadable;
 mod write_buffer;
+mod write_buffer_budget;
 
 use std::{
     fs::File,
@@ -37,8 +38,9 @@ pub(crate) use self::summary::{SegmentSummary, summary_base};
 pub(crate) use self::sync::SegmentSyncPoint;
 use self::sync::SyncProgress;
 use self::truncation::ZeroCopySendTruncationLock;
+pub(crate) use self::write_buffer::FileWrite;
 use self::write_buffer::WriteBuffer;
-pub(crate) use self::write_buffer::{FileWrite, WriteBufferBudget};
+pub(crate) use self::write_buffer_budget::WriteBufferBudget;
 use crate::damaged_ranges::DamageRegistry;
 use crate::error::{CorruptionKind, StorageError};
 use crate::format::{FileKind, meta_properties};

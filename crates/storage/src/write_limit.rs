@@ -203,6 +203,11 @@ impl WriteLimiter {
         self.state.lock().limit.set_latency(latency);
     }
 
+    /// The duration of a sync without a queue on the disk.
+    pub(crate) fn latency(&self) -> Duration {
+        self.state.lock().limit.latency()
+    }
+
     /// Records that a log has begun or ceased to have bytes without a flush request.
     pub(crate) fn count_unflushed_log(&self, has_bytes: bool) {
         if has_bytes {

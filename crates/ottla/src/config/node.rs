@@ -10,7 +10,7 @@ use broker::config::{
 use broker::config::{ConsoleAccess, ConsoleSettings};
 use coordinator::group::{AssignorKind, MigrationPolicy};
 use metadata::Endpoint;
-use metadata::configs::{NodeDefaults, ShareBrokerSettings, StreamsBrokerSettings, list_items, node_keys};
+use metadata::configs::{NodeDefaults, NodeKey, ShareBrokerSettings, StreamsBrokerSettings, list_items, node_keys};
 use properties::address::parse_address;
 use protocol::BrokerId;
 use security::acl::Authorizer;
@@ -256,6 +256,16 @@ fn log_dirs(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<PathBuf>> {
     Ok(dirs.into_iter().map(PathBuf::from).collect())
 }
 
+/// These threads mostly wait for a disk, so a large machine needs more of them than it has cores.
+fn disk_threads(reader: &ConfigReader<'_>, key: NodeKey<usize>) -> anyhow::Result<usize> {
+    let configured = reader.number(key)?;
+    if reader.text(key.name).is_some() {
+        return Ok(configured);
+    }
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    Ok((2 * cores).min(64).max(configured))
+}
+
 /// Inside a log directory, a journal's folder could be taken for a partition, and would keep a new directory from being formatted.
 fn journal_dir(reader: &ConfigReader<'_>) -> anyhow::Result<Option<PathBuf>> {
     let key = node_keys::OTTLA_JOURNAL_DIR.name;
@@ -419,8 +429,8 @@ fn broker(
         batch_validation_header_only: reader.or_default(node_keys::OTTLA_BATCH_VALIDATION.name)? == "header",
         groups: groups(reader)?,
         transactions: transactions(reader)?,
-        disk_threads: reader.number(node_keys::NUM_IO_THREADS)?,
-        flush_threads: reader.number(node_keys::OTTLA_FLUSH_THREADS)?,
+        disk_threads: disk_threads(reader, node_keys::NUM_IO_THREADS)?,
+        flush_threads: disk_threads(reader, node_keys::OTTLA_FLUSH_THREADS)?,
         retention_check: reader.millis(node_keys::LOG_RETENTION_CHECK_INTERVAL_MS)?,
         journal_dir: journal_dir(reader)?,
         recovery_threads_per_dir: reader.number(node_keys::NUM_RECOVERY_THREADS_PER_DATA_DIR)?,

@@ -96,10 +96,10 @@ impl ReplicaManager {
             .logs
             .set_disk_reserve(disk_reserve(&newer, &self.node_defaults));
         let journal = journal_bytes(&newer, &self.node_defaults);
-        if journal > 0 {
+        if *journal.end() > 0 {
             self.shared.logs.set_journal_level(newer.metadata_version());
         }
-        if let Err(error) = self.shared.logs.set_journal_bytes(journal) {
+        if let Err(error) = self.shared.logs.set_journal_bytes(&journal) {
             tracing::error!(%error, "cannot start the journal's threads; each log is synced separately");
         }
         if let Some(fetchers) = self.shared.followers() {

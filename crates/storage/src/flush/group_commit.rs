@@ -1,4 +1,7 @@
 //! The queue of flush requests that wait for one directory's journal.
+//!
+//! One thread runs the group commits. A second one joins it only while a full group is waiting, and prepares that group
+//! while the last one syncs. A group with room to spare is never prepared early, because later requests would miss it.
 
 use std::sync::{Arc, atomic::Ordering};
 use std::time::Instant;
@@ -7,7 +10,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::direct_syncs::DirectSyncs;
 use super::pacing::{CommittedGroup, GroupCommitPacer, SingleActiveLogDetector, SustainedLoadDetector};
-use super::write_policy::{WritePolicy, WritePolicyTuner};
+use super::write_policy::WritePolicyTuner;
 use super::{FLUSH_REQUESTS, FlushRequest, FlusherInner, NoopFlushListener};
 use crate::journal::{CommitOutcome, Journal, PerLog};
 use crate::segment::FileWrite;
@@ -16,25 +19,32 @@ use crate::segment::FileWrite;
 /// segment's file before it is acknowledged, so that the file can be inspected or copied at once.
 const DEFER_AFTER_GROUPS: u32 = 200;
 
-/// The requests for one journal, whose group commits run on one thread.
+/// The requests for one journal.
 pub(super) struct GroupCommitQueue {
     journal: Arc<Journal>,
     state: Mutex<QueueState>,
-    wake: Condvar,
+    wake_first: Condvar,
+    wake_second: Condvar,
 }
 
 #[derive(Default)]
 struct QueueState {
+    /// The requests that did not fit in their group, and go first in the next.
+    carried: PerLog<FlushRequest>,
     requests: PerLog<FlushRequest>,
+    /// The new bytes of the logs in `carried` and `requests`, at least up to those of a full group.
+    bytes: u64,
     /// The number of calls that added to `requests`.
     submissions: usize,
+    /// The number of threads that are committing requests.
+    running: usize,
     pacer: GroupCommitPacer,
     tuner: WritePolicyTuner,
     /// No more direct syncs start until these have ended.
     direct_syncs: Option<DirectSyncs>,
     lone: SingleActiveLogDetector,
     sustained: SustainedLoadDetector,
-    /// Whether the queue's thread waits without a timeout.
+    /// Whether the first thread waits for any request.
     is_parked: bool,
     shut_down: bool,
 }
@@ -44,7 +54,8 @@ impl GroupCommitQueue {
         Self {
             journal,
             state: Mutex::default(),
-            wake: Condvar::new(),
+            wake_first: Condvar::new(),
+            wake_second: Condvar::new(),
         }
     }
 
@@ -52,6 +63,19 @@ impl GroupCommitQueue {
     pub(super) fn holds(&self, log: &crate::Log) -> bool {
         log.write_limiter()
             .is_some_and(|limiter| Arc::ptr_eq(limiter, self.journal.write_limiter()))
+    }
+
+    /// Whether `bytes` fill a group that may begin beside a running one. With direct syncs the disk is the limit, and each
+    /// group waits for those of the last.
+    fn may_overlap(&self, state: &QueueState, bytes: u64) -> bool {
+        bytes >= self.journal.full_group_bytes() && state.tuner.policy().syncs_per_mib == 0
+    }
+
+    /// Wakes a thread for a full group.
+    fn wake_for_full_group(&self, state: &QueueState) {
+        if !self.wake_first.notify_one() && state.running > 0 {
+            self.wake_second.notify_one();
+        }
     }
 
     /// Moves the requests that should go through this journal from `requests` to the queue.
@@ -74,6 +98,7 @@ impl GroupCommitQueue {
                 && !log.bypasses_journal()
                 && !state.lone.on_request(log.serial, now);
             if is_journaled {
+                state.bytes += log.take_unqueued_bytes();
                 state.requests.push(request);
             } else {
                 requests.push(request);
@@ -83,106 +108,97 @@ impl GroupCommitQueue {
             return;
         }
         state.submissions += 1;
-        if std::mem::take(&mut state.is_parked) || state.pacer.is_complete(state.submissions) {
+        let was_parked = std::mem::take(&mut state.is_parked);
+        if self.may_overlap(state, state.bytes) {
+            self.wake_for_full_group(state);
+        } else if state.running == 0 && (was_parked || state.pacer.is_complete(state.submissions)) {
             drop(guard);
-            self.wake.notify_one();
+            self.wake_first.notify_one();
         }
     }
 
     /// Runs group commits until the queue is shut down and empty.
-    pub(super) fn run(&self, flusher: &FlusherInner) {
+    pub(super) fn run_first(&self, flusher: &FlusherInner) {
         let mut state = self.state.lock();
         loop {
-            // Under load this also waits with an empty queue, so that the next request need not wake the thread.
-            if let Some(until) = state.pacer.wait_until(state.submissions, Instant::now()) {
-                self.wake.wait_until(&mut state, until);
-            } else if !state.requests.is_empty() {
+            if self.may_overlap(&state, state.bytes) {
+                self.commit(&mut state, flusher);
+            } else if state.running > 0 {
+                self.wake_first.wait(&mut state);
+            } else if let Some(until) = state.pacer.wait_until(state.submissions, Instant::now()) {
+                // Under load this also waits with an empty queue, so that the next request need not wake the thread.
+                self.wake_first.wait_until(&mut state, until);
+            } else if !state.requests.is_empty() || !state.carried.is_empty() {
                 self.commit(&mut state, flusher);
             } else if state.shut_down {
                 return;
             } else {
                 state.is_parked = true;
-                self.wake.wait(&mut state);
+                self.wake_first.wait(&mut state);
             }
         }
     }
 
-    /// Commits the queued requests.
+    /// Commits full groups beside [`Self::run_first`], until the queue is shut down.
+    pub(super) fn run_second(&self, flusher: &FlusherInner) {
+        let mut state = self.state.lock();
+        while !state.shut_down {
+            if self.may_overlap(&state, state.bytes) {
+                self.commit(&mut state, flusher);
+                self.wake_first.notify_one();
+            } else {
+                self.wake_second.wait(&mut state);
+            }
+        }
+    }
+
+    /// Commits the queued requests, except those that it leaves to the other thread.
     fn commit(&self, state: &mut MutexGuard<'_, QueueState>, flusher: &FlusherInner) {
-        let mut requests = std::mem::take(&mut state.requests);
+        let (carried, mut requests) = (
+            std::mem::take(&mut state.carried),
+            std::mem::take(&mut state.requests),
+        );
         let submissions = std::mem::take(&mut state.submissions);
+        (state.bytes, state.running) = (0, state.running + 1);
         let began = Instant::now();
         let is_sustained = state.sustained.on_event(began) >= DEFER_AFTER_GROUPS;
         state.direct_syncs.take_if(|syncs| syncs.have_ended());
-        let WritePolicy {
-            compresses,
-            syncs_per_mib,
-        } = state.tuner.policy();
-        self.journal.compresses.store(compresses, Ordering::Relaxed);
-        self.journal
-            .has_direct_syncs
-            .store(syncs_per_mib > 0, Ordering::Relaxed);
+        let policy = state.tuner.policy();
+        self.journal.set_policy(policy);
         let budget = if state.direct_syncs.is_some() {
             0
         } else {
-            syncs_per_mib
+            policy.syncs_per_mib
         };
         let direct_syncs = MutexGuard::unlocked(state, move || {
             let submitted = requests.len();
             requests.sort_unstable_by_key(|request| request.log.serial);
             requests.dedup_by_key(|request| (request.log.serial, Arc::as_ptr(&request.listener).addr()));
-            let merged = submitted - requests.len();
-            let direct_syncs = DirectSyncs::start(&mut requests, budget, flusher);
-            let logs: PerLog<_> = requests.iter().map(|request| &request.log).collect();
-            let write = if is_sustained && logs.iter().all(|log| log.may_defer_writes()) {
-                FileWrite::Deferred
-            } else {
-                FileWrite::Done
-            };
-            let bytes = logs.iter().map(|log| log.unflushed_bytes()).sum();
-            let outcomes = self.journal.commit(&logs, write);
+            FLUSH_REQUESTS.increment((submitted - requests.len()) as u64);
+            let direct_syncs = DirectSyncs::start(&mut requests, budget.into(), flusher);
+            requests.insert_many(0, carried);
+            let (outcomes, bytes) = self.write_groups(&mut requests, is_sustained);
             let group = CommittedGroup {
                 submissions,
                 requests: submitted,
-                logs: logs.len(),
+                logs: requests.len(),
                 bytes,
                 duration: began..Instant::now(),
             };
-            drop(logs);
             let in_flight = {
                 // This precedes the journal's acknowledgements, so that a client's next request does not count as well as its last.
                 let state = &mut *self.state.lock();
                 state.pacer.on_group(&group, state.submissions);
                 submissions + state.submissions
             };
-            let (mut durable, mut direct) = (PerLog::with_capacity(requests.len()), PerLog::new());
-            for (request, outcome) in requests.into_iter().zip(outcomes) {
-                match outcome {
-                    CommitOutcome::Durable => durable.push(request),
-                    CommitOutcome::NeedsFlush => direct.push(request),
-                }
-            }
-            FLUSH_REQUESTS.increment((merged + durable.len()) as u64);
-            let large = durable.iter().filter(|request| request.log.claim_write_behind());
-            direct.extend(large.map(|request| FlushRequest {
-                log: Arc::clone(&request.log),
-                listener: Arc::new(NoopFlushListener),
-            }));
-            flusher.enqueue(direct);
-            flusher.group_scope.run(&mut || {
-                for FlushRequest { log, listener } in &durable {
-                    listener.flushed(Ok(log.durable_offset()));
-                }
-            });
-            let threshold = self.journal.write_buffers().write_threshold();
-            let logs = durable.into_iter().map(|request| request.log);
-            logs.filter(|log| log.unwritten_bytes() > threshold)
-                .for_each(|log| flusher.enqueue_write(log));
+            self.complete(requests, outcomes, flusher);
             direct_syncs
                 .inspect(DirectSyncs::wait)
                 .map(|syncs| (syncs, in_flight))
         });
         let duration = began..Instant::now();
+        state.running -= 1;
+        state.sustained.on_end(duration.end);
         if state.tuner.is_volume_the_limit() {
             crate::fs::sync_times::record_at_limit(self.journal.folder(), began, duration.end);
         }
@@ -190,19 +206,99 @@ impl GroupCommitQueue {
             state.direct_syncs = Some(syncs);
             state.pacer.on_direct_syncs(duration.clone(), in_flight);
         }
-        state
-            .tuner
-            .on_group(duration, self.journal.flushed_bytes.load(Ordering::Relaxed));
+        let flushed_bytes = self.journal.flushed_bytes.load(Ordering::Relaxed);
+        let latency = self.journal.write_limiter().latency();
+        state.tuner.on_group(duration, flushed_bytes, latency);
+    }
+
+    /// Writes as many groups as the requests need, and returns each request's outcome and the groups' bytes. Requests that
+    /// are left to the other thread are removed.
+    fn write_groups(
+        &self,
+        requests: &mut PerLog<FlushRequest>,
+        is_sustained: bool,
+    ) -> (PerLog<CommitOutcome>, u64) {
+        let (mut outcomes, mut bytes) = (PerLog::with_capacity(requests.len()), 0);
+        while outcomes.len() < requests.len() {
+            let first = outcomes.len();
+            let group = self
+                .journal
+                .prepare(requests[first..].iter().map(|request| &request.log));
+            bytes += group.bytes();
+            self.carry_over(requests, first + group.logs());
+            let covered = &requests[first..][..group.logs()];
+            let logs: PerLog<_> = covered.iter().map(|request| &request.log).collect();
+            let write = if is_sustained && logs.iter().all(|log| log.may_defer_writes()) {
+                FileWrite::Deferred
+            } else {
+                FileWrite::Done
+            };
+            outcomes.extend(group.commit(&logs, write));
+        }
+        (outcomes, bytes)
+    }
+
+    /// Returns the requests from `first` on to the queue, if they fill a group together with the new ones.
+    fn carry_over(&self, requests: &mut PerLog<FlushRequest>, first: usize) {
+        if first == requests.len() {
+            return;
+        }
+        let (full, mut bytes) = (self.journal.full_group_bytes(), 0);
+        for request in &requests[first..] {
+            bytes += request.log.unflushed_bytes();
+            if bytes >= full {
+                break;
+            }
+        }
+        let mut state = self.state.lock();
+        if self.may_overlap(&state, state.bytes + bytes) {
+            state.bytes += bytes;
+            state.carried.extend(requests.drain(first..));
+            self.wake_for_full_group(&state);
+        }
+    }
+
+    /// Notifies the listeners of the durable logs, and passes the remaining work to the flush threads.
+    fn complete(
+        &self,
+        requests: PerLog<FlushRequest>,
+        outcomes: PerLog<CommitOutcome>,
+        flusher: &FlusherInner,
+    ) {
+        let (mut durable, mut direct) = (PerLog::with_capacity(requests.len()), PerLog::new());
+        for (request, outcome) in requests.into_iter().zip(outcomes) {
+            match outcome {
+                CommitOutcome::Durable => durable.push(request),
+                CommitOutcome::NeedsFlush => direct.push(request),
+            }
+        }
+        FLUSH_REQUESTS.increment(durable.len() as u64);
+        let large = durable.iter().filter(|request| request.log.claim_write_behind());
+        direct.extend(large.map(|request| FlushRequest {
+            log: Arc::clone(&request.log),
+            listener: Arc::new(NoopFlushListener),
+        }));
+        flusher.enqueue(direct);
+        flusher.group_scope.run(&mut || {
+            for FlushRequest { log, listener } in &durable {
+                listener.flushed(Ok(log.durable_offset()));
+            }
+        });
+        let threshold = self.journal.write_buffers().write_threshold();
+        let logs = durable.into_iter().map(|request| request.log);
+        logs.filter(|log| log.unwritten_bytes() > threshold)
+            .for_each(|log| flusher.enqueue_write(log));
     }
 
     #[cfg(test)]
-    pub(super) fn set_policy(&self, policy: WritePolicy) {
+    pub(super) fn set_policy(&self, policy: crate::journal::WritePolicy) {
         self.state.lock().tuner = WritePolicyTuner::starting_at(policy);
     }
 
-    /// Rejects further requests, and lets the thread end when the queued ones are done.
+    /// Rejects further requests, and lets the threads end when the queued ones are done.
     pub(super) fn shut_down(&self) {
         self.state.lock().shut_down = true;
-        self.wake.notify_one();
+        self.wake_first.notify_one();
+        self.wake_second.notify_one();
     }
 }

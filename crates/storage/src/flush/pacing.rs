@@ -128,6 +128,11 @@ impl SustainedLoadDetector {
         };
         self.without_pause
     }
+
+    /// Records the end of an event that took time, which was no pause.
+    pub(super) fn on_end(&mut self, now: Instant) {
+        self.last = Some(now);
+    }
 }
 
 /// Detects a light load on only one log of a directory, which needs no journal. A sustained load does, because a sync that
@@ -231,6 +236,15 @@ mod tests {
         assert!(!detector.on_request(2, now));
         assert!((0..LONE_AFTER).all(|_| !detector.on_request(1, now)));
         assert!(detector.on_request(1, now));
+    }
+
+    #[test]
+    fn a_long_group_is_no_pause_in_the_load() {
+        let (mut detector, start) = (SustainedLoadDetector::default(), Instant::now());
+        let end = start + SustainedLoadDetector::PAUSE * 5;
+        detector.on_event(start);
+        detector.on_end(end);
+        assert_eq!(detector.on_event(end), 1);
     }
 
     #[test]

@@ -101,14 +101,9 @@ impl JournalFile {
         }
     }
 
-    /// Writes and syncs a group, and returns its size with the padding.
-    pub(super) fn write_group(
-        &self,
-        group: &mut GroupBuffer,
-        header: GroupHeader,
-        position: u64,
-    ) -> Result<u64, StorageError> {
-        let blocks = group.finish(self.id, header);
+    /// Writes and syncs a finished group, and returns its size with the padding.
+    pub(super) fn write_group(&self, group: &GroupBuffer, position: u64) -> Result<u64, StorageError> {
+        let blocks = group.blocks();
         // A direct write waits for the device, so it is part of the sync's time.
         crate::fs::sync_times::measure(&self.path, blocks.len() as u64, || {
             self.write(blocks, position)?;
@@ -124,8 +119,9 @@ impl JournalFile {
             sequence: 0,
             replay_from,
         };
-        self.write_group(&mut GroupBuffer::new(BLOCK), header, 0)
-            .map(drop)
+        let mut marker = GroupBuffer::new(BLOCK);
+        marker.finish(self.id, header);
+        self.write_group(&marker, 0).map(drop)
     }
 }
 

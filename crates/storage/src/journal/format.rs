@@ -263,8 +263,8 @@ impl GroupBuffer {
         self.len = to;
     }
 
-    /// Completes the group and returns its blocks.
-    pub(crate) fn finish(&mut self, file: JournalFileId, header: GroupHeader) -> IoSlice<'_> {
+    /// Completes the group with its header and its padding.
+    pub(crate) fn finish(&mut self, file: JournalFileId, header: GroupHeader) {
         let group = &mut self.bytes[self.start..][..self.len.next_multiple_of(BLOCK)];
         group[self.len..].fill(0);
         let mut fields = &mut group[CHECKED_FROM..GROUP_HEADER_LEN];
@@ -275,7 +275,11 @@ impl GroupBuffer {
         let crc = crc32c(&group[CHECKED_FROM..self.len]);
         group[..4].copy_from_slice(&MAGIC);
         group[4..CHECKED_FROM].copy_from_slice(&crc.to_be_bytes());
-        IoSlice::new(group)
+    }
+
+    /// The blocks of a finished group.
+    pub(crate) fn blocks(&self) -> IoSlice<'_> {
+        IoSlice::new(&self.bytes[self.start..][..self.len.next_multiple_of(BLOCK)])
     }
 }
 
@@ -395,7 +399,8 @@ mod tests {
             sequence,
             replay_from: 1,
         };
-        let blocks = buffer.finish(file, header);
+        buffer.finish(file, header);
+        let blocks = buffer.blocks();
         assert_eq!((blocks.as_ptr().addr() % BLOCK, blocks.len() % BLOCK), (0, 0));
         blocks.to_vec()
     }
@@ -439,7 +444,8 @@ mod tests {
             sequence: 1,
             replay_from: 1,
         };
-        buffer.finish(FILE, header).to_vec()
+        buffer.finish(FILE, header);
+        buffer.blocks().to_vec()
     }
 
     #[test]

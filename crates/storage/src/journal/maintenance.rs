@@ -3,7 +3,7 @@
 
 use std::{
     io,
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
@@ -11,8 +11,10 @@ use std::{
 use parking_lot::Mutex;
 
 use super::Journal;
+use super::checkpoint::{MAX_THREADS, SYNCFS_FROM_LOGS};
 use super::file::{self, JournalFile};
 use super::format::JournalFileId;
+use super::mode::JournalEvent;
 use super::space::{JournalFileWithSize, Resize};
 use super::unsynced_marker;
 use crate::fs::disk;
@@ -73,7 +75,7 @@ impl JournalThreads {
     pub(crate) fn stop(&self) {
         {
             let _space = self.journal.space.lock();
-            self.journal.is_stopping.store(true, Ordering::Release);
+            self.journal.mode.apply(JournalEvent::Stopping);
             self.journal.space_changed.notify_all();
         }
         if let Some(volume) = self.journal.used_volume() {
@@ -91,7 +93,7 @@ impl Drop for JournalThreads {
 
 impl Journal {
     pub(super) fn is_maintained(&self) -> bool {
-        !self.is_stopping.load(Ordering::Acquire) && !self.must_keep_files()
+        !self.mode.get().is_stopping && !self.must_keep_files()
     }
 
     fn run_checkpoints(&self) {
@@ -104,7 +106,7 @@ impl Journal {
                 Some(_) => {
                     let spread = space.checkpoint_spread(Instant::now());
                     drop(space);
-                    if let Err(error) = self.checkpoint(spread) {
+                    if let Err(error) = self.checkpoint_with(spread, SYNCFS_FROM_LOGS, MAX_THREADS) {
                         self.note_maintenance_error(&error, "checkpoint the journal");
                         not_before = Instant::now() + RETRY_BACKOFF;
                     }
@@ -160,10 +162,10 @@ impl Journal {
 
     fn remove_file(&self, id: JournalFileId) -> Result<(), StorageError> {
         {
-            // A spare file stays spare while this lock is held, so no checkpoint writes a newer marker to it.
-            let mut writer = self.writer.lock();
+            // A spare file stays spare while these locks are held, so no checkpoint writes a newer marker to it.
+            let (mut builder, _writer) = self.exclude_groups();
             // An open file would keep its disk space.
-            writer.file.take_if(|file| file.id() == id);
+            builder.file.take_if(|file| file.id() == id);
             // The file may have the only marker of the last checkpoint, without which its groups would count as lost.
             let spare = self.space.lock().spare_for_marker();
             if let Some((spare, replay_from)) = spare {

@@ -7,9 +7,11 @@
 
 use std::{
     collections::VecDeque,
+    ops::RangeInclusive,
     time::{Duration, Instant},
 };
 
+use super::capacity::JournalCapacity;
 use super::format::{BLOCK, JournalFileId};
 
 /// The size of the smallest file.
@@ -47,6 +49,14 @@ struct UncheckpointedJournalFile<L> {
     logs: Vec<L>,
 }
 
+/// A file that the next groups may overwrite.
+#[derive(Debug)]
+struct SpareJournalFile {
+    file: JournalFileWithSize,
+    /// The sequence after that of the last group that it still holds, or 0.
+    next_sequence: u64,
+}
+
 /// The place for the next group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct NextGroupCommitPosition {
@@ -79,16 +89,17 @@ pub(super) enum Resize {
 /// The files of one journal. `L` refers to a log.
 #[derive(Debug)]
 pub(super) struct JournalSpaceAllocator<L> {
-    /// The limit on the total size of the files. 0 disables the journal.
-    capacity: u64,
-    spare: VecDeque<JournalFileWithSize>,
+    capacity: JournalCapacity,
+    spare: VecDeque<SpareJournalFile>,
     /// Oldest first. All but the last are sealed.
     live: VecDeque<UncheckpointedJournalFile<L>>,
     is_last_active: bool,
     activations: u64,
     next_sequence: u64,
+    /// The groups from this sequence on are prepared, but not synced.
+    synced_below: u64,
     replay_from: u64,
-    /// The `replay_from` of the last group.
+    /// The `replay_from` of the last synced group.
     replay_from_in_group: u64,
     /// When a group last needed space, if one ever did.
     last_needed: Option<Instant>,
@@ -97,12 +108,13 @@ pub(super) struct JournalSpaceAllocator<L> {
 impl<L: Clone> JournalSpaceAllocator<L> {
     pub(super) fn new() -> Self {
         Self {
-            capacity: 0,
+            capacity: JournalCapacity::default(),
             spare: VecDeque::new(),
             live: VecDeque::new(),
             is_last_active: false,
             activations: 0,
             next_sequence: 1,
+            synced_below: 1,
             replay_from: 1,
             replay_from_in_group: 1,
             last_needed: None,
@@ -110,9 +122,10 @@ impl<L: Clone> JournalSpaceAllocator<L> {
     }
 
     /// Returns whether the capacity changed.
-    pub(super) fn set_capacity(&mut self, bytes: u64) -> bool {
-        let bytes = if bytes == 0 { 0 } else { bytes.max(MIN_CAPACITY) };
-        std::mem::replace(&mut self.capacity, bytes) != bytes
+    pub(super) fn set_capacity(&mut self, bytes: RangeInclusive<u64>) -> bool {
+        let usable = |&bytes: &u64| if bytes == 0 { 0 } else { bytes.max(MIN_CAPACITY) };
+        self.capacity
+            .set_range(usable(bytes.start()), usable(bytes.end()))
     }
 
     /// The size of all files.
@@ -130,12 +143,12 @@ impl<L: Clone> JournalSpaceAllocator<L> {
     }
 
     fn spare_bytes(&self) -> u64 {
-        self.spare.iter().map(|file| file.size).sum()
+        self.spare.iter().map(|spare| spare.file.size).sum()
     }
 
     pub(super) fn files(&self) -> Vec<JournalFileWithSize> {
         let live = self.live.iter().map(|live| live.file);
-        live.chain(self.spare.iter().copied()).collect()
+        live.chain(self.spare.iter().map(|spare| spare.file)).collect()
     }
 
     /// The logs with entries that recovery would replay, once for each file.
@@ -153,8 +166,13 @@ impl<L: Clone> JournalSpaceAllocator<L> {
         let has_room = |live: &UncheckpointedJournalFile<L>| live.file.size - live.position >= least;
         if !(self.is_last_active && self.live.back().is_some_and(has_room)) {
             self.is_last_active = false;
+            let SpareJournalFile { file, next_sequence } = self.spare.pop_front()?;
+            assert!(
+                next_sequence <= self.replay_from,
+                "a file is reused only after its checkpoint"
+            );
             self.live.push_back(UncheckpointedJournalFile {
-                file: self.spare.pop_front()?,
+                file,
                 // The first block is for checkpoint markers.
                 position: BLOCK as u64,
                 next_sequence: self.next_sequence,
@@ -175,20 +193,26 @@ impl<L: Clone> JournalSpaceAllocator<L> {
         })
     }
 
-    /// Records that a durable group takes `bytes` of `slot`. `logs` had no entry in that file before. No checkpoint may
-    /// begin between [`Self::slot`] and this call.
-    pub(super) fn on_written(
-        &mut self,
-        slot: NextGroupCommitPosition,
-        bytes: u64,
-        logs: impl Iterator<Item = L>,
-    ) {
+    /// Records that a group takes `bytes` of the last [`Self::slot`]. `logs` had no entry in that file before. No checkpoint
+    /// may begin between that call and [`Self::on_synced`].
+    pub(super) fn on_prepared(&mut self, bytes: u64, logs: impl Iterator<Item = L>) {
         let active = self.live.back_mut().expect("a slot is in the active file");
         self.next_sequence += 1;
-        self.replay_from_in_group = slot.replay_from;
         active.position += bytes;
         active.next_sequence = self.next_sequence;
         active.logs.extend(logs);
+    }
+
+    /// Records that the group in `slot` is durable.
+    pub(super) fn on_synced(&mut self, slot: NextGroupCommitPosition) {
+        assert_eq!(slot.sequence, self.synced_below, "groups are synced in order");
+        self.synced_below += 1;
+        self.replay_from_in_group = slot.replay_from;
+    }
+
+    /// Whether the group in `slot` and all earlier ones are durable.
+    pub(super) fn is_synced(&self, slot: NextGroupCommitPosition) -> bool {
+        slot.sequence < self.synced_below
     }
 
     /// When the next checkpoint is due, if there are entries.
@@ -198,8 +222,8 @@ impl<L: Clone> JournalSpaceAllocator<L> {
         let sealed_bytes: u64 = sealed.clone().map(|live| live.file.size).sum();
         let logs = sealed.map(|live| live.logs.len() as u64).max().unwrap_or(0);
         let enough = (logs * CHECKPOINT_BYTES_PER_LOG).max(MAX_FILE_BYTES);
-        let is_due =
-            sealed_bytes >= enough.min(self.capacity / 2) || (sealed_bytes > 0 && self.is_nearly_full());
+        let is_due = sealed_bytes >= enough.min(self.capacity.bytes() / 2)
+            || (sealed_bytes > 0 && self.is_nearly_full());
         Some(oldest.activated + if is_due { Duration::ZERO } else { CHECKPOINT_AGE })
     }
 
@@ -211,7 +235,17 @@ impl<L: Clone> JournalSpaceAllocator<L> {
 
     /// Whether a running checkpoint must stop pausing, because groups may soon find no room.
     pub(super) fn is_nearly_full(&self) -> bool {
-        self.live_bytes() > self.capacity / 4 * 3
+        self.live_bytes() > self.capacity.bytes() / 4 * 3
+    }
+
+    /// The time in which the journal fills up, at the rate at which it has received its entries.
+    pub(super) fn time_until_full(&self, now: Instant) -> Duration {
+        let Some(oldest) = self.live.front() else {
+            return Duration::MAX;
+        };
+        let free = self.capacity.bytes().saturating_sub(self.live_bytes());
+        let age = now.saturating_duration_since(oldest.activated);
+        age.mul_f64(free as f64 / self.used_bytes() as f64)
     }
 
     /// Plans a checkpoint of the sealed files. The active file is sealed first if it is the oldest.
@@ -227,19 +261,30 @@ impl<L: Clone> JournalSpaceAllocator<L> {
     }
 
     /// Makes the files of a checkpoint reusable, once its logs are synced and its markers are durable.
-    pub(super) fn on_checkpointed(&mut self, plan: &CheckpointPlan<L>) {
-        let released = self.live.drain(..plan.files.len());
-        self.spare.extend(released.map(|live| live.file));
+    pub(super) fn on_checkpointed(&mut self, plan: &CheckpointPlan<L>, now: Instant) {
+        assert!(
+            plan.replay_from <= self.synced_below,
+            "a checkpoint covers only synced groups"
+        );
+        for live in self.live.drain(..plan.files.len()) {
+            self.capacity.on_checkpointed(live.position, live.activated);
+            self.spare.push_back(SpareJournalFile {
+                file: live.file,
+                next_sequence: live.next_sequence,
+            });
+        }
+        self.capacity.measure(now);
         self.replay_from = plan.replay_from;
     }
 
     /// Decides on the next file to allocate or remove. A file to remove is forgotten immediately.
     pub(super) fn resize(&mut self, now: Instant) -> Option<Resize> {
         let is_idle = self.live.is_empty() && self.shrink_due().is_none_or(|due| due <= now);
+        let capacity = self.capacity.bytes();
         let limit = if is_idle {
-            self.capacity.min(MIN_CAPACITY)
+            capacity.min(MIN_CAPACITY)
         } else {
-            self.capacity
+            capacity
         };
         let total = self.total_bytes();
         // The only durable record of the last checkpoint may be in a spare file, until a group repeats it.
@@ -247,12 +292,12 @@ impl<L: Clone> JournalSpaceAllocator<L> {
         if total > limit {
             // The last file stays until the shutdown. Recovery reports a token without a journal as a loss.
             let may_remove = may_remove && self.live.len() + self.spare.len() > 1;
-            let largest = (0..self.spare.len()).max_by_key(|&at| self.spare[at].size)?;
+            let largest = (0..self.spare.len()).max_by_key(|&at| self.spare[at].file.size)?;
             return may_remove
                 .then(|| self.spare.remove(largest))?
-                .map(|file| Resize::Remove(file.id));
+                .map(|spare| Resize::Remove(spare.file.id));
         }
-        let largest = (self.capacity / 8).clamp(MIN_FILE_BYTES, MAX_FILE_BYTES);
+        let largest = (capacity / 8).clamp(MIN_FILE_BYTES, MAX_FILE_BYTES);
         let wanted = (self.live_bytes() / 2).clamp(MIN_FILE_BYTES, largest);
         let size = wanted.min(limit - total) / MIN_FILE_BYTES * MIN_FILE_BYTES;
         (!is_idle && self.spare_bytes() < size).then_some(Resize::Allocate(size))
@@ -268,7 +313,7 @@ impl<L: Clone> JournalSpaceAllocator<L> {
 
     /// A spare file, if there is one, and the marker of the last checkpoint.
     pub(super) fn spare_for_marker(&self) -> Option<(JournalFileId, u64)> {
-        Some((self.spare.front()?.id, self.replay_from))
+        Some((self.spare.front()?.file.id, self.replay_from))
     }
 
     /// When the journal shrinks if it is empty and no group needs space until then.
@@ -277,131 +322,12 @@ impl<L: Clone> JournalSpaceAllocator<L> {
     }
 
     pub(super) fn on_allocated(&mut self, file: JournalFileWithSize) {
-        self.spare.push_back(file);
+        self.spare.push_back(SpareJournalFile {
+            file,
+            next_sequence: 0,
+        });
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::journal::format::JournalId;
-
-    const MIB: u64 = 1 << 20;
-
-    fn space(capacity: u64) -> JournalSpaceAllocator<u32> {
-        let mut space = JournalSpaceAllocator::new();
-        space.set_capacity(capacity);
-        space
-    }
-
-    fn resize(space: &mut JournalSpaceAllocator<u32>, now: Instant) {
-        while let Some(change) = space.resize(now) {
-            if let Resize::Allocate(size) = change {
-                let id = JournalId::random().new_file();
-                space.on_allocated(JournalFileWithSize { id, size });
-            }
-        }
-    }
-
-    /// Writes a group of 256 KiB if there is room, and then resizes.
-    fn write(space: &mut JournalSpaceAllocator<u32>, now: Instant) -> bool {
-        let slot = space.slot(MIB / 4, now);
-        if let Some(slot) = slot {
-            space.on_written(slot, MIB / 4, [1].into_iter());
-        }
-        resize(space, now);
-        slot.is_some()
-    }
-
-    fn checkpoint(space: &mut JournalSpaceAllocator<u32>) {
-        let plan = space.begin_checkpoint().expect("has entries");
-        space.on_checkpointed(&plan);
-    }
-
-    #[test]
-    fn the_journal_grows_only_with_use_and_stays_within_its_capacity() {
-        let (mut space, now) = (space(64 * MIB), Instant::now());
-        resize(&mut space, now);
-        assert_eq!((space.total_bytes(), space.checkpoint_due()), (0, None));
-        assert!(!write(&mut space, now), "no file yet");
-        assert!(write(&mut space, now));
-        assert_eq!(space.total_bytes(), 2 * MIB);
-        assert_eq!(space.checkpoint_due(), Some(now + CHECKPOINT_AGE));
-        while write(&mut space, now) {}
-        assert_eq!(
-            (space.total_bytes(), space.checkpoint_due()),
-            (64 * MIB, Some(now))
-        );
-        assert!(space.is_nearly_full());
-        checkpoint(&mut space);
-        assert!(write(&mut space, now));
-        assert_eq!(space.total_bytes(), 64 * MIB, "files are reused");
-    }
-
-    #[test]
-    fn a_checkpoint_begins_before_the_journal_outgrows_the_number_of_its_logs() {
-        for (logs, expected) in [(1, 16..24), (200, 50..66), (10_000, 128..144)] {
-            let (mut space, now) = (space(256 * MIB), Instant::now());
-            while space.checkpoint_due() != Some(now) {
-                if let Some(slot) = space.slot(MIB / 4, now) {
-                    let new = if slot.position == BLOCK as u64 { logs } else { 0 };
-                    space.on_written(slot, MIB / 4, 0..new);
-                }
-                resize(&mut space, now);
-            }
-            let sealed = space.begin_checkpoint().expect("has entries").files.len();
-            let bytes: u64 = space.files()[..sealed].iter().map(|file| file.size).sum();
-            assert!(expected.contains(&(bytes / MIB)), "{logs} logs: {bytes}");
-            let spread = |seconds| {
-                space
-                    .checkpoint_spread(now + Duration::from_secs(seconds))
-                    .as_secs()
-            };
-            assert_eq!([3, 15, 60].map(spread), [2, 10, 10]);
-        }
-    }
-
-    #[test]
-    fn an_idle_or_disabled_journal_shrinks() {
-        let (mut space, now) = (space(64 * MIB), Instant::now());
-        (0..100).for_each(|_| _ = write(&mut space, now));
-        while space.checkpoint_due().is_some() {
-            checkpoint(&mut space);
-        }
-        resize(&mut space, now);
-        assert!(space.total_bytes() > 25 * MIB);
-        resize(&mut space, now + SHRINK_AFTER);
-        assert_eq!(space.total_bytes(), MIN_CAPACITY);
-        space.set_capacity(0);
-        resize(&mut space, now);
-        assert_eq!(space.total_bytes(), MIN_FILE_BYTES);
-    }
-
-    #[test]
-    fn a_spare_file_stays_until_a_group_repeats_its_marker() {
-        let (mut space, now) = (space(64 * MIB), Instant::now());
-        (0..20).for_each(|_| _ = write(&mut space, now));
-        checkpoint(&mut space);
-        space.set_capacity(1);
-        assert_eq!(space.resize(now), None);
-        let slot = space.slot(1, now).expect("room");
-        space.on_written(slot, 4096, std::iter::empty());
-        assert!(matches!(space.resize(now), Some(Resize::Remove(_))));
-    }
-
-    #[test]
-    fn filling_a_new_file_pauses_only_while_groups_have_room() {
-        let (mut space, size) = (JournalSpaceAllocator::<()>::new(), MAX_FILE_BYTES);
-        assert!(!space.may_pause_filling(size, size));
-        let id = JournalId::random().new_file();
-        space.on_allocated(JournalFileWithSize { id, size });
-        assert!(space.may_pause_filling(size, size));
-
-        let slot = space.slot(1, Instant::now()).unwrap();
-        space.on_written(slot, size / 2, std::iter::empty());
-        assert!(!space.may_pause_filling(size, size));
-        assert!(space.may_pause_filling(size, size / 2));
-        space.on_written(slot, size / 4, std::iter::empty());
-        assert!(!space.may_pause_filling(size, 0));
-    }
-}
+mod tests;

@@ -17,19 +17,20 @@ use std::{
     },
     path::{Path, PathBuf},
     sync::{
-        OnceLock, Weak,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        Weak,
+        atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use protocol::{features::JOURNAL_VOLUME, grpc::DISK_STALL_TIME};
 
 use super::Journal;
 use super::file::JournalFile;
 use super::format::JournalFileId;
 use super::location::{self, JournalLocation, JournalState};
+use super::mode::{JournalEvent, VolumeRecord, VolumeUse};
 use super::sequence::SequenceFile;
 use crate::DiskProbe;
 use crate::error::StorageError;
@@ -54,17 +55,11 @@ pub(crate) struct JournalVolume {
     /// The size of the file system at startup.
     pub(crate) total_bytes: u64,
     is_on_logs_device: bool,
-    /// Whether the journal's files are in the folder. It is decided before the first one is created.
-    is_used: OnceLock<bool>,
-    has_advised_restart: AtomicBool,
-    has_failed: AtomicBool,
-    /// Whether a new file has found no space in this run.
-    was_full: AtomicBool,
     /// Set while the volume is used and has not failed.
     probe: Mutex<Option<DiskProbe>>,
-    /// The state in the location file, if it is known. This lock is taken after `writer`.
-    stored_state: Mutex<Option<JournalState>>,
-    /// The number of calls of [`Journal::require_volume`]. It changes only while `stored_state` is locked.
+    /// Held while the location file and its [`VolumeRecord`] change. This lock is taken after `writer`.
+    recording: Mutex<()>,
+    /// The number of calls of [`Journal::require_volume`]. It changes only while `recording` is locked.
     times_required: AtomicU64,
     /// An open handle of the folder, which shows that its path has changed its meaning.
     itself: File,
@@ -102,12 +97,8 @@ impl JournalVolume {
             device,
             total_bytes: space.f_blocks.saturating_mul(space.f_frsize),
             is_on_logs_device,
-            is_used: OnceLock::new(),
-            has_advised_restart: AtomicBool::new(false),
-            has_failed: AtomicBool::new(false),
-            was_full: AtomicBool::new(false),
             probe: Mutex::default(),
-            stored_state: Mutex::default(),
+            recording: Mutex::default(),
             times_required: AtomicU64::new(0),
             itself,
             is_sequence_unsynced: Mutex::new(false),
@@ -141,7 +132,10 @@ impl Journal {
     /// Creates and locks the journal's folder on the volume. If that fails, the journal stays in the log directory.
     pub(crate) fn open_volume(&self, folder: &Path) {
         match JournalVolume::open(&self.dir, folder) {
-            Ok(volume) => self.volume.set(volume).expect("is opened only at startup"),
+            Ok(volume) => {
+                self.volume.set(volume).expect("is opened only at startup");
+                self.mode.apply(JournalEvent::VolumeOpened);
+            }
             Err(error) => tracing::error!(
                 dir = %self.dir.display(), %error,
                 "cannot use ottla.journal.dir; the journal stays in the log directory until the broker restarts"
@@ -150,30 +144,30 @@ impl Journal {
     }
 
     /// The first call decides where the files are, and must come before the journal is enabled. Not blocking.
-    pub(crate) fn place(&self, may_use_volume: bool) {
+    pub(crate) fn place(&self, allows_volume: bool) {
         let Some(volume) = self.volume.get() else { return };
         let (dir, folder) = (self.dir.display(), volume.folder.display());
-        let is_used = *volume.is_used.get_or_init(|| {
-            assert!(!self.is_enabled.load(Ordering::Acquire), "a journal's files are all in one place");
-            if may_use_volume {
-                *volume.probe.lock() = Some(DiskProbe::register(&volume.folder, &[]));
+        let mut probe = volume.probe.lock();
+        let changed = self.mode.apply(JournalEvent::LevelSet { allows_volume });
+        match changed.map(|mode| mode.volume) {
+            Some(VolumeUse::Used) => {
+                *probe = Some(DiskProbe::register(&volume.folder, &[]));
                 tracing::info!(%dir, %folder, is_on_logs_device = volume.is_on_logs_device, "the journal is in ottla.journal.dir");
-            } else {
+            }
+            Some(VolumeUse::Declined) => {
                 tracing::warn!(%dir, "the journal stays in the log directory, because ottla.journal.dir needs metadata.version \
                     {JOURNAL_VOLUME}; finalize the upgrade, and then restart this broker");
             }
-            may_use_volume
-        });
-        if may_use_volume && !is_used && !volume.has_advised_restart.swap(true, Ordering::Relaxed) {
-            tracing::warn!(%dir, "the journal moves to ottla.journal.dir when this broker restarts");
+            Some(VolumeUse::AwaitingRestart) => {
+                tracing::warn!(%dir, "the journal moves to ottla.journal.dir when this broker restarts");
+            }
+            Some(_) | None => {}
         }
     }
 
     /// The volume, if the journal's files are there. Not blocking.
     pub(crate) fn used_volume(&self) -> Option<&JournalVolume> {
-        self.volume
-            .get()
-            .filter(|volume| volume.is_used.get() == Some(&true))
+        self.volume.get().filter(|_| self.mode.get().is_on_volume())
     }
 
     /// The directory of the `.journal` files.
@@ -198,9 +192,9 @@ impl Journal {
     /// Durably records that a startup after a crash needs the volume, if it is used. Blocks only if that is a change.
     pub(super) fn require_volume(&self) -> Result<(), StorageError> {
         self.used_volume().map_or(Ok(()), |volume| {
-            let mut stored = volume.stored_state.lock();
+            let recording = volume.recording.lock();
             volume.times_required.fetch_add(1, Ordering::AcqRel);
-            self.store_state(&mut stored, JournalState::Required)
+            self.record_need_of_volume(&recording, true)
         })
     }
 
@@ -213,9 +207,11 @@ impl Journal {
         };
         let times_required = volume.times_required.load(Ordering::Acquire);
         let is_outdated = || volume.times_required.load(Ordering::Acquire) != times_required;
-        if *volume.stored_state.lock() == Some(JournalState::Obsolete)
-            || !location::exists(&self.dir, self.id)
-        {
+        let is_needed = {
+            let _recording = volume.recording.lock();
+            self.mode.get().needs_volume()
+        };
+        if !is_needed || !location::exists(&self.dir, self.id) {
             return Ok(());
         }
         let logs = self.space.lock().logs();
@@ -229,29 +225,33 @@ impl Journal {
         if self.must_keep_files() {
             return Ok(());
         }
-        let mut stored = volume.stored_state.lock();
+        let recording = volume.recording.lock();
         if is_outdated() {
             // A failed volume needs another attempt.
             volume.request_sequence_sync();
             return Ok(());
         }
-        self.store_state(&mut stored, JournalState::Obsolete)
+        self.record_need_of_volume(&recording, false)
     }
 
-    fn store_state(
+    fn record_need_of_volume(
         &self,
-        stored: &mut Option<JournalState>,
-        state: JournalState,
+        _recording: &MutexGuard<'_, ()>,
+        is_needed: bool,
     ) -> Result<(), StorageError> {
-        // A failed write may still have taken effect.
-        if stored.take() != Some(state) {
-            JournalLocation {
-                folder: self.folder().to_owned(),
-                state,
-            }
-            .store(&self.dir, self.id)?;
+        let (record, state) = if is_needed {
+            (VolumeRecord::Required, JournalState::Required)
+        } else {
+            (VolumeRecord::Obsolete, JournalState::Obsolete)
+        };
+        if self.mode.get().record != record {
+            // A failed write may still have taken effect.
+            self.mode
+                .apply(JournalEvent::RecordChanged(VolumeRecord::Unknown));
+            let folder = self.folder().to_owned();
+            JournalLocation { folder, state }.store(&self.dir, self.id)?;
+            self.mode.apply(JournalEvent::RecordChanged(record));
         }
-        *stored = Some(state);
         Ok(())
     }
 
@@ -320,19 +320,15 @@ impl Journal {
 
     /// Whether the volume is not open, is not allowed in this run, has failed, or has no space for a first file. Not blocking.
     pub(crate) fn cannot_use_volume(&self) -> bool {
-        let Some(volume) = self.volume.get() else {
-            return true;
-        };
-        self.has_failed_volume()
-            || volume.is_used.get() == Some(&false)
-            || volume.was_full.load(Ordering::Relaxed) && self.space.lock().total_bytes() == 0
+        let has_files = self.space.lock().total_bytes() > 0;
+        self.mode.get().cannot_use_volume(has_files)
     }
 
     /// Warns once if `error` shows that the volume is full. The checks of free space cover only the log directories.
     pub(super) fn note_full_volume(&self, error: &StorageError) {
         if let (Some(volume), StorageError::NoSpace { path, .. }) = (self.used_volume(), error)
             && path.starts_with(&volume.folder)
-            && !volume.was_full.swap(true, Ordering::Relaxed)
+            && self.mode.apply(JournalEvent::VolumeFilled).is_some()
         {
             tracing::warn!(
                 dir = %self.dir.display(), %error,
@@ -343,9 +339,7 @@ impl Journal {
 
     /// Whether an operation on the volume has failed. Not blocking.
     pub(crate) fn has_failed_volume(&self) -> bool {
-        self.volume
-            .get()
-            .is_some_and(|volume| volume.has_failed.load(Ordering::Acquire))
+        self.mode.get().volume == VolumeUse::Failed
     }
 
     /// Stops using the volume if `error` comes from it, and returns whether it does.
@@ -365,7 +359,7 @@ impl Journal {
     /// Takes no more entries, and has [`Self::release_volume`] run in the background. Not blocking.
     pub(crate) fn stop_using_volume(&self, error: &dyn std::fmt::Display) {
         if let Some(volume) = self.used_volume()
-            && !volume.has_failed.swap(true, Ordering::AcqRel)
+            && self.mode.apply(JournalEvent::VolumeFailed).is_some()
         {
             tracing::error!(
                 dir = %self.dir.display(), %error,

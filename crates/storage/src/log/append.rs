@@ -207,7 +207,12 @@ impl Log {
         self.append_as_leader_in(AppendMode::Blocking, &append)
     }
 
-    fn lock_writer(&self, mode: AppendMode) -> Result<MutexGuard<'_, LogWriterState>, AppendError> {
+    fn lock_writer(
+        &self,
+        mode: AppendMode,
+        len: usize,
+    ) -> Result<MutexGuard<'_, LogWriterState>, AppendError> {
+        self.wait_for_buffer(len, mode)?;
         match mode {
             AppendMode::Blocking => Ok(self.writer.lock()),
             AppendMode::NonBlocking => self.writer.try_lock().ok_or(AppendError::WouldBlock),
@@ -228,7 +233,7 @@ impl Log {
             .transpose()?;
         let bytes = stamped.as_ref().unwrap_or(&append.batches);
 
-        let mut writer = self.lock_writer(mode)?;
+        let mut writer = self.lock_writer(mode, bytes.len())?;
         self.check_usable(&writer)?;
         self.check_room()?;
         if let Some(latest) = self.latest_epoch()
@@ -298,7 +303,7 @@ impl Log {
             verify_crc(&batches[batch.range.clone()])?;
         }
 
-        let mut writer = self.lock_writer(mode)?;
+        let mut writer = self.lock_writer(mode, batches.len())?;
         self.check_usable(&writer)?;
         self.check_room()?;
         let (mut expected, mut latest) = (self.log_end_offset(), self.latest_epoch());

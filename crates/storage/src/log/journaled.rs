@@ -22,6 +22,7 @@ use std::{
 use parking_lot::{Mutex, MutexGuard};
 use protocol::{LeaderEpoch, Offset};
 
+use super::append::{AppendError, AppendMode};
 use super::{Log, LogWriterState, unsynced::AppendedMark};
 use crate::error::StorageError;
 use crate::fs::disk;
@@ -51,6 +52,8 @@ pub(super) struct LogJournalState {
     wants_to_join: AtomicBool,
     /// The bytes that were appended since a flush or a group commit last began.
     unflushed_bytes: AtomicU64,
+    /// The part of them that the queue of group commits has counted.
+    queued_bytes: AtomicU64,
     /// An estimate of the bytes that are durable only in the journal.
     journaled_bytes: AtomicU64,
 }
@@ -132,7 +135,14 @@ impl Log {
         self.journal.unflushed_bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns the unflushed bytes that no earlier call has returned. It is an estimate. Not blocking.
+    pub(crate) fn take_unqueued_bytes(&self) -> u64 {
+        let bytes = self.unflushed_bytes();
+        bytes.saturating_sub(self.journal.queued_bytes.swap(bytes, Ordering::Relaxed))
+    }
+
     fn reset_unflushed_bytes(&self) {
+        self.journal.queued_bytes.store(0, Ordering::Relaxed);
         let bytes = self.journal.unflushed_bytes.swap(0, Ordering::Relaxed);
         if let Some(journal) = self.journal.journal.get() {
             journal.flushed_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -185,6 +195,18 @@ impl Log {
         let journal = self.journal.journal.get()?;
         (self.may_buffer(len as usize) && journal.is_enabled() && config.syncs_before_ack())
             .then(|| journal.write_buffers())
+    }
+
+    /// Waits until an append of `len` bytes fits in the directory's write buffers, if it may be buffered. The caller holds no
+    /// lock of the log.
+    pub(super) fn wait_for_buffer(&self, len: usize, mode: AppendMode) -> Result<(), AppendError> {
+        if let Some(budget) = self.budget_to_buffer(&self.config.load(), len as u64)
+            && !budget.has_ample_room(len)
+        {
+            mode.check_may_block()?;
+            budget.wait_for_room(len);
+        }
+        Ok(())
     }
 
     /// Offers an append of `len` bytes to the next group commit. The caller holds the writer lock, and has published

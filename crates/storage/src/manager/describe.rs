@@ -132,6 +132,13 @@ impl LogManager {
             let (size, used) = home.journal().size_and_used_bytes();
             metrics::gauge!(metric_names::JOURNAL_SIZE_BYTES, "directory" => label.clone()).set(size as f64);
             metrics::gauge!(metric_names::JOURNAL_USED_BYTES, "directory" => label.clone()).set(used as f64);
+            let policy = home.journal().policy();
+            metrics::gauge!(metric_names::JOURNAL_COMPRESSING, "directory" => label.clone())
+                .set(u8::from(policy.compresses));
+            metrics::gauge!(metric_names::JOURNAL_DIRECT_SYNCS_PER_MIB, "directory" => label.clone())
+                .set(policy.syncs_per_mib);
+            metrics::gauge!(metric_names::WRITE_BUFFER_BYTES, "directory" => label.clone())
+                .set(home.journal().write_buffers().used_bytes() as f64);
             let is_unused = self.is_journal_volume_unused(home);
             metrics::gauge!(metric_names::JOURNAL_VOLUME_UNUSED, "directory" => label.clone())
                 .set(f64::from(u8::from(is_unused)));

@@ -223,6 +223,7 @@ impl DataDirectory {
         path: &Path,
         cluster_id: Option<&ClusterId>,
         node_id: BrokerId,
+        directories: usize,
         notifier: &Arc<LogDirHealthChangeNotifier>,
     ) -> Result<Self, OpenError> {
         crate::format::kafka_directory::check(path).map_err(meta_properties::MetaPropertiesError::from)?;
@@ -246,7 +247,7 @@ impl DataDirectory {
         Ok(Self {
             path: path.to_owned(),
             kept_journal_files: Mutex::default(),
-            journal: JournalThreads::new(Journal::new(path, Arc::clone(&health))?),
+            journal: JournalThreads::new(Journal::new(path, directories, Arc::clone(&health))?),
             identity: Mutex::new(identity),
             new,
             _lock: lock,

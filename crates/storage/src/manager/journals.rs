@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    ops::RangeInclusive,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -87,19 +88,21 @@ impl LogManager {
         Some(volume.total_bytes / share / self.directories.len() as u64)
     }
 
-    /// Limits the size of each log directory's journal, which also never takes more than a share of its disk. Journals are
-    /// disabled until this is called, and 0 disables them again. Older versions ignore journal files, so enable them only
-    /// when a downgrade is no longer possible. Fails if a thread cannot be spawned.
-    pub fn set_journal_bytes(&self, bytes: u64) -> io::Result<()> {
+    /// Limits the size of each log directory's journal, which also never takes more than a share of its disk. The limit rises
+    /// within the range as far as the disk can replay in a few seconds. Journals are disabled until this is called, and 0 disables
+    /// them again. Older versions ignore journal files, so enable them only when a downgrade is no longer possible. Fails if
+    /// a thread cannot be spawned.
+    pub fn set_journal_bytes(&self, bytes: &RangeInclusive<u64>) -> io::Result<()> {
         for home in self.directories.iter().filter(|home| !home.is_offline()) {
-            if bytes > 0 {
+            if *bytes.end() > 0 {
                 home.journal_threads().start()?;
             }
             let limit = self
                 .journal_limit(home)
                 .filter(|&limit| limit > 0)
                 .unwrap_or(u64::MAX);
-            home.journal().set_capacity(bytes.min(limit));
+            home.journal()
+                .set_capacity_range(limit.min(*bytes.start())..=limit.min(*bytes.end()));
         }
         Ok(())
     }

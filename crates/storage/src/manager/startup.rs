@@ -615,7 +615,13 @@ fn open_directories(
 ) -> Result<(Vec<DataDirectory>, FailedDirectories), OpenError> {
     let (mut opened, mut failing) = (Vec::new(), FailedDirectories::new());
     for path in &config.log_dirs {
-        match DataDirectory::open(path, config.cluster_id.as_ref(), config.node_id, notifier) {
+        match DataDirectory::open(
+            path,
+            config.cluster_id.as_ref(),
+            config.node_id,
+            config.log_dirs.len(),
+            notifier,
+        ) {
             Ok(directory) => opened.push(directory),
             Err(error) => leave_out(&mut failing, path, error)?,
         }

@@ -10,54 +10,19 @@ use std::collections::VecDeque;
 use std::io::IoSlice;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use memory_budget::Share;
 use parking_lot::Mutex;
 
-use super::Segment;
+use super::{Segment, WriteBufferBudget};
 use crate::error::StorageError;
 use crate::format::FileKind;
 use crate::fs::disk;
 
-/// The number of bytes from which a buffer is written while few logs are busy. The page cache stores a large write in a
-/// few large folios, which halves the cost of writing and syncing it.
-const LARGE_WRITE_BYTES: usize = 256 << 10;
-/// The number of bytes from which a buffer is written while memory is plentiful.
-const WRITE_BYTES: usize = 56 << 10;
 /// The largest allocation that several appends share.
 const SHARED_CHUNK_BYTES: usize = 16 << 10;
 /// The size below which readers copy buffered bytes. Sharing closes a chunk, which costs more than such a copy.
 const MIN_SHARED_BYTES: usize = 512;
-
-/// Tracks the memory of one log directory's write buffers.
-#[derive(Debug, Default)]
-pub(crate) struct WriteBufferBudget(AtomicUsize);
-
-impl WriteBufferBudget {
-    fn reserve(&self, bytes: usize) -> bool {
-        let add = |used: usize| Some(used + bytes).filter(|&sum| sum <= Share::WriteBuffers.bytes());
-        self.0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
-            .is_ok()
-    }
-
-    pub(crate) fn used_bytes(&self) -> usize {
-        self.0.load(Ordering::Relaxed)
-    }
-
-    /// The number of unwritten bytes from which a buffer should be written. It falls to zero at three quarters of the
-    /// budget, so that the rest remains for the appends that wait for a group commit.
-    pub(crate) fn write_threshold(&self) -> usize {
-        let budget = Share::WriteBuffers.bytes();
-        if self.used_bytes() < budget / 4 {
-            return LARGE_WRITE_BYTES;
-        }
-        let left = (budget / 4 * 3).saturating_sub(self.used_bytes());
-        WRITE_BYTES.min(left / (budget / 2 / WRITE_BYTES))
-    }
-}
 
 /// A segment's buffered bytes.
 #[derive(Debug)]
@@ -181,7 +146,7 @@ impl BufferState {
         if freed > 0
             && let Some(budget) = &self.budget
         {
-            budget.0.fetch_sub(freed, Ordering::Relaxed);
+            budget.release(freed);
         }
     }
 

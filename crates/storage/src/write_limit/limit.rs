@@ -96,7 +96,7 @@ impl UnsyncedLimit {
         self.recent * (-age.div_duration_f64(self.horizon())).exp()
     }
 
-    fn latency(&self) -> Duration {
+    pub(super) fn latency(&self) -> Duration {
         self.latencies.into_iter().min().unwrap_or_default()
     }
 

@@ -1,6 +1,7 @@
 //! The write-ahead journal: group commits, what bypasses them, recovery, failures and shutdown.
 
 mod copies;
+mod large_loads;
 mod power_loss;
 mod saturation;
 mod volume;
@@ -217,7 +218,7 @@ fn a_log_with_many_journaled_bytes_is_flushed_before_the_checkpoint() {
 fn a_lone_log_under_light_load_never_touches_the_journal() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (manager, _) = open(dir.path());
-    manager.set_journal_bytes(1 << 30).expect("threads");
+    manager.set_journal_bytes(&(1 << 30..=1 << 30)).expect("threads");
     let logs = [create(&manager, partition(0), "t")];
     for _ in 0..10 {
         append(&logs[0], "value");
@@ -524,7 +525,7 @@ fn a_log_that_fails_alone_keeps_its_entries_for_the_next_startup() {
 fn a_failed_syncfs_fails_the_directory_only_if_a_log_cannot_be_synced() {
     for is_own_error in [false, true] {
         let fixture = Fixture::new(2);
-        let checkpoint = || fixture.journal().checkpoint_with(Duration::ZERO, 1);
+        let checkpoint = || fixture.journal().checkpoint_with(Duration::ZERO, 1, 1);
         assert_eq!(fixture.write("second"), 0);
         let fail = move |operation, path: &Path| match operation {
             "syncfs" => Err(rustix::io::Errno::IO.into()),
@@ -616,16 +617,16 @@ fn the_journal_is_switched_on_and_off_under_concurrent_writers() {
     };
     write(2);
     assert_eq!(ending_with(dir.path(), JOURNAL), 0);
-    manager.set_journal_bytes(4 << 20).expect("threads");
+    manager.set_journal_bytes(&(4 << 20..=4 << 20)).expect("threads");
     wait_until("a record is durable only in the journal", || {
         write(1);
         logs.iter().any(|log| log.recovery_point() < log.durable_offset())
     });
     write(60);
-    manager.set_journal_bytes(0).expect("threads");
+    manager.set_journal_bytes(&(0..=0)).expect("threads");
     write(2);
     wait_until("the journal has shrunk", || ending_with(dir.path(), JOURNAL) == 1);
-    manager.set_journal_bytes(4 << 20).expect("threads");
+    manager.set_journal_bytes(&(4 << 20..=4 << 20)).expect("threads");
     write(30);
     let end = logs[0].log_end_offset();
     drop((logs, manager));

@@ -200,9 +200,9 @@ impl World {
             }
             for home in &world.manager.directories {
                 // At the level that allows it, every second group is compressed.
-                home.journal()
-                    .compresses
-                    .fetch_not(std::sync::atomic::Ordering::Relaxed);
+                let mut policy = home.journal().policy();
+                policy.compresses = !policy.compresses;
+                home.journal().set_policy(policy);
             }
             try_commit(&world.manager, &logs).expect("commits");
         });
@@ -301,11 +301,11 @@ impl World {
         self.step(|world| {
             for home in &world.manager.directories {
                 // Every second checkpoint skips the logs that were flushed directly.
+                let mut policy = home.journal().policy();
+                policy.syncs_per_mib = 8 - policy.syncs_per_mib;
+                home.journal().set_policy(policy);
                 home.journal()
-                    .has_direct_syncs
-                    .fetch_not(std::sync::atomic::Ordering::Relaxed);
-                home.journal()
-                    .checkpoint_with(Duration::ZERO, syncfs_from_logs)
+                    .checkpoint_with(Duration::ZERO, syncfs_from_logs, 1)
                     .expect("checkpoints");
             }
         });

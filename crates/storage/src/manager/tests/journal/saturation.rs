@@ -1,6 +1,7 @@
 //! What the journal does when the disk is the limit: direct syncs within a group, large groups and compression.
 
 use super::*;
+use crate::journal::WritePolicy;
 
 fn synced(fixture: &Fixture) -> Vec<bool> {
     let logs = fixture.logs.iter();
@@ -37,10 +38,10 @@ fn the_budget_goes_to_the_largest_logs_and_a_crash_keeps_all_records() {
 #[test]
 fn a_checkpoint_syncs_the_logs_that_got_no_direct_sync() {
     let fixture = Fixture::new(2);
-    fixture
-        .journal()
-        .has_direct_syncs
-        .store(true, std::sync::atomic::Ordering::Relaxed);
+    fixture.journal().set_policy(WritePolicy {
+        compresses: false,
+        syncs_per_mib: 8,
+    });
     fixture.write("journaled");
     fixture.logs[0].flush().expect("flushes");
     append(&fixture.logs[0], "in no entry");
@@ -73,10 +74,10 @@ fn an_old_group_in_the_gap_after_a_compressed_one_is_not_replayed() {
     }
     let segment = fixture.segment(0);
     let synced_len = fs::metadata(&segment).expect("exists").len();
-    fixture
-        .journal()
-        .compresses
-        .store(true, std::sync::atomic::Ordering::Relaxed);
+    fixture.journal().set_policy(WritePolicy {
+        compresses: true,
+        syncs_per_mib: 0,
+    });
     assert_eq!(fixture.write(&"x".repeat(50_000)), 0);
     assert_eq!(fixture.write("after the gap"), 0);
     let (path, gap_end) = fixture.find_in_journal("after the gap");

@@ -162,7 +162,7 @@ fn whatever_needs_the_file_writes_the_buffer_first_and_frees_it() {
         |fixture, _| {
             fixture
                 .journal()
-                .checkpoint_with(Duration::ZERO, 0)
+                .checkpoint_with(Duration::ZERO, 0, 1)
                 .expect("syncfs");
         },
     ];
