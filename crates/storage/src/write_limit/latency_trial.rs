@@ -23,6 +23,8 @@ pub(super) struct LatencyTrial {
     shortest: Duration,
     /// The syncs at whose end a writer was waiting, minus the others.
     saturated_syncs: i64,
+    /// The rate of the previous period, if the disk was saturated in it.
+    previous_rate: Option<f64>,
     /// The latency and the rate before the running trial.
     before: Option<(Duration, f64)>,
     not_before: Instant,
@@ -35,6 +37,7 @@ impl LatencyTrial {
             bytes: 0,
             shortest: Duration::MAX,
             saturated_syncs: 0,
+            previous_rate: None,
             before: None,
             not_before: now,
         }
@@ -58,20 +61,70 @@ impl LatencyTrial {
         let ended = std::mem::replace(self, Self::new(now));
         self.not_before = ended.not_before;
         let rate = ended.bytes as f64 / elapsed.as_secs_f64();
+        if ended.saturated_syncs < 0 {
+            return None;
+        }
+        self.previous_rate = Some(rate);
+        // One period may include an idle time or a stall, and any trial would then seem to gain.
+        let shown_rate = rate.max(ended.previous_rate?);
         match ended.before {
-            _ if ended.saturated_syncs < 0 => None,
             Some((earlier, earlier_rate)) if rate < MIN_GAIN * earlier_rate => {
                 self.not_before = now + PAUSE_AFTER_FAILURE;
                 Some(earlier.min(latency))
             }
-            None if rate < MAX_BYTES_PER_SECOND
+            None if shown_rate < MAX_BYTES_PER_SECOND
                 && ended.shortest > MIN_LATENCY.max(2 * latency)
                 && now >= self.not_before =>
             {
-                self.before = Some((latency, rate));
+                self.before = Some((latency, shown_rate));
                 Some(ended.shortest)
             }
             Some(_) | None => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::limit::{MIN_LIMIT, UnsyncedLimit};
+    use super::*;
+
+    /// Saturates a disk whose syncs take 1 ms without a queue, and returns its limit after a minute. The load begins after
+    /// `idle`, and one sync after 20 seconds takes `stall` longer.
+    fn settled_limit(mb_per_second: u64, idle: Duration, stall: Duration) -> u64 {
+        let (created, latency) = (Instant::now(), Duration::from_millis(1));
+        let mut limit = UnsyncedLimit::new(created);
+        limit.set_latency(latency);
+        let (began, mut now, mut stall) = (created + idle, created + idle, Some(stall));
+        let (mut syncing, mut waiting) = (MIN_LIMIT, MIN_LIMIT);
+        while now - began < Duration::from_secs(60) {
+            let delay = stall.take_if(|_| now - began > Duration::from_secs(20));
+            let took = latency + Duration::from_micros(syncing / mb_per_second) + delay.unwrap_or_default();
+            now += took;
+            limit.on_sync((syncing, took), syncing + waiting, true, now);
+            (syncing, waiting) = (waiting, limit.at(now).saturating_sub(waiting).max(MIN_LIMIT / 2));
+        }
+        limit.at(now)
+    }
+
+    fn assert_limit_is_unchanged(idle: Duration, stall: Duration) {
+        for mb_per_second in [5, 8, 15] {
+            let usual = settled_limit(mb_per_second, Duration::ZERO, Duration::ZERO);
+            let limit = settled_limit(mb_per_second, idle, stall);
+            assert!(
+                limit < usual + usual / 10,
+                "{limit} instead of {usual} at {mb_per_second} MB/s"
+            );
+        }
+    }
+
+    #[test]
+    fn the_start_of_a_load_is_not_taken_for_a_gain() {
+        assert_limit_is_unchanged(Duration::from_secs(30), Duration::ZERO);
+    }
+
+    #[test]
+    fn the_end_of_a_stall_is_not_taken_for_a_gain() {
+        assert_limit_is_unchanged(Duration::ZERO, Duration::from_millis(2500));
     }
 }
