@@ -1,6 +1,7 @@
 //! The scrubber, which reads all replicas of a broker in the background, so that damage is found while other copies
 //! are still intact.
 
+mod pace;
 mod pass;
 mod verify;
 
@@ -17,17 +18,20 @@ use tokio::time::{Instant, timeout};
 
 use crate::shared::SharedReplicaContext;
 use crate::{Partition, ReplicaManager, metric_names};
-use pass::{ScrubPass, pass_interval, pause_after, step_bytes};
+use pace::{BrokerSize, ScrubStep, pass_interval, step_bytes};
+use pass::ScrubPass;
 pub use verify::VerifiedRange;
 
 /// The delay before the first step, during which the replicas catch up after a restart.
 const STARTUP_DELAY: Duration = Duration::from_secs(10);
-/// The interval between two writes of the checkpoint during a pass.
+/// The interval between two writes of the checkpoint during a pass, and between two measurements of the broker's size.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
 /// The minimum number of bytes that a segment counts for, because opening its files costs as much as reading these.
 const SEGMENT_COST_BYTES: u64 = 128 << 10;
 /// The number of bytes that a replica counts for if it has never had a record.
 const EMPTY_REPLICA_COST_BYTES: u64 = 1 << 10;
+/// A disk counts as saturated for this long after a writer has waited for it.
+const SATURATED_TIME: Duration = Duration::from_secs(1);
 
 /// The progress of a broker's scrubber.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -127,13 +131,14 @@ impl Scrubber {
             .map(|replica| replica.tp())
             .collect();
         let mut pass = ScrubPass::new(replicas, self.checkpoint.position);
+        let mut size = self.broker_size()?;
         while pass.position().is_some() {
             let (began, manager) = (Instant::now(), self.manager.upgrade()?);
-            let budget = step_bytes(self.settings.borrow().bytes_per_second);
-            let step = tokio::task::spawn_blocking(move || (scrub_step(&manager, &mut pass, budget), pass));
-            let cost;
-            (cost, pass) = step.await.ok()?;
-            total += cost;
+            let budget = step_bytes(*self.settings.borrow(), size);
+            let task = tokio::task::spawn_blocking(move || (scrub_step(&manager, &mut pass, budget), pass));
+            let step;
+            (step, pass) = task.await.ok()?;
+            total += step.cost;
             self.checkpoint.position = pass.position();
             {
                 let mut status = self.shared.scrub.status.lock();
@@ -141,8 +146,9 @@ impl Scrubber {
             }
             if self.stored.1.elapsed() >= CHECKPOINT_INTERVAL && pass.position().is_some() {
                 self.store_checkpoint().await;
+                size = self.broker_size()?;
             }
-            self.pause(began, |settings| pause_after(cost, settings.bytes_per_second))
+            self.pause(began, |settings| step.interval(settings, size))
                 .await?;
         }
         metrics::counter!(metric_names::SCRUB_PASSES).increment(1);
@@ -150,6 +156,14 @@ impl Scrubber {
         self.shared.scrub.status.lock().last_pass_ms = self.checkpoint.last_pass_ms;
         self.store_checkpoint().await;
         Some(total)
+    }
+
+    fn broker_size(&self) -> Option<BrokerSize> {
+        let replicas = self.manager.upgrade()?.partitions();
+        Some(BrokerSize {
+            stored_bytes: replicas.iter().map(|replica| replica.log().size_bytes()).sum(),
+            memory_bytes: memory_budget::limit(),
+        })
     }
 
     /// Waits until the scrubber is enabled and `delay` has passed since `since`. Changed settings take effect at once.
@@ -173,12 +187,13 @@ impl Scrubber {
     }
 
     async fn store_checkpoint(&mut self) {
+        self.stored.1 = Instant::now();
         // The path of an offline directory may be an empty mount point.
         if self.shared.logs.online_directories().first() != self.shared.logs.directories().first() {
             return;
         }
         let checkpoint = self.checkpoint;
-        if std::mem::replace(&mut self.stored, (checkpoint, Instant::now())).0 == checkpoint {
+        if std::mem::replace(&mut self.stored.0, checkpoint) == checkpoint {
             return;
         }
         let dir = self.shared.logs.first_dir().to_owned();
@@ -188,14 +203,15 @@ impl Scrubber {
     }
 }
 
-/// Advances the pass by about `budget` bytes, and returns how many count against the rate. Blocking.
-fn scrub_step(manager: &ReplicaManager, pass: &mut ScrubPass, budget: u64) -> u64 {
-    let mut cost = 0;
+/// Advances the pass by about `budget` bytes. Blocking.
+fn scrub_step(manager: &ReplicaManager, pass: &mut ScrubPass, budget: u64) -> ScrubStep {
+    let (began, mut cost, mut met_saturated_disk) = (std::time::Instant::now(), 0, false);
     while let Some((tp, from)) = pass.position().filter(|_| cost < budget) {
         let Ok(replica) = manager.partition(tp) else {
             pass.advance(None);
             continue;
         };
+        met_saturated_disk |= is_on_saturated_disk(&replica);
         let until = pass.end_of_replica(replica.log().log_end_offset());
         let (next, bytes) = match replica.scrub_blocking(from, until, budget - cost) {
             Ok(verified) => {
@@ -215,7 +231,19 @@ fn scrub_step(manager: &ReplicaManager, pass: &mut ScrubPass, budget: u64) -> u6
         });
         pass.advance(next);
     }
-    cost
+    ScrubStep {
+        cost,
+        took: began.elapsed(),
+        met_saturated_disk,
+    }
+}
+
+fn is_on_saturated_disk(replica: &Partition) -> bool {
+    let log = replica.log();
+    let since_wait = log
+        .write_limiter()
+        .and_then(|limiter| limiter.status().since_wait);
+    since_wait.is_some_and(|since| since < SATURATED_TIME)
 }
 
 fn on_replica_scrubbed(replica: Arc<Partition>) {

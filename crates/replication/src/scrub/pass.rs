@@ -1,14 +1,6 @@
-//! The order and the pace of the scrubber's reads. Pure.
+//! The order of the scrubber's reads. Pure.
 
-use std::time::Duration;
-
-use metadata::configs::ScrubSettings;
 use protocol::{Offset, TopicPartition};
-
-/// The scrubber reads for one part in this many of the time, so that it does not keep a disk busy forever.
-const DUTY_CYCLE: u32 = 5;
-/// The interval between passes beyond which the scrubber rests less, and finally not at all.
-const LONGEST_RESTING_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// One pass over the replicas that existed when it began, in ascending order.
 #[derive(Debug)]
@@ -60,25 +52,6 @@ impl ScrubPass {
     }
 }
 
-/// Returns the size of one step. Large steps need few wake-ups, and small ones delay other disk I/O less.
-pub(super) fn step_bytes(bytes_per_second: u64) -> u64 {
-    (bytes_per_second / 4).clamp(4 << 10, 4 << 20)
-}
-
-/// Returns the time from the start of a step that cost `bytes` to the start of the next.
-pub(super) fn pause_after(bytes: u64, bytes_per_second: u64) -> Duration {
-    Duration::from_micros(bytes.saturating_mul(1_000_000) / bytes_per_second.max(1))
-}
-
-/// Returns the time from the start of a pass that cost `bytes` to the start of the next.
-pub(super) fn pass_interval(bytes: u64, settings: ScrubSettings) -> Duration {
-    let reading = pause_after(bytes, settings.bytes_per_second);
-    reading
-        .saturating_mul(DUTY_CYCLE)
-        .min(LONGEST_RESTING_INTERVAL)
-        .max(settings.interval)
-}
-
 #[cfg(test)]
 mod tests {
     use protocol::{PartitionIndex, TopicId};
@@ -89,17 +62,6 @@ mod tests {
     fn replicas() -> [TopicPartition; 3] {
         let topic = TopicId::random();
         [0, 1, 2].map(|index| TopicPartition::new(topic, PartitionIndex(index)))
-    }
-
-    #[test]
-    fn the_interval_grows_with_the_size_of_the_pass() {
-        let settings = ScrubSettings {
-            bytes_per_second: 4 << 20,
-            interval: Duration::from_secs(30),
-        };
-        assert_eq!(pass_interval(1 << 20, settings), settings.interval);
-        assert_eq!(pass_interval(400 << 20, settings), Duration::from_secs(500));
-        assert_eq!(pass_interval(u64::MAX, settings), LONGEST_RESTING_INTERVAL);
     }
 
     #[test]
