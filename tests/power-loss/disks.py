@@ -59,7 +59,7 @@ class _Mounts:
 class Disks:
     """One file system for each name, mounted at `places/NAME`."""
 
-    def __init__(self, folder, places, names, file_system):
+    def __init__(self, folder, places, names, file_system, size=DISK_BYTES):
         self._names = names
         self._places = places
         self._images = folder / "images"
@@ -72,7 +72,7 @@ class Disks:
         self._outer.mount(outer, self._images)
         for name in names:
             image = self._images / f"{name}.img"
-            _hole(image, DISK_BYTES)
+            _hole(image, size)
             run(*_MAKE[file_system], image)
 
     def mount(self):

@@ -67,6 +67,11 @@ class Nodes:
         for pid in self._pids():
             os.kill(pid, signal.SIGSTOP)
 
+    def resume(self):
+        """Undoes `freeze`."""
+        for pid in self._pids():
+            os.kill(pid, signal.SIGCONT)
+
     def kill(self):
         """kill -9 of every process, and waits for their end."""
         pids = self._pids()

@@ -6,6 +6,7 @@ import random
 import re
 import signal
 import subprocess
+import sys
 import tempfile
 import time
 import urllib.request
@@ -17,6 +18,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 ROOT = Path(__file__).resolve().parent.parent.parent
 # A checkpoint stops pausing when three quarters of the journal are in use, so it rarely gets fuller.
 FULL_SHARE = 0.7
+# Checkpoints that keep up hold a large journal near half of its size. After this time, nearly the fullest that it has been is enough.
+PEAK_SECONDS, PEAK_SHARE = 12, 0.9
 FILL_SECONDS = 120
 
 
@@ -27,11 +30,14 @@ def used_bytes(port):
 
 
 def fill(port, arguments):
-    """Produces until the journal is full or the time is up."""
+    """Produces until the journal is as full as it gets, or the time is up."""
     producer = Producer({"bootstrap.servers": f"127.0.0.1:{port}", "log_level": 0})
     value = os.urandom(arguments.record_bytes)
-    deadline = time.monotonic() + FILL_SECONDS
-    while used_bytes(port) < FULL_SHARE * arguments.journal_bytes and time.monotonic() < deadline:
+    began, peak = time.monotonic(), 0
+    while (seconds := time.monotonic() - began) < FILL_SECONDS:
+        peak = max(peak, used := used_bytes(port))
+        if used >= FULL_SHARE * arguments.journal_bytes or (seconds >= PEAK_SECONDS and used >= PEAK_SHARE * peak):
+            return
         for _ in range(max(1, (4 << 20) // len(value))):
             producer.produce("filled", value, partition=random.randrange(arguments.partitions))
         producer.flush()
@@ -43,6 +49,7 @@ def main():
     parser.add_argument("--record-bytes", type=int, default=4096)
     parser.add_argument("--journal-bytes", type=int, default=256 << 20)
     arguments = parser.parse_args()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
     port = 10000 + random.randrange(600) * 16
     with tempfile.TemporaryDirectory(prefix="ottla-restart-") as folder:
         data = Path(folder)
@@ -59,14 +66,17 @@ def main():
             seconds = time.monotonic() - began
             replayed = re.findall(r"replayed_bytes\D+(\d+)", (data / "logs/broker-1.log").read_text())[-1]
             print(f"{arguments.partitions} partitions, {int(replayed) >> 20} MiB replayed: ready after {seconds:.2f} s")
+            return int(replayed), seconds
 
         try:
             subprocess.run(start, check=True, capture_output=True)
             admin = AdminClient({"bootstrap.servers": f"127.0.0.1:{port}", "log_level": 0})
             admin.create_topics([NewTopic("filled", arguments.partitions, 1)], request_timeout=300)["filled"].result()
-            kill_and_restart()
+            _, empty_seconds = kill_and_restart()
             fill(port, arguments)
-            kill_and_restart()
+            replayed, seconds = kill_and_restart()
+            if seconds > empty_seconds:
+                print(f"The full journal added {seconds - empty_seconds:.2f} s: {replayed / 1e6 / (seconds - empty_seconds):.0f} MB/s")
         finally:
             subprocess.run([ROOT / "scripts/stop-cluster.sh", "--data", data], check=False, capture_output=True)
 
