@@ -203,9 +203,10 @@ tmpfs_tests=(a_filling_disk_is_reported a_full_disk_rejects_produce_requests_unt
 suite rust-tmpfs default "mount user-namespaces" "the Rust tests that fill a private tmpfs"
 suite_rust_tmpfs() { cargo test --locked -p ottla --test integration -- --ignored "${tmpfs_tests[@]}"; }
 
-suite chaos default "" "30 seconds of faults, and a loss that the checker must notice"
+suite chaos default "" "30 seconds of faults on nodes with 16 workers, and a loss that the checker must notice"
 suite_chaos() {
-  scripts/chaos.sh --debug --seconds 30 --seed 1
+  # On a small machine a broker has one worker, which would hide races between its tasks.
+  TOKIO_WORKER_THREADS=16 scripts/chaos.sh --debug --seconds 30 --seed 1
   scripts/chaos.sh --debug --control
 }
 
@@ -277,6 +278,11 @@ suite power-loss full "root losetup mkfs.ext4 mkfs.xfs $python_tools" "power los
 suite_power_loss() {
   tests/power-loss/run.sh
   tests/power-loss/journal.sh
+  if [ "$(awk '/^MemTotal:/ { print $2 }' /proc/meminfo)" -ge $((15 << 20)) ]; then
+    tests/power-loss/journal.sh --full-buffers
+  else
+    echo "Skipping --full-buffers, which needs 16 GiB of memory."
+  fi
 }
 
 # With OTTLA_BIN, --debug selects only the build of the program that injects the faults.

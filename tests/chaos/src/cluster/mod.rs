@@ -145,6 +145,12 @@ impl Cluster {
         }
         cluster.start_all()?;
         cluster.wait_ready()?;
+        if let Ok(workers) = std::env::var("TOKIO_WORKER_THREADS") {
+            let workers = workers.parse().context("TOKIO_WORKER_THREADS is not a number")?;
+            for node in cluster.nodes() {
+                node.check_workers(workers)?;
+            }
+        }
         Ok(cluster)
     }
 

@@ -184,6 +184,23 @@ impl Node {
         Ok(())
     }
 
+    /// Fails if the process has fewer than `expected` worker threads. Without `/proc` it checks nothing.
+    pub(crate) fn check_workers(&self, expected: usize) -> anyhow::Result<()> {
+        let pid = self.process.load(Ordering::Relaxed);
+        let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else {
+            return Ok(());
+        };
+        let names = threads.filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("comm")).ok());
+        // The runtime's few blocking threads have the same name.
+        let workers = names.filter(|name| name.trim_end() == "ottla-worker").count();
+        ensure!(
+            workers >= expected,
+            "{} has {workers} workers instead of {expected}",
+            self.name
+        );
+        Ok(())
+    }
+
     /// Kills the process with `kill -9` and waits until it is gone.
     pub(crate) fn kill(&mut self) -> anyhow::Result<()> {
         self.paused = false;
