@@ -1,6 +1,7 @@
 """Runs three brokers that believe they are large, with long syncs and round trips. Their volume is ext4 in memory."""
 
 import argparse
+import os
 import re
 import subprocess
 import sys
@@ -26,7 +27,7 @@ from ..compare.runs import (
     raise_on_signals,
     touch_memory,
 )
-from ..compare.usage import cpu_seconds, task_usage
+from ..compare.usage import CpuSample, task_usage
 from . import disks
 from .client import LightClient, RunningLoad
 from .rows import Load
@@ -36,6 +37,7 @@ DIRECTORIES = 2
 VOLUME_BYTES = 128 << 30
 # The brokers keep up if they acknowledge this part of the offered rate.
 KEEPS_UP = 0.95
+BUSY_MACHINE = 0.85
 COUNTERS = {"groups": "journal_commits", "flushes": "flushes", "full": "journal_full"}
 
 
@@ -93,10 +95,10 @@ def flush_counts(cluster: Cluster) -> Counter[str]:
 def measure(cluster: Cluster, load: RunningLoad, options: argparse.Namespace) -> bool:
     """Prints the figures, and returns whether the brokers kept up."""
     time.sleep(options.warm_up_seconds)
-    pids = [broker.pid for broker in cluster.nodes["brokers"]]
-    counts, cpu, total, before = flush_counts(cluster), cpu_by_thread(cluster), cpu_seconds(pids), load.totals()
+    groups = {"brokers": [broker.pid for broker in cluster.nodes["brokers"]]}
+    counts, cpu, first, before = flush_counts(cluster), cpu_by_thread(cluster), CpuSample.take(groups), load.totals()
     time.sleep(options.seconds)
-    after, total, cpu = load.totals(), cpu_seconds(pids) - total, cpu_by_thread(cluster) - cpu
+    after, last, cpu = load.totals(), CpuSample.take(groups), cpu_by_thread(cluster) - cpu
     counts = flush_counts(cluster) - counts
     megabytes = (after["acked"] - before["acked"]) / 1e6
     if not megabytes:
@@ -104,6 +106,8 @@ def measure(cluster: Cluster, load: RunningLoad, options: argparse.Namespace) ->
     rate = megabytes / (after["seconds"] - before["seconds"])
     print(f"Each broker stored {rate:.0f} of {options.rate:g} MB/s, with a p50 of {after['p50_ms']:.0f} ms and a p99 of {after['p99_ms']:.0f} ms.")
     print(f"The consumer read {(after['read'] - before['read']) / 1e6 / megabytes:.0%} of that.")
+    busy = (last.busy + last.stolen - first.busy - first.stolen) / (last.at - first.at) / (os.cpu_count() or 1)
+    print(f"The real cores were {busy:.0%} busy." + (" They may have limited the rate." if busy > BUSY_MACHINE else ""))
     print(f"There were {counts['groups']} group commits and {counts['flushes'] - counts['groups']} direct flushes.")
     print(f"{counts['full']} flush requests found the journal full or still growing.\n")
     lines = []
@@ -111,6 +115,7 @@ def measure(cluster: Cluster, load: RunningLoad, options: argparse.Namespace) ->
         costs = [milliseconds / megabytes for (name, _), milliseconds in cpu.items() if name == pool]
         if sum(costs) / BROKERS >= 0.01:
             lines.append([pool, f"{len(costs) / BROKERS:.0f}", f"{sum(costs) / BROKERS:.2f}", f"{max(costs):.2f}", f"{1000 / max(costs):,.0f}"])
+    total = last.groups["brokers"] - first.groups["brokers"]
     lines.append(["All, with those that have ended", "", f"{total * 1000 / megabytes / BROKERS:.2f}", "", ""])
     print(table(["Threads", "Active per broker", "CPU s per stored GB", "The busiest one", "It saturates at, MB/s per broker"], lines))
     return bool(rate >= KEEPS_UP * options.rate)
