@@ -274,6 +274,22 @@ impl SerialExecutor {
         self.push(JOBS_PER_STRAND_MAX, Box::new(job))
     }
 
+    /// Whether both executors run their jobs on the same threads.
+    pub(crate) fn shares_pool_with(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.pool, &other.pool)
+    }
+
+    /// Queues a job on this executor's threads, which may run beside its own jobs. Fails only after a shutdown, so the
+    /// caller must limit such jobs.
+    pub(crate) fn submit_unordered(&self, job: impl FnOnce() + Send + 'static) -> Result<(), DiskQueueFull> {
+        let ready = self.pool.ready.lock();
+        if ready.closed {
+            return Err(DiskQueueFull);
+        }
+        push_task(ready, DiskTask::Job(Box::new(job)));
+        Ok(())
+    }
+
     /// Queues a job regardless of the queue limit, and returns its result. This is for infrequent work that must not be
     /// rejected, such as role changes. An error means that the pool has been shut down.
     pub(crate) async fn run<T: Send + 'static>(

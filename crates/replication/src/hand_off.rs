@@ -26,6 +26,7 @@ struct DeferredHandOffs {
     wake_ups: SmallVec<[Arc<Notify>; 4]>,
     tasks: SmallVec<[Waker; 4]>,
     flushes: SmallVec<[Arc<Partition>; 16]>,
+    writes: Vec<Arc<Partition>>,
 }
 
 /// Ends the outermost scope when it is dropped. A panic must not leave a partition's flush unrequested.
@@ -40,6 +41,7 @@ impl Drop for DeferredWorkScopeGuard {
             notify.notify_one();
         }
         pending.tasks.into_iter().for_each(Waker::wake);
+        Partition::request_writes(pending.writes);
         request_flushes(&pending.flushes);
     }
 }
@@ -120,6 +122,15 @@ pub(crate) fn schedule_flush(partition: Arc<Partition>) {
     if let Some(partition) = alone {
         request_flushes(&[partition]);
     }
+}
+
+/// Requests a write of the partition's staged appends, together with the scope's other writes.
+pub(crate) fn schedule_write(partition: Arc<Partition>) {
+    merge_hand_offs(|| {
+        PENDING.with_borrow_mut(|pending| {
+            pending.as_mut().expect("is in a scope").writes.push(partition);
+        });
+    });
 }
 
 fn request_flushes(flushes: &[Arc<Partition>]) {

@@ -35,6 +35,7 @@ mod remote_read;
 mod replicate;
 mod role;
 mod saved_high_watermark;
+mod staged;
 mod status;
 mod tail;
 mod throttling;
@@ -139,6 +140,8 @@ struct ActionsAfterUnlock {
     moved: bool,
     high_watermark_moved: bool,
     flush: bool,
+    /// Whether an append was staged, and needs a write.
+    write: bool,
     /// Whether nothing changed that a follower reports to its leader, so that its replication stream is not woken.
     nothing_to_acknowledge: bool,
     /// Whether followers may learn of a new high watermark late. Only a report of durable records allows that.
@@ -208,6 +211,16 @@ impl PartitionMutableState {
     fn durable_moved(&mut self, log: &Log, after: &mut ActionsAfterUnlock) {
         let durable = self.offsets.advance_durable(log, after);
         self.pending.on_durable(durable, &mut after.due);
+    }
+
+    /// Applies the end of a flush, or of a write of staged appends.
+    fn on_stored(&mut self, partition: &Partition, log: &Log, after: &mut ActionsAfterUnlock) {
+        self.durable_moved(log, after);
+        // A follower's high watermark does not depend on its durable offset.
+        if self.state.following().is_none() {
+            after.may_delay_high_watermark = true;
+            self.event(partition, after, PartitionState::on_log_progress);
+        }
     }
 
     /// Fails all waiting requests and clears the tail cache, because the replica is no longer the leader.
@@ -349,6 +362,9 @@ impl Partition {
         for due in after.due {
             due.send();
         }
+        if after.write {
+            crate::hand_off::schedule_write(self.this());
+        }
         if after.flush {
             crate::hand_off::schedule_flush(self.this());
         }
@@ -412,7 +428,7 @@ impl Partition {
         let proposes = self.update(|core, after| {
             core.event(self, after, PartitionState::on_tick);
             // Retry a flush that ran out of disk space or file descriptors.
-            after.flush = core.offsets.needs_flush();
+            after.flush = core.offsets.needs_flush() && !self.log.load().has_staged_appends();
             core.state.leader().is_ok_and(|leader| leader.isr().is_pending())
         });
         if proposes {
@@ -463,13 +479,8 @@ impl FlushListener for Partition {
         let may_evict = self.update(|core, after| {
             let log = self.log.load();
             after.moved |= core.room.on_flush(false);
-            core.durable_moved(&log, after);
-            // A follower's high watermark does not depend on its durable offset.
+            core.on_stored(self, &log, after);
             let follows = core.state.following().is_some();
-            if !follows {
-                after.may_delay_high_watermark = true;
-                core.event(self, after, PartitionState::on_log_progress);
-            }
             follows && std::mem::replace(&mut core.evicted_at, log.recovery_point()) != core.evicted_at
         });
         if may_evict {

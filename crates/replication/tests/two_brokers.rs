@@ -63,6 +63,33 @@ async fn acks_all_waits_for_the_follower() {
     two.stop().await;
 }
 
+#[tokio::test]
+async fn appends_without_sync_are_in_both_files_when_they_are_acknowledged() {
+    let (one, two, tp) = pair(&[ONE, TWO]).await;
+    one.cluster.set_config("events", "flush.messages", "1000000");
+    one.catch_up().await;
+    two.catch_up().await;
+    let leader = one.partition(tp);
+    // Appends are staged once the segment has reserved space.
+    for value in [
+        "x".repeat(100_000),
+        "staged first".to_owned(),
+        "staged next".to_owned(),
+    ] {
+        let mut waiting = leader.append(produce(&[&value], Acks::All));
+        waiting.appended().await.unwrap();
+        replicate(&one, &two, tp).await;
+        waiting.committed(soon()).await.unwrap();
+        for log in [leader.log(), two.partition(tp).log()] {
+            let segment = std::fs::read(log.dir().join("00000000000000000000.log")).unwrap();
+            assert!(String::from_utf8_lossy(&segment).contains(&value));
+            assert!(log.recovery_point() < log.log_end_offset(), "nothing was synced");
+        }
+    }
+    one.stop().await;
+    two.stop().await;
+}
+
 /// A listener that blocks every flush thread that calls it, until the channel closes.
 struct BlockingListener {
     threads: AtomicUsize,

@@ -36,6 +36,7 @@ mod retention;
 mod roll;
 mod scrub;
 mod segment_checkpoint;
+mod staged;
 mod status;
 mod summary;
 mod sync;
@@ -126,6 +127,7 @@ pub struct Log {
     status: status::LogStatus,
     own_checkpoint: LogOffsetsCheckpoint,
     journal: journaled::LogJournalState,
+    staged: staged::StagedAppends,
     unsynced: unsynced::UnsyncedBytes,
     deleted: retention::DeletedSegments,
     pending: pending::PendingWork,

@@ -235,7 +235,7 @@ impl Partition {
         let (first_offset, until, log_append_time) = match appended {
             Ok(AppendOutcome::Appended(info)) => {
                 after.moved = true;
-                after.flush = info.flush_due;
+                (after.flush, after.write) = (info.flush_due, info.is_staged);
                 BYTES_IN.increment(info.bytes);
                 if has_followers {
                     piece = TailCacheEntry::of_append(&log, &append.batches, &info, epoch);

@@ -204,7 +204,7 @@ impl Partition {
             check_epochs(batches, epoch)?;
             append_following(&self.log.load(), mode, previous, batches).map(|info| {
                 REPLICATION_BYTES_IN.increment(info.bytes);
-                after.flush = info.flush_due;
+                (after.flush, after.write) = (info.flush_due, info.is_staged);
                 after.moved = true;
             })
         } else {

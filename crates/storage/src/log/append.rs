@@ -74,6 +74,8 @@ pub struct AppendInfo {
     pub bytes: u64,
     /// Whether the caller should request a flush, because of `flush.messages` or the number of unflushed bytes.
     pub flush_due: bool,
+    /// Whether the caller must have [`Log::write_staged`] run. Only a non-blocking append can be staged.
+    pub is_staged: bool,
 }
 
 /// The result of a leader append.

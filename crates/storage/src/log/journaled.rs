@@ -187,13 +187,22 @@ impl Log {
 
     /// Whether a non-blocking append of `len` bytes is worth trying. Not blocking.
     pub fn may_buffer(&self, len: usize) -> bool {
+        self.may_journal(len) || self.budget_to_stage(&self.config.load(), len).is_some()
+    }
+
+    /// The memory budget of the directory's write buffers. Not blocking.
+    pub(super) fn write_buffers(&self) -> Option<&Arc<WriteBufferBudget>> {
+        Some(self.journal.journal.get()?.write_buffers())
+    }
+
+    fn may_journal(&self, len: usize) -> bool {
         self.is_journaled() && len <= MAX_ENTRY_BYTES && self.unflushed_bytes() < MAX_UNFLUSHED_BYTES
     }
 
-    /// The memory budget for an append of `len` bytes, if it may be buffered. Not blocking.
+    /// The memory budget for an append of `len` bytes, if it may be buffered for the journal. Not blocking.
     pub(super) fn budget_to_buffer(&self, config: &LogConfig, len: u64) -> Option<&Arc<WriteBufferBudget>> {
         let journal = self.journal.journal.get()?;
-        (self.may_buffer(len as usize) && journal.is_enabled() && config.syncs_before_ack())
+        (self.may_journal(len as usize) && journal.is_enabled() && config.syncs_before_ack())
             .then(|| journal.write_buffers())
     }
 
@@ -434,7 +443,7 @@ impl Log {
     }
 
     /// Takes the writer lock once the log has no token, so that no entry can be replayed over what the caller changes.
-    /// The caller holds the structure lock.
+    /// No staged append remains either, whose end could be published after a truncation. The caller holds the structure lock.
     pub(super) fn lock_writer_outside_journal(&self) -> Result<MutexGuard<'_, LogWriterState>, StorageError> {
         let mut writer = self.writer.lock();
         if self.token().is_some() {
@@ -443,6 +452,7 @@ impl Log {
             self.leave_journal(&flushing)?;
             writer = self.writer.lock();
         }
+        self.write_staged();
         Ok(writer)
     }
 

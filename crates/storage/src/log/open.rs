@@ -116,6 +116,7 @@ impl Log {
             ages: Mutex::new(super::ages::LogAges::load(dir)),
             status: status::LogStatus::default(),
             journal: journaled::LogJournalState::default(),
+            staged: super::staged::StagedAppends::default(),
             unsynced: super::unsynced::UnsyncedBytes::default(),
             deleted: retention::DeletedSegments::default(),
             pending: pending::PendingWork::default(),

@@ -106,7 +106,16 @@ impl Log {
 
         let (active, position) = (&active, active.size());
         let slices = || batches.iter().flat_map(|batch| batch.slices(bytes));
-        let budget = self.budget_to_buffer(&config, len);
+        let flush_messages = config.flush_messages;
+        // The coordinator never writes an acknowledged marker again, so its loss would leave the transaction open.
+        let has_marker = batches.iter().any(|batch| batch.marker.is_some());
+        let awaits_sync = flush_messages <= 1 || has_marker || self.durable_offset() < writer.marker_end;
+        let is_staged = !awaits_sync && mode == AppendMode::NonBlocking;
+        let budget = if is_staged {
+            self.budget_to_stage(&config, len as usize)
+        } else {
+            self.budget_to_buffer(&config, len)
+        };
         let buffer =
             |write| budget.is_some_and(|budget| active.buffer(budget, (len as usize, slices()), write));
         // A full disk must reject a record before it is acknowledged.
@@ -150,19 +159,18 @@ impl Log {
         active.set_size(position + len);
         self.offsets.advance_end(next_offset);
         self.check_offsets()?;
-        let flush_messages = config.flush_messages;
-        // The coordinator never writes an acknowledged marker again, so its loss would leave the transaction open.
-        if batches.iter().any(|batch| batch.marker.is_some()) {
+        if has_marker {
             writer.marker_end = next_offset;
         }
-        let awaits_sync = flush_messages <= 1 || self.durable_offset() < writer.marker_end;
         let needs_flush = awaits_sync
             || writer.unflushed_records >= flush_messages
             || position % WRITE_BEHIND_BYTES + len >= WRITE_BEHIND_BYTES;
         // The bytes are counted before a group commit can take them.
         let flush_due = self.count_appended(len, needs_flush);
         self.note_appended(active, len);
-        if !awaits_sync {
+        if is_staged {
+            self.note_staged(next_offset);
+        } else if !awaits_sync {
             self.offsets.mark_durable(next_offset);
         }
         Ok(AppendInfo {
@@ -173,6 +181,7 @@ impl Log {
             next_offset,
             bytes: len,
             flush_due,
+            is_staged,
         })
     }
 }

@@ -23,6 +23,8 @@ use crate::fs::disk;
 const SHARED_CHUNK_BYTES: usize = 16 << 10;
 /// The size below which readers copy buffered bytes. Sharing closes a chunk, which costs more than such a copy.
 const MIN_SHARED_BYTES: usize = 512;
+/// How many of the last chunks are searched one by one.
+const RECENT_CHUNKS: usize = 16;
 
 /// A segment's buffered bytes.
 #[derive(Debug)]
@@ -87,9 +89,13 @@ impl BufferState {
         let first = if position >= self.open_start() {
             self.closed.len()
         } else {
-            self.closed
-                .partition_point(|chunk| chunk.position <= position)
-                .saturating_sub(1)
+            // Most readers want one of the last chunks. A binary search would miss the CPU's cache at every step.
+            let is_at_or_before = |chunk: &ClosedChunk| chunk.position <= position;
+            let mut recent = self.closed.iter().enumerate().rev().take(RECENT_CHUNKS);
+            match recent.find(|(_, chunk)| is_at_or_before(chunk)) {
+                Some((index, _)) => index,
+                None => self.closed.partition_point(is_at_or_before).saturating_sub(1),
+            }
         };
         self.closed.range(first..)
     }
@@ -98,6 +104,7 @@ impl BufferState {
     fn slices(&self, range: Range<u64>) -> impl Iterator<Item = &[u8]> {
         let closed = self
             .closed_from(range.start)
+            .take_while(move |chunk| chunk.position < range.end)
             .map(|chunk| (chunk.position, &chunk.bytes[..]));
         closed
             .chain([(self.open_start(), &self.open[..])])
@@ -274,6 +281,13 @@ impl Segment {
         }
         let chunk = state.closed_from(position).next()?;
         Some(chunk.bytes.slice((position - chunk.position) as usize..))
+    }
+
+    /// Frees the bytes that the file has, although no sync or journal entry covers them. Not blocking.
+    pub(crate) fn forget_written(&self) {
+        let mut state = self.write_buffer.state.lock();
+        let written = state.written();
+        state.drop_below(written);
     }
 
     /// The number of bytes that the file lacks. Not blocking.

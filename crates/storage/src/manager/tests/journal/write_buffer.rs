@@ -48,6 +48,70 @@ fn a_non_blocking_append_does_no_disk_io_and_changes_nothing_if_it_needs_some() 
     assert_eq!((done.len(), log.log_end_offset()), (0, Offset(4)));
 }
 
+/// A log that acknowledges from the page cache, with three durable records and a fourth that is staged.
+fn with_staged_record() -> Fixture {
+    let fixture = with_buffered_record();
+    fixture.logs[0].set_config(LogConfig {
+        flush_messages: u64::MAX,
+        ..LogConfig::default()
+    });
+    let done = operations(|| {
+        let appended = try_append(&fixture.logs[0], 10);
+        assert!(matches!(appended, Ok(AppendOutcome::Appended(info)) if info.is_staged && !info.flush_due));
+    });
+    assert_eq!((done.len(), fixture.logs[0].durable_offset()), (0, Offset(3)));
+    fixture
+}
+
+#[test]
+fn staged_appends_are_durable_after_one_write_and_survive_a_crash() {
+    let fixture = with_staged_record();
+    let (log, id) = (&fixture.logs[0], fixture.ids[0]);
+    try_append(log, 10).expect("is staged");
+    assert_eq!(operations(|| assert!(log.write_staged())), ["write log"]);
+    assert_eq!(
+        (log.durable_offset(), log.has_staged_appends()),
+        (Offset(5), false)
+    );
+    fixture.logs[1].write_buffered();
+    assert_eq!(fixture.journal().write_buffers().used_bytes(), 0);
+    assert_eq!(
+        fixture.crash().1.get(id).expect("opens").log_end_offset(),
+        Offset(5)
+    );
+}
+
+#[test]
+fn a_staged_append_whose_write_fails_is_not_durable_until_a_flush() {
+    let fixture = with_staged_record();
+    let log = &fixture.logs[0];
+    let full = |_, _: &Path| Err(rustix::io::Errno::NOSPC.into());
+    assert!(!faults::with(full, || log.write_staged()));
+    assert_eq!(log.durable_offset(), Offset(3));
+    assert_eq!(log.flush().expect("flushes"), Offset(4));
+}
+
+#[test]
+fn a_late_write_of_staged_appends_covers_no_record_that_awaits_a_sync() {
+    for truncate_to in [4, 2] {
+        let fixture = with_staged_record();
+        let log = &fixture.logs[0];
+        log.truncate_to(Offset(truncate_to)).expect("truncates");
+        log.set_config(LogConfig::default());
+        append(log, "awaits a sync");
+        assert!(log.write_staged());
+        assert_eq!(log.durable_offset(), Offset(truncate_to));
+    }
+}
+
+#[test]
+fn records_that_were_staged_get_a_direct_sync_before_the_journal_continues() {
+    let fixture = with_staged_record();
+    assert!(fixture.logs[0].write_staged());
+    fixture.logs[0].set_config(LogConfig::default());
+    assert_eq!([fixture.write("after"), fixture.write("later")], [1, 0]);
+}
+
 #[test]
 fn a_consumer_reads_buffered_records_without_writing_them() {
     let fixture = with_buffered_record();
