@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// Buffers smaller than this are copied. That is cheaper, because one write takes only 64 buffers. A peer that sends
+/// Buffers smaller than this are copied. That is cheaper, because one write takes only 16 buffers. A peer that sends
 /// single bytes then uses no more memory than it has sent.
-pub(super) const SHARED_BYTES: usize = 1 << 10;
+pub(super) const SHARED_BYTES: usize = 8 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct EncodedChunks {
