@@ -206,6 +206,12 @@ impl FollowerStream {
             .saturating_add_signed(self.unused_credit)
     }
 
+    /// The size of the appends in flight that have not stalled.
+    #[cfg(test)]
+    pub(super) fn held_credit(&self) -> u64 {
+        self.in_flight.held_credit()
+    }
+
     /// Records that data has arrived from the leader.
     pub fn on_leader_activity(&mut self, now: MonotonicTime) {
         self.last_received = self.last_received.max(now);

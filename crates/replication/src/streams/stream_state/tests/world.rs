@@ -183,6 +183,8 @@ pub(super) struct Stream {
     pub(super) reads: VecDeque<(FollowerReadRequest, Result<ReadGuard, ErrorCode>)>,
     pub(super) work: VecDeque<LogOperation>,
     pub(super) done: VecDeque<Done>,
+    /// Whether time has passed since the stream last had no log operation in flight.
+    may_have_stalled: bool,
 }
 
 impl Stream {
@@ -199,6 +201,7 @@ impl Stream {
             reads: VecDeque::new(),
             work: VecDeque::new(),
             done: VecDeque::new(),
+            may_have_stalled: false,
         }
     }
 
@@ -266,6 +269,10 @@ impl Stream {
     /// The bytes of batches in transit, which the follower's flow-control credit must have covered.
     fn bytes_on_their_way(&self) -> usize {
         let sent: usize = self.to_follower.iter().map(PartitionUpdate::batch_bytes).sum();
+        // Appends that have stalled give their credit back.
+        if self.may_have_stalled {
+            return sent + self.follower.held_credit() as usize;
+        }
         let appending: usize = self
             .work
             .iter()
@@ -382,6 +389,7 @@ impl World {
                 self.now = MonotonicTime(self.now.0 + u64::from(millis));
                 let now = self.now;
                 for lane in LANES {
+                    self.stream(lane).may_have_stalled = true;
                     self.stream(lane).follower.on_tick(now);
                     let leader = &mut self.stream(lane).leader;
                     if leader.take_wait().is_some() {
@@ -513,6 +521,7 @@ impl World {
         while let Some(work) = stream.follower.take_work() {
             stream.work.push_back(work);
         }
+        stream.may_have_stalled &= !(stream.work.is_empty() && stream.done.is_empty());
         let moves: Vec<_> = stream
             .follower
             .take_moves()
