@@ -63,6 +63,11 @@ impl DirectFlushPool {
         })
     }
 
+    /// The number of flushes that run at once while none is slow.
+    pub(super) fn size(&self) -> usize {
+        self.size
+    }
+
     /// Starts `size` threads named `ottla-flush-N`, at least one. The caller must shut them down, also after an error.
     pub(super) fn start(self: &Arc<Self>) -> io::Result<()> {
         let state = &mut *self.state.lock();

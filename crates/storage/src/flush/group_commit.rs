@@ -4,7 +4,7 @@
 //! while the last one syncs. A group with room to spare is never prepared early, because later requests would miss it.
 
 use std::sync::{Arc, atomic::Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
@@ -18,6 +18,8 @@ use crate::segment::FileWrite;
 /// The number of groups without a pause after which writes to segments are deferred. Until then a record is in its
 /// segment's file before it is acknowledged, so that the file can be inspected or copied at once.
 const DEFER_AFTER_GROUPS: u32 = 200;
+/// The longest that a group waits for room in a full journal.
+const MAX_WAIT_FOR_ROOM: Duration = Duration::from_millis(500);
 
 /// The requests for one journal.
 pub(super) struct GroupCommitQueue {
@@ -177,7 +179,7 @@ impl GroupCommitQueue {
             FLUSH_REQUESTS.increment((submitted - requests.len()) as u64);
             let direct_syncs = DirectSyncs::start(&mut requests, budget.into(), flusher);
             requests.insert_many(0, carried);
-            let (outcomes, bytes) = self.write_groups(&mut requests, is_sustained);
+            let (outcomes, bytes) = self.write_groups(&mut requests, is_sustained, flusher);
             let group = CommittedGroup {
                 submissions,
                 requests: submitted,
@@ -217,10 +219,17 @@ impl GroupCommitQueue {
         &self,
         requests: &mut PerLog<FlushRequest>,
         is_sustained: bool,
+        flusher: &FlusherInner,
     ) -> (PerLog<CommitOutcome>, u64) {
         let (mut outcomes, mut bytes) = (PerLog::with_capacity(requests.len()), 0);
         while outcomes.len() < requests.len() {
             let first = outcomes.len();
+            // Direct syncs carry less than the journal, so room is worth waiting for as long as they would take.
+            self.journal.wait_for_room(|| {
+                let rounds = (requests.len() - first) / flusher.pool_of(&requests[first].log).size();
+                let latency = self.journal.write_limiter().latency();
+                latency.mul_f64(rounds as f64).min(MAX_WAIT_FOR_ROOM)
+            });
             let group = self
                 .journal
                 .prepare(requests[first..].iter().map(|request| &request.log));

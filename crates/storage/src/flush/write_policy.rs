@@ -75,6 +75,8 @@ pub(super) struct WritePolicyTuner {
     limit_with_fewer_syncs: Option<f64>,
     /// The throughput of the last window.
     throughput: f64,
+    /// Whether the disk delayed groups in the last window.
+    was_delaying: bool,
     /// The subject of the current or next trial.
     change: Change,
     /// The length of the last pause. It grows with each trial that changes nothing.
@@ -191,13 +193,14 @@ impl WritePolicyTuner {
             return;
         };
         let last_end = std::mem::replace(&mut window.last_group, end);
-        if start > last_end + SETTLING {
-            // The load has paused, so the next window is not comparable with the last.
+        // A group that was prepared during the last one waited for it.
+        let took = end - start.max(last_end);
+        if start > last_end + SETTLING || took > WINDOW / 2 {
+            // The load has paused or the broker has stalled, so the next window is not comparable with the last.
+            self.was_delaying = false;
             (self.window, self.phase, self.throughput) = (new(true), Phase::Before, 0.0);
             return;
         }
-        // A group that was prepared during the last one waited for it.
-        let took = end - start.max(last_end);
         let bytes = flushed_bytes - std::mem::replace(&mut window.last_flushed_bytes, flushed_bytes);
         let is_delayed =
             took > 2 * latency + Duration::from_secs_f64(bytes as f64 / UNDELAYED_BYTES_PER_SECOND);
@@ -226,10 +229,13 @@ impl WritePolicyTuner {
 
     fn on_window(&mut self, throughput: f64, load: DiskLoad) {
         self.throughput = throughput;
+        // One window can be a burst, or the backlog of a stall. Its end would decide the trial.
+        let is_delaying = load >= DiskLoad::Delaying;
+        let keeps_delaying = std::mem::replace(&mut self.was_delaying, is_delaying) && is_delaying;
         // Compression may be the reason why the disk is not busy, so only a trial ends it.
         let only_compresses = self.accepted.compresses && self.accepted.syncs_per_mib == 0;
         match self.phase {
-            Phase::Before if load < DiskLoad::Delaying && self.accepted == WritePolicy::default() => {
+            Phase::Before if !keeps_delaying && self.accepted == WritePolicy::default() => {
                 (self.pause, self.backoff) = (self.pause / 2, self.backoff / 2);
             }
             Phase::Before if load == DiskLoad::Idle && !only_compresses => {
@@ -242,7 +248,7 @@ impl WritePolicyTuner {
                     let trial = self.accepted.with(change);
                     let is_cheaper = (self.accepted.compresses && !trial.compresses)
                         || trial.syncs_per_mib < self.accepted.syncs_per_mib;
-                    trial != self.accepted && (is_cheaper || load >= DiskLoad::Delaying)
+                    trial != self.accepted && (is_cheaper || keeps_delaying)
                 };
                 let mut change = self.change;
                 while !is_worth_trying(change) {

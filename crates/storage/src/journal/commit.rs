@@ -4,7 +4,7 @@
 //! order of their sequence numbers, and at most one is ever unsynced in the files.
 
 use std::sync::{Arc, LazyLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::MutexGuard;
 
@@ -22,6 +22,8 @@ use crate::segment::FileWrite;
 
 /// The room that a group must have left to take any entry.
 const ROOM_FOR_ENTRY: usize = MAX_ENTRY_BYTES + ENTRY_HEADER_LEN;
+/// The least room in a file for which a group is begun.
+const MIN_SLOT_BYTES: u64 = (ROOM_FOR_ENTRY + BLOCK) as u64;
 
 static COMMITS: LazyLock<metrics::Counter> =
     LazyLock::new(|| metrics::counter!(metric_names::JOURNAL_COMMITS_TOTAL));
@@ -106,6 +108,18 @@ impl Journal {
         (self.builder.lock(), self.writer.lock())
     }
 
+    /// If the journal is full, waits for a checkpoint or a new file, at most for the time that `timeout` returns.
+    pub(crate) fn wait_for_room(&self, timeout: impl FnOnce() -> Duration) {
+        let mut space = self.space.lock();
+        if space.is_behind(MIN_SLOT_BYTES) {
+            let deadline = Instant::now() + MutexGuard::unlocked(&mut space, timeout);
+            while space.is_behind(MIN_SLOT_BYTES)
+                && self.is_enabled()
+                && !self.space_changed.wait_until(&mut space, deadline).timed_out()
+            {}
+        }
+    }
+
     /// Prepares a group for the first `logs`, as many as fit. If the journal has no room or takes no entries, the group
     /// covers all of them, and sends them to direct flushes.
     pub(crate) fn prepare<'l>(&self, logs: impl ExactSizeIterator<Item = &'l Arc<Log>>) -> PreparedGroup<'_> {
@@ -142,10 +156,7 @@ impl Journal {
 
     /// Finds room for a group, and opens its file.
     fn open_slot(&self, builder: &mut GroupBuilder) -> Option<(Arc<JournalFile>, NextGroupCommitPosition)> {
-        let slot = self
-            .space
-            .lock()
-            .slot((ROOM_FOR_ENTRY + BLOCK) as u64, Instant::now());
+        let slot = self.space.lock().slot(MIN_SLOT_BYTES, Instant::now());
         let activation = slot.map(|slot| slot.activation);
         if std::mem::replace(&mut builder.activation, activation) != activation || slot.is_none() {
             self.space_changed.notify_all();

@@ -202,6 +202,7 @@ impl Journal {
             .and_then(|()| file::write_list(&self.dir, self.id, &files))
             .inspect_err(|_| *self.unlisted_file.lock() = Some(new))?;
         self.space.lock().on_allocated(new);
+        self.space_changed.notify_all();
         Ok(())
     }
 

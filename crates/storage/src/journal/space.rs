@@ -159,12 +159,21 @@ impl<L: Clone> JournalSpaceAllocator<L> {
             .collect()
     }
 
+    fn active_room(&self) -> u64 {
+        let active = self.live.back().filter(|_| self.is_last_active);
+        active.map_or(0, |active| active.file.size - active.position)
+    }
+
+    /// Whether a group of at least `least` bytes finds no room now, but will after a checkpoint or an allocation.
+    pub(super) fn is_behind(&self, least: u64) -> bool {
+        !self.live.is_empty() && self.spare.is_empty() && self.active_room() < least
+    }
+
     /// Finds room for a group of at least `least` bytes, in a new active file if necessary. Returns `None` if the
     /// journal is full or has no file yet.
     pub(super) fn slot(&mut self, least: u64, now: Instant) -> Option<NextGroupCommitPosition> {
         self.last_needed = Some(now);
-        let has_room = |live: &UncheckpointedJournalFile<L>| live.file.size - live.position >= least;
-        if !(self.is_last_active && self.live.back().is_some_and(has_room)) {
+        if self.active_room() < least {
             self.is_last_active = false;
             let SpareJournalFile { file, next_sequence } = self.spare.pop_front()?;
             assert!(
@@ -306,9 +315,7 @@ impl<L: Clone> JournalSpaceAllocator<L> {
     /// Whether a new file of `size` bytes can wait for its last `unfilled` bytes, because groups still have enough room.
     /// Filling thereby keeps pace with a heavy load, and ends while a quarter of `size` is still free.
     pub(super) fn may_pause_filling(&self, size: u64, unfilled: u64) -> bool {
-        let active = self.live.back().filter(|_| self.is_last_active);
-        let room = self.spare_bytes() + active.map_or(0, |active| active.file.size - active.position);
-        room > (MIN_FILE_BYTES + size + unfilled) / 4
+        self.spare_bytes() + self.active_room() > (MIN_FILE_BYTES + size + unfilled) / 4
     }
 
     /// A spare file, if there is one, and the marker of the last checkpoint.

@@ -85,7 +85,7 @@ fn the_policy_follows_the_disk_and_its_trials_cost_little() {
 #[test]
 fn a_disk_that_is_mostly_idle_gets_no_direct_syncs() {
     let mut run = Run::new();
-    run.load(16, GROUP, INCOMPRESSIBLE);
+    run.load(19, GROUP, INCOMPRESSIBLE);
     assert_eq!(run.tuner.accepted, policy(false, 8));
     assert!(!run.tuner.is_volume_the_limit());
     run.load(5, GROUP / 4, INCOMPRESSIBLE);
@@ -95,7 +95,7 @@ fn a_disk_that_is_mostly_idle_gets_no_direct_syncs() {
 #[test]
 fn compression_stays_while_it_keeps_the_disk_idle_and_ends_with_the_load() {
     let mut run = Run::new();
-    run.load(8, GROUP, COMPRESSIBLE);
+    run.load(11, GROUP, COMPRESSIBLE);
     assert_eq!(run.tuner.accepted, policy(true, 0));
     assert_eq!(run.load(1200, GROUP / 4, [[61; 5], [75; 5]]), 74);
     assert!(!run.tuner.is_volume_the_limit());
@@ -162,6 +162,19 @@ fn a_steady_load_on_a_disk_without_a_limit_gets_no_trial() {
 }
 
 #[test]
+fn a_stall_and_its_backlog_start_no_trial() {
+    let mut run = Run::new();
+    run.load(10, GROUP / 4, [[70; 5]; 2]);
+    run.tuner
+        .on_group(run.now..run.now + WINDOW, run.bytes, run.latency);
+    run.now += WINDOW;
+    for busy in [GROUP, GROUP, GROUP, GROUP / 4, GROUP / 4, GROUP / 4] {
+        run.load(1, busy, [[200; 5]; 2]);
+        assert_eq!(run.tuner.policy(), policy(false, 0));
+    }
+}
+
+#[test]
 fn a_trial_ends_as_soon_as_a_broker_that_kept_up_falls_behind() {
     let mut run = Run::new();
     run.tuner = WritePolicyTuner::starting_at(policy(true, 0));
@@ -189,7 +202,7 @@ fn a_trial_ends_as_soon_as_a_broker_that_kept_up_falls_behind() {
 #[test]
 fn a_pause_in_the_load_cancels_a_trial() {
     let mut run = Run::new();
-    run.load(3, GROUP, COMPRESSIBLE);
+    run.load(6, GROUP, COMPRESSIBLE);
     assert_eq!(run.tuner.policy(), policy(true, 0));
     run.now += WINDOW;
     run.load(1, GROUP, COMPRESSIBLE);

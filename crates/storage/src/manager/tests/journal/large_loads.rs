@@ -130,6 +130,25 @@ fn a_checkpoint_that_would_outlast_the_free_space_syncs_in_parallel() {
 }
 
 #[test]
+fn a_group_waits_for_the_checkpoint_of_a_full_journal() {
+    let fixture = Fixture::new(2);
+    fixture.journal().wait_for_room(|| panic!("the journal has room"));
+    while fixture.write(&"x".repeat(100_000)) == 0 {}
+    let (waiting, is_waiting) = mpsc::channel();
+    thread::scope(|scope| {
+        let group = scope.spawn(|| {
+            fixture
+                .journal()
+                .wait_for_room(|| waiting.send(()).map(|()| TIMEOUT).expect("is received"));
+            fixture.write("after the checkpoint")
+        });
+        is_waiting.recv_timeout(TIMEOUT).expect("waits");
+        fixture.journal().checkpoint(Duration::ZERO).expect("checkpoint");
+        assert_eq!(group.join().expect("commits"), 0);
+    });
+}
+
+#[test]
 fn an_append_that_finds_the_buffers_full_waits_and_stays_in_the_journal() {
     let fixture = Fixture::new(2);
     let budget = fixture.journal().write_buffers();
