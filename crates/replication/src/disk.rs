@@ -9,6 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread::{JoinHandle, Thread};
 
+use arc_swap::ArcSwap;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
@@ -74,7 +75,7 @@ pub(crate) struct DiskThreadPool {
 /// A queue of jobs that run one at a time, in order, on a [`DiskThreadPool`].
 #[derive(Clone)]
 pub(crate) struct SerialExecutor {
-    pool: Arc<DiskThreadPoolInner>,
+    pool: Arc<ArcSwap<DiskThreadPoolInner>>,
     queue: Arc<SerialExecutorInner>,
 }
 
@@ -114,7 +115,7 @@ impl DiskThreadPool {
     /// Creates a [`SerialExecutor`] with an empty queue that runs its jobs on this pool.
     pub(crate) fn strand(&self) -> SerialExecutor {
         SerialExecutor {
-            pool: Arc::clone(&self.shared),
+            pool: Arc::new(ArcSwap::new(Arc::clone(&self.shared))),
             queue: Arc::default(),
         }
     }
@@ -252,7 +253,7 @@ pub(crate) struct SerialExecutorClaim<'a>(&'a SerialExecutor);
 impl Drop for SerialExecutorClaim<'_> {
     fn drop(&mut self) {
         if !self.0.queue.release_if_empty() {
-            self.0.pool.push_strand(Arc::clone(&self.0.queue));
+            self.0.pool.load().push_strand(Arc::clone(&self.0.queue));
         }
     }
 }
@@ -276,13 +277,19 @@ impl SerialExecutor {
 
     /// Whether both executors run their jobs on the same threads.
     pub(crate) fn shares_pool_with(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.pool, &other.pool)
+        Arc::ptr_eq(&self.pool.load(), &other.pool.load())
+    }
+
+    /// Runs the later jobs on the threads of `other`. The caller must have paused this executor.
+    pub(crate) fn move_to_pool_of(&self, other: &Self) {
+        self.pool.store(other.pool.load_full());
     }
 
     /// Queues a job on this executor's threads, which may run beside its own jobs. Fails only after a shutdown, so the
     /// caller must limit such jobs.
     pub(crate) fn submit_unordered(&self, job: impl FnOnce() + Send + 'static) -> Result<(), DiskQueueFull> {
-        let ready = self.pool.ready.lock();
+        let pool = self.pool.load();
+        let ready = pool.ready.lock();
         if ready.closed {
             return Err(DiskQueueFull);
         }
@@ -319,7 +326,7 @@ impl SerialExecutor {
     }
 
     fn push(&self, jobs_max: usize, job: DiskJob) -> Result<(), DiskQueueFull> {
-        if self.pool.ready.lock().closed {
+        if self.pool.load().ready.lock().closed {
             return Err(DiskQueueFull);
         }
         let mut state = self.queue.state.lock();
@@ -330,7 +337,7 @@ impl SerialExecutor {
         state.jobs.push_back(job);
         if !std::mem::replace(&mut state.scheduled, true) {
             drop(state);
-            self.pool.push_strand(Arc::clone(&self.queue));
+            self.pool.load().push_strand(Arc::clone(&self.queue));
         }
         Ok(())
     }
@@ -346,7 +353,7 @@ impl Drop for SerialExecutorPauseGuard {
         // If the strand is not parked, the thread that ran the holding job still has it and continues.
         if std::mem::take(&mut state.parked) {
             drop(state);
-            self.0.pool.push_strand(Arc::clone(&self.0.queue));
+            self.0.pool.load().push_strand(Arc::clone(&self.0.queue));
         }
     }
 }
@@ -377,6 +384,20 @@ mod tests {
         strand.run(|| ()).await.unwrap();
         assert_eq!(*seen.lock(), (0..200).collect::<Vec<_>>());
         pool.shutdown();
+    }
+
+    #[tokio::test]
+    async fn a_moved_executor_runs_its_waiting_jobs_on_the_new_threads() {
+        let pools = ["old", "new"].map(|name| DiskThreadPool::new(name, 1, 16).unwrap());
+        let (strand, (sender, thread)) = (pools[0].strand(), oneshot::channel());
+        let hold = strand.hold().await.unwrap();
+        strand.submit(|| _ = sender.send(std::thread::current())).unwrap();
+        // The old thread has parked the executor once it runs something else.
+        pools[0].run(|| ()).await.unwrap();
+        strand.move_to_pool_of(&pools[1].strand());
+        drop(hold);
+        assert_eq!(thread.await.unwrap().name(), Some("new-0"));
+        pools.iter().for_each(DiskThreadPool::shutdown);
     }
 
     #[tokio::test]

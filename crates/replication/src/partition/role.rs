@@ -180,6 +180,7 @@ impl Partition {
     /// Switches to a log with the same contents in another directory. The caller must have paused the replica with
     /// `hold`.
     pub(crate) fn take_log(&self, log: Arc<Log>) {
+        self.strand.move_to_pool_of(&self.shared.writes.strand_for(&log));
         self.update(|core, after| {
             debug_assert_eq!(core.offsets.end(), log.log_end_offset());
             // Transaction guards are issued under this lock. The leader epoch survives the swap, so every guard must
