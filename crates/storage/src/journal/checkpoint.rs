@@ -52,7 +52,8 @@ impl Journal {
         if !is_synced && !self.sync_each(&plan.logs, spread, max_threads)? {
             return Ok(());
         }
-        if self.must_keep_files() {
+        // After a failure, the plan may include a group that was never synced.
+        if self.must_keep_files() || self.mode.get().has_failed() {
             return Ok(());
         }
         for &id in &plan.files {

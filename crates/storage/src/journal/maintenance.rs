@@ -125,10 +125,15 @@ impl Journal {
                 self.space_changed.wait_until(&mut space, not_before);
             } else if let Some(change) = space.resize(now) {
                 drop(space);
-                if !self.apply(change, FILL_PAUSE) {
-                    not_before = Instant::now() + RETRY_BACKOFF;
-                }
+                let is_applied = self.apply(change, FILL_PAUSE);
                 space = self.space.lock();
+                if !is_applied {
+                    not_before = Instant::now() + RETRY_BACKOFF;
+                    if matches!(change, Resize::Allocate(_)) {
+                        space.on_allocation_failed();
+                        self.space_changed.notify_all();
+                    }
+                }
             } else if let Some(due) = space.shrink_due().filter(|&due| due > now) {
                 self.space_changed.wait_until(&mut space, due);
             } else {

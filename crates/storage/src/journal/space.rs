@@ -90,6 +90,8 @@ pub(super) enum Resize {
 #[derive(Debug)]
 pub(super) struct JournalSpaceAllocator<L> {
     capacity: JournalCapacity,
+    /// Whether the last attempt to add a file has failed, so that the existing files must do.
+    cannot_grow: bool,
     spare: VecDeque<SpareJournalFile>,
     /// Oldest first. All but the last are sealed.
     live: VecDeque<UncheckpointedJournalFile<L>>,
@@ -109,6 +111,7 @@ impl<L: Clone> JournalSpaceAllocator<L> {
     pub(super) fn new() -> Self {
         Self {
             capacity: JournalCapacity::default(),
+            cannot_grow: false,
             spare: VecDeque::new(),
             live: VecDeque::new(),
             is_last_active: false,
@@ -136,6 +139,16 @@ impl<L: Clone> JournalSpaceAllocator<L> {
     /// The bytes that recovery would replay.
     pub(super) fn used_bytes(&self) -> u64 {
         self.live.iter().map(|live| live.position).sum()
+    }
+
+    /// The size at which the journal is full.
+    fn usable_bytes(&self) -> u64 {
+        let limit = if self.cannot_grow {
+            self.total_bytes()
+        } else {
+            u64::MAX
+        };
+        self.capacity.bytes().min(limit)
     }
 
     fn live_bytes(&self) -> u64 {
@@ -231,7 +244,7 @@ impl<L: Clone> JournalSpaceAllocator<L> {
         let sealed_bytes: u64 = sealed.clone().map(|live| live.file.size).sum();
         let logs = sealed.map(|live| live.logs.len() as u64).max().unwrap_or(0);
         let enough = (logs * CHECKPOINT_BYTES_PER_LOG).max(MAX_FILE_BYTES);
-        let is_due = sealed_bytes >= enough.min(self.capacity.bytes() / 2)
+        let is_due = sealed_bytes >= enough.min(self.usable_bytes() / 2)
             || (sealed_bytes > 0 && self.is_nearly_full());
         Some(oldest.activated + if is_due { Duration::ZERO } else { CHECKPOINT_AGE })
     }
@@ -244,7 +257,7 @@ impl<L: Clone> JournalSpaceAllocator<L> {
 
     /// Whether a running checkpoint must stop pausing, because groups may soon find no room.
     pub(super) fn is_nearly_full(&self) -> bool {
-        self.live_bytes() > self.capacity.bytes() / 4 * 3
+        self.live_bytes() > self.usable_bytes() / 4 * 3
     }
 
     /// The time in which the journal fills up, at the rate at which it has received its entries.
@@ -252,7 +265,7 @@ impl<L: Clone> JournalSpaceAllocator<L> {
         let Some(oldest) = self.live.front() else {
             return Duration::MAX;
         };
-        let free = self.capacity.bytes().saturating_sub(self.live_bytes());
+        let free = self.usable_bytes().saturating_sub(self.live_bytes());
         let age = now.saturating_duration_since(oldest.activated);
         age.mul_f64(free as f64 / self.used_bytes() as f64)
     }
@@ -328,7 +341,12 @@ impl<L: Clone> JournalSpaceAllocator<L> {
         Some(self.last_needed? + SHRINK_AFTER)
     }
 
+    pub(super) fn on_allocation_failed(&mut self) {
+        self.cannot_grow = true;
+    }
+
     pub(super) fn on_allocated(&mut self, file: JournalFileWithSize) {
+        self.cannot_grow = false;
         self.spare.push_back(SpareJournalFile {
             file,
             next_sequence: 0,

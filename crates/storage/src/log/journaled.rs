@@ -247,8 +247,12 @@ impl Log {
         let persisted = member.journaled.max(self.recovery_point());
         let mark = self.appended_mark();
         if persisted >= member.appended {
+            // Bytes in a group that is still syncing count until it ends.
+            let is_stored = self.durable_offset() >= member.appended;
             drop(membership);
-            self.forget_unsynced_below(mark);
+            if is_stored {
+                self.forget_unsynced_below(mark);
+            }
             return AddToGroupCommitResult::Nothing;
         }
         let push = |position, batches: &mut dyn Iterator<Item = &[u8]>| {

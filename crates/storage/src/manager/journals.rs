@@ -25,6 +25,8 @@ use crate::log::Log;
 const DISK_SHARE: u64 = 20;
 /// The same for all journals together on a volume without logs. The rest leaves room for journals that a startup has kept.
 const VOLUME_SHARE: u64 = 2;
+/// The divisor of that share up to which journals grow beyond their configured size. Several brokers may share the volume.
+const VOLUME_GROWTH_SHARE: u64 = 4;
 
 /// How the last process left a log directory.
 #[derive(Clone, Copy, Debug, Default)]
@@ -101,8 +103,11 @@ impl LogManager {
                 .journal_limit(home)
                 .filter(|&limit| limit > 0)
                 .unwrap_or(u64::MAX);
+            let is_on_volume = home.journal().used_volume().is_some();
+            let growth_limit = limit / if is_on_volume { VOLUME_GROWTH_SHARE } else { 1 };
+            let least = limit.min(*bytes.start());
             home.journal()
-                .set_capacity_range(limit.min(*bytes.start())..=limit.min(*bytes.end()));
+                .set_capacity_range(least..=growth_limit.min(*bytes.end()).max(least));
         }
         Ok(())
     }

@@ -111,6 +111,22 @@ fn the_time_until_the_journal_is_full_follows_its_rate() {
 }
 
 #[test]
+fn a_journal_that_cannot_grow_is_checkpointed_at_its_size() {
+    let (mut space, now) = (space(256 * MIB), Instant::now());
+    (0..8).for_each(|_| _ = write(&mut space, now));
+    while let Some(slot) = space.slot(MIB / 4, now) {
+        space.on_prepared(MIB / 4, std::iter::empty());
+        space.on_synced(slot);
+    }
+    assert!(space.is_behind(MIB / 4));
+    assert_eq!(space.checkpoint_due(), Some(now + CHECKPOINT_AGE));
+    space.on_allocation_failed();
+    assert_eq!(space.checkpoint_due(), Some(now));
+    resize(&mut space, now);
+    assert_eq!(space.checkpoint_due(), Some(now + CHECKPOINT_AGE));
+}
+
+#[test]
 fn an_idle_or_disabled_journal_shrinks() {
     let (mut space, now) = (space(64 * MIB), Instant::now());
     (0..100).for_each(|_| _ = write(&mut space, now));

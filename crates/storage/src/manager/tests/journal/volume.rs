@@ -385,6 +385,15 @@ fn a_volume_that_fails_under_a_running_broker_is_not_needed_again() {
 }
 
 #[test]
+fn a_checkpoint_after_a_failed_group_reuses_no_file() {
+    let volume = scratch();
+    let fixture = running(&volume, JOURNAL_VOLUME);
+    assert_eq!(with_failing(&volume, Errno::IO, || fixture.write("fails")), 2);
+    fixture.journal().checkpoint(Duration::ZERO).expect("checkpoint");
+    assert!(fixture.journal().size_and_used_bytes().1 > 0);
+}
+
+#[test]
 fn a_full_volume_only_delays_the_growth_and_its_syncs_are_counted() {
     let volume = scratch();
     let fixture = running(&volume, JOURNAL_VOLUME);
