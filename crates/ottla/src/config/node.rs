@@ -10,7 +10,9 @@ use broker::config::{
 use broker::config::{ConsoleAccess, ConsoleSettings};
 use coordinator::group::{AssignorKind, MigrationPolicy};
 use metadata::Endpoint;
-use metadata::configs::{NodeDefaults, NodeKey, ShareBrokerSettings, StreamsBrokerSettings, list_items, node_keys};
+use metadata::configs::{
+    NodeDefaults, NodeKey, ShareBrokerSettings, StreamsBrokerSettings, list_items, node_keys,
+};
 use properties::address::parse_address;
 use protocol::BrokerId;
 use security::acl::Authorizer;
@@ -256,14 +258,22 @@ fn log_dirs(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<PathBuf>> {
     Ok(dirs.into_iter().map(PathBuf::from).collect())
 }
 
-/// These threads mostly wait for a disk, so a large machine needs more of them than it has cores.
+/// The value of a key for the threads of each log directory.
 fn disk_threads(reader: &ConfigReader<'_>, key: NodeKey<usize>) -> anyhow::Result<usize> {
     let configured = reader.number(key)?;
     if reader.text(key.name).is_some() {
         return Ok(configured);
     }
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    Ok((2 * cores).min(64).max(configured))
+    let derived = disk_threads_for(cores, memory_budget::limit(), log_dirs(reader)?.len());
+    Ok(derived.max(configured))
+}
+
+/// These threads mostly wait for a disk, so a large machine needs more of them than it has cores. A small container on a
+/// large host sees all of its cores, so its memory counts too.
+fn disk_threads_for(cores: usize, memory_bytes: u64, directories: usize) -> usize {
+    let cores = cores.min(usize::try_from(memory_bytes >> 30).unwrap_or(usize::MAX));
+    (4 * cores / directories.max(2)).min(64)
 }
 
 /// Inside a log directory, a journal's folder could be taken for a partition, and would keep a new directory from being formatted.
@@ -726,6 +736,13 @@ mod tests {
         assert_eq!(idle("5000"), Duration::from_secs(5));
         assert!(idle("-1") > Duration::from_secs(1 << 30));
         assert_eq!(idle("9223372036854775807"), idle("-1"));
+    }
+
+    #[test]
+    fn disk_threads_follow_the_cores_the_memory_and_the_directories() {
+        let threads = [(2, 64, 1), (16, 64, 2), (32, 128, 8), (96, 2, 1), (96, 384, 1)]
+            .map(|(cores, gibibytes, directories)| disk_threads_for(cores, gibibytes << 30, directories));
+        assert_eq!(threads, [4, 32, 16, 4, 64]);
     }
 
     #[test]

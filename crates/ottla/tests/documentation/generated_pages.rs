@@ -95,7 +95,7 @@ fn check(name: &str, current: &str) {
     assert!(
         found == current,
         "docs/{name} is not current from line {} on; OTTLA_WRITE_DOCS=1 cargo test -p ottla --test \
-         documentation writes it",
+         integration generated_pages writes it",
         differs + 1
     );
 }

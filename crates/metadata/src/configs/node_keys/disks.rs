@@ -20,7 +20,8 @@ config_keys! {
     /// The directory in which a controller stores the metadata log. Defaults to the first log directory.
     METADATA_LOG_DIR: NoDefault = string("metadata.log.dir").valid(NonEmpty);
 
-    /// The number of threads that read and append to logs.
+    /// The number of threads that read logs, and of those that append to the logs of each log directory. Unless this is
+    /// set, a large broker uses more, as for `ottla.flush.threads`.
     NUM_IO_THREADS: usize = int("num.io.threads").default("8").valid(AtLeast(1)).update(Ignored);
 
     /// The number of logs per log directory that are recovered in parallel after an unclean shutdown.
@@ -38,6 +39,8 @@ config_keys! {
         long("ottla.disk.reserve.bytes").default("-1").valid(DefaultOr(0, i64::MAX)).update(PerBroker);
 
     /// The number of logs that each log directory flushes to disk in parallel. Flushes that have taken 250 ms make room for more.
+    /// Unless this is set, a large broker uses up to 64: two per core, counting at most one core per GiB of memory. With
+    /// over two log directories, they share four per core.
     OTTLA_FLUSH_THREADS: usize = int("ottla.flush.threads").default("8").valid(AtLeast(1));
 
     /// How many bytes at the end of each segment a follower keeps in the page cache when it flushes, which leaves the
@@ -50,7 +53,8 @@ config_keys! {
 
     /// The maximum size of each log directory's write-ahead journal, which makes small writes to many partitions
     /// durable with one fsync. The journal grows with the load, needs at least 2 MiB, and takes at most 5% of the disk.
-    /// On a volume without logs, the journals together take at most half. 0 disables it.
+    /// On a volume without logs, the journals together take at most half. Unless this is set, the maximum rises to five
+    /// seconds of the highest rate that the journal has sustained, up to 2 GiB. 0 disables it.
     /// It is used from `metadata.version` 5 on.
     OTTLA_JOURNAL_BYTES: i64 =
         long("ottla.journal.bytes").default("268435456").valid(AtLeast(0)).update(PerBroker);
@@ -60,7 +64,8 @@ config_keys! {
     /// `metadata.version` 14 or later. By default, each journal is in its log directory.
     OTTLA_JOURNAL_DIR: NoDefault = string("ottla.journal.dir").valid(NonEmpty);
 
-    /// The rate at which a broker reads its replicas in the background to find damage. 0 disables the scrubber.
+    /// The rate at which a broker reads its replicas in the background to find damage. 0 disables the scrubber. Unless this
+    /// key is set, a broker whose pass would take over a week reads faster, as far as its memory and its disks allow.
     OTTLA_SCRUB_BYTES_PER_SECOND: i64 =
         long("ottla.scrub.bytes.per.second").default("4194304").valid(AtLeast(0)).update(PerBroker);
 
