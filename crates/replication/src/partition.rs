@@ -100,8 +100,8 @@ pub struct Partition {
     follower_turn: turns::FollowerTurn,
     /// See [`Partition::is_hosted`].
     is_hosted: AtomicBool,
-    /// Whether a job that writes the staged appends is queued or running.
-    has_write_job: AtomicBool,
+    /// Held while the staged appends are written. Nobody waits for it.
+    writing_staged: Mutex<()>,
     /// Whether a move between disks is copying the log.
     is_moving: AtomicBool,
     /// The last leader epoch in which this follower had no records below the leader's local log, or −1.
@@ -289,7 +289,7 @@ impl Partition {
             traffic: TrafficCounters::default(),
             follower_turn: turns::FollowerTurn::default(),
             is_hosted: AtomicBool::new(true),
-            has_write_job: AtomicBool::new(false),
+            writing_staged: Mutex::default(),
             is_moving: AtomicBool::new(false),
             aligned_epoch: AtomicI32::new(-1),
             repair: RepairTracker::default(),

@@ -1,19 +1,20 @@
 //! Writes the staged appends of one request or replication message, with one job for each log directory.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 use super::Partition;
 use crate::hand_off::{merge_hand_offs, schedule_flush, schedule_write};
 
 impl Partition {
-    /// Has the staged appends written. A partition has one job at a time, so that a slow file takes one thread.
+    /// Has the staged appends written, unless a running write will find them when it ends. So a slow file takes one thread.
     pub(super) fn want_write(&self) {
-        if !self.has_write_job.swap(true, Ordering::AcqRel) {
+        if !self.writing_staged.is_locked() {
             schedule_write(self.this());
         }
     }
 
-    /// Has the staged appends of `partitions` written on their directories' append threads. Not blocking.
+    /// Has the staged appends of `partitions` written on their directories' append threads. The directory's bound on
+    /// unsynced bytes limits the jobs that wait. Not blocking.
     pub(crate) fn request_writes(mut partitions: Vec<Arc<Self>>) {
         while let Some(first) = partitions.first().cloned() {
             let is_of_pool = |partition: &mut Arc<Self>| partition.strand.shares_pool_with(&first.strand);
@@ -34,9 +35,12 @@ impl Partition {
     fn write_staged(partitions: &[Arc<Self>]) {
         merge_hand_offs(|| {
             for partition in partitions {
+                let Some(writing) = partition.writing_staged.try_lock() else {
+                    continue;
+                };
                 let is_written = partition.log().write_staged();
-                // An append that has found the flag set is visible from here on.
-                partition.has_write_job.swap(false, Ordering::AcqRel);
+                drop(writing);
+                // An append takes the state lock before it looks for a running write, so one of the two sees the other.
                 partition.update(|core, after| {
                     let log = partition.log.load();
                     (after.flush, after.write) = (!is_written, log.has_staged_appends());
