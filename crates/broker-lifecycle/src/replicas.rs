@@ -114,7 +114,8 @@ async fn open_manager(
         ReplicaManagerConfig {
             broker_id: config.node_id,
             lag_max: config.replica_lag_time_max,
-            disk_threads: config.disk_threads,
+            append_threads: config.append_threads,
+            read_threads: config.read_threads,
             node_defaults: config.node_defaults.clone(),
             hints,
         },

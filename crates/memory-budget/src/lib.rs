@@ -16,7 +16,7 @@ const ASSUMED_LIMIT: u64 = 5120 << 20;
 
 static LIMIT: AtomicU64 = AtomicU64::new(u64::MAX);
 
-/// Reads the limit from the system. A node calls it before it starts its roles.
+/// Reads the limit from the system. A node calls it before it reads its configuration, because some defaults follow the limit.
 pub fn detect_limit() {
     LIMIT.store(available::usable(), Ordering::Relaxed);
 }

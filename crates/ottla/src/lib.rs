@@ -59,7 +59,6 @@ pub fn run() -> ExitCode {
 }
 
 fn set_up_memory() {
-    memory_budget::detect_limit();
     tracing::info!(
         mib = memory_budget::limit() >> 20,
         "caches and workers are sized for this memory limit"

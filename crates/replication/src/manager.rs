@@ -42,8 +42,10 @@ pub struct ReplicaManagerConfig {
     pub broker_id: BrokerId,
     /// `replica.lag.time.max.ms`: a follower that has not caught up for this long is removed from the ISR.
     pub lag_max: Duration,
-    /// The number of append threads, which is also the number of read threads. At least one of each is started.
-    pub disk_threads: usize,
+    /// The number of append threads of each log directory. At least one is started.
+    pub append_threads: usize,
+    /// The number of read threads. At least one is started.
+    pub read_threads: usize,
     /// The broker's static configuration, which topic configurations override.
     pub node_defaults: NodeDefaults,
     /// The on-disk cache of the partitions' high watermarks, which restores them after a restart; `None` if it could
@@ -104,8 +106,8 @@ impl ReplicaManager {
     ) -> std::io::Result<Arc<Self>> {
         crate::metric_names::describe();
         let pools = (
-            DiskThreadPool::new("ottla-append", config.disk_threads, WAITING_READS_MAX)?,
-            DiskThreadPool::new("ottla-read", config.disk_threads, WAITING_READS_MAX)?,
+            DiskThreadPool::new("ottla-append", config.append_threads, WAITING_READS_MAX)?,
+            DiskThreadPool::new("ottla-read", config.read_threads, WAITING_READS_MAX)?,
         );
         logs.flusher()
             .set_group_scope(|notify_listeners| crate::merge_hand_offs(notify_listeners));

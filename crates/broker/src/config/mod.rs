@@ -334,8 +334,10 @@ pub struct BrokerConfig {
     pub groups: GroupSettings,
     /// The transaction settings.
     pub transactions: TransactionSettings,
-    /// The number of threads that perform log reads and appends.
-    pub disk_threads: usize,
+    /// The number of threads that append to the logs of each log directory.
+    pub append_threads: usize,
+    /// The number of threads that read logs.
+    pub read_threads: usize,
     /// The number of flush threads, which limits concurrent direct flushes and writes of full buffers.
     pub flush_threads: usize,
     /// `log.retention.check.interval.ms`.

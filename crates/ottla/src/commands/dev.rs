@@ -75,6 +75,7 @@ pub(crate) struct DevArgs {
 
 impl DevArgs {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
+        memory_budget::detect_limit();
         if let [parent, arguments @ ..] = &self.child_of[..] {
             return child::execute(parent, arguments);
         }

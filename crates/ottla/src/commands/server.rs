@@ -38,6 +38,7 @@ impl ServerArgs {
 
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         logging::init();
+        memory_budget::detect_limit();
         self.run_with(None)
     }
 

@@ -258,22 +258,22 @@ fn log_dirs(reader: &ConfigReader<'_>) -> anyhow::Result<Vec<PathBuf>> {
     Ok(dirs.into_iter().map(PathBuf::from).collect())
 }
 
-/// The value of a key for the threads of each log directory.
-fn disk_threads(reader: &ConfigReader<'_>, key: NodeKey<usize>) -> anyhow::Result<usize> {
+/// The value of a key for a pool of threads, of which the broker has `pools`.
+fn disk_threads(reader: &ConfigReader<'_>, key: NodeKey<usize>, pools: usize) -> anyhow::Result<usize> {
     let configured = reader.number(key)?;
     if reader.text(key.name).is_some() {
         return Ok(configured);
     }
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let derived = disk_threads_for(cores, memory_budget::limit(), log_dirs(reader)?.len());
+    let derived = disk_threads_for(cores, memory_budget::limit(), pools);
     Ok(derived.max(configured))
 }
 
 /// These threads mostly wait for a disk, so a large machine needs more of them than it has cores. A small container on a
 /// large host sees all of its cores, so its memory counts too.
-fn disk_threads_for(cores: usize, memory_bytes: u64, directories: usize) -> usize {
+fn disk_threads_for(cores: usize, memory_bytes: u64, pools: usize) -> usize {
     let cores = cores.min(usize::try_from(memory_bytes >> 30).unwrap_or(usize::MAX));
-    (4 * cores / directories.max(2)).min(64)
+    (4 * cores / pools.max(2)).min(64)
 }
 
 /// Inside a log directory, a journal's folder could be taken for a partition, and would keep a new directory from being formatted.
@@ -352,6 +352,7 @@ fn broker(
     listeners: BrokerListeners,
     log_dirs: Vec<PathBuf>,
 ) -> anyhow::Result<BrokerConfig> {
+    let directories = log_dirs.len();
     let BrokerListeners {
         clients: listeners,
         inter_broker,
@@ -439,8 +440,9 @@ fn broker(
         batch_validation_header_only: reader.or_default(node_keys::OTTLA_BATCH_VALIDATION.name)? == "header",
         groups: groups(reader)?,
         transactions: transactions(reader)?,
-        disk_threads: disk_threads(reader, node_keys::NUM_IO_THREADS)?,
-        flush_threads: disk_threads(reader, node_keys::OTTLA_FLUSH_THREADS)?,
+        append_threads: disk_threads(reader, node_keys::NUM_IO_THREADS, directories)?,
+        read_threads: disk_threads(reader, node_keys::NUM_IO_THREADS, 1)?,
+        flush_threads: disk_threads(reader, node_keys::OTTLA_FLUSH_THREADS, directories)?,
         retention_check: reader.millis(node_keys::LOG_RETENTION_CHECK_INTERVAL_MS)?,
         journal_dir: journal_dir(reader)?,
         recovery_threads_per_dir: reader.number(node_keys::NUM_RECOVERY_THREADS_PER_DATA_DIR)?,

@@ -260,7 +260,8 @@ impl Broker {
         let config = ReplicaManagerConfig {
             broker_id: id,
             lag_max: LAG_MAX,
-            disk_threads: 2,
+            append_threads: 2,
+            read_threads: 2,
             node_defaults: NodeDefaults::of_broker(id, [("num.replica.fetchers".into(), "2".into())].into()),
             hints,
         };
