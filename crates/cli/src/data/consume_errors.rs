@@ -1,9 +1,11 @@
 //! Decides which errors end `ottla consume`. A group member waits for a missing topic. It waits for a missing ACL only if
 //! it runs until it is stopped.
 
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
+use rdkafka::Offset;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use security::acl::{Operation, ResourceType};
@@ -15,6 +17,8 @@ use crate::printable::eprint_line;
 
 /// How long a consumer without a group waits for any broker to return.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+
+const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 
 impl ConsumeArgs {
     /// Explains an error that only a person can correct. Returns `None` for any other.
@@ -55,9 +59,11 @@ impl ConsumeArgs {
         match (code, &self.group) {
             // librdkafka looks up the coordinator of the placeholder group, which assigned partitions do not need.
             (Some(RDKafkaErrorCode::GroupAuthorizationFailed), None) => return Ok(()),
-            // librdkafka also reports these while it reconnects, and the event may be older than a new connection or token.
             // A token is renewed only by a poll, so it expires while the process is suspended or its output is blocked.
-            (Some(RDKafkaErrorCode::AllBrokersDown | RDKafkaErrorCode::Authentication), None)
+            // The event may be older than the new token.
+            (Some(RDKafkaErrorCode::Authentication), None) if reaches_every_leader(consumer) => return Ok(()),
+            // librdkafka also reports this while it reconnects, and the event may be older than a new connection.
+            (Some(RDKafkaErrorCode::AllBrokersDown), None)
                 if consumer
                     .fetch_metadata(self.topics.first().map(String::as_str), RECONNECT_TIMEOUT)
                     .is_ok() =>
@@ -88,6 +94,26 @@ impl ConsumeArgs {
         }
         Ok(())
     }
+}
+
+/// Whether the leaders of all assigned partitions respond within [`RECONNECT_TIMEOUT`]. A metadata request would not show
+/// that one of them refuses the login, because any open connection can answer it.
+fn reaches_every_leader(consumer: &BaseConsumer<PrintingConsumerContext>) -> bool {
+    let Ok(mut partitions) = consumer.assignment() else {
+        return false;
+    };
+    if partitions.set_all_offsets(Offset::End).is_err() {
+        return false;
+    }
+    let deadline = Instant::now() + RECONNECT_TIMEOUT;
+    while let Some(remaining) = deadline.checked_duration_since(Instant::now()) {
+        if consumer.offsets_for_times(partitions.clone(), remaining).is_ok() {
+            return true;
+        }
+        // A request fails at once if its connection was still logging in with the old token.
+        thread::sleep(RETRY_BACKOFF);
+    }
+    false
 }
 
 /// Whether the error concerns a single unreachable broker, whose partitions will fail over. A different error reports
