@@ -82,9 +82,13 @@ class ClientMetricsTest(unittest.TestCase):
 
     def test_java_pushes_cumulative_counters(self) -> None:
         self.subscribe("java", "org.apache.kafka.producer.record.", "client_software_name=apache-kafka-java")
-        load = ("--topic", "t", "--num-records", "300", "--record-size", "10", "--throughput", "60")
-        self.tool("kafka-producer-perf-test", *load, "--command-property", "client.id=java")
-        sent = self.series("ottla_client_metric_total", 'client_id="java"', 'metric="org.apache.kafka.producer.record.send.total"')
-        self.assertGreater(max(sent.values()), 150, sent)
+        load = ("--topic", "t", "--record-size", "10", "--throughput", "60", "--command-property", "client.id=java")
+        # A client that closes sends a last push, which `tearDown` checks.
+        self.tool("kafka-producer-perf-test", *load, "--num-records", "120")
+        producer = java_tools.Running("kafka-producer-perf-test", "--bootstrap-server", self.cluster.bootstrap, *load, "--num-records", "1000000")
+        self.addCleanup(producer.kill)
+        # One push covers about 30 records, so a larger value is a running total.
+        sent = ("ottla_client_metric_total", 'client_id="java"', 'metric="org.apache.kafka.producer.record.send.total"')
+        wait_until(lambda: max(self.series(*sent).values(), default=0) > 150, "the Java client's counter passes 150")
         names = self.series("ottla_client_metric_", 'client_id="java"')
         self.assertEqual([name for name in names if 'metric="org.apache.kafka.producer.record.' not in name], [])
