@@ -30,6 +30,7 @@ from confluent_kafka.admin import (
 )
 
 from migration.cluster import Cluster
+from support import kafka_requests, wire
 from support.site import Site, retry_until
 from support.waiting import TIMEOUT
 
@@ -70,6 +71,13 @@ class Clients:
 
     def connect(self) -> None:
         """Waits until all brokers run and all replicas are in sync."""
+
+        def knows_all_brokers(address: str) -> bool:
+            response = wire.send(address, kafka_requests.metadata())
+            return bool(response) and len(response.brokers) == len(self.cluster.brokers)
+
+        # librdkafka fails its requests to a broker when another broker's older metadata leaves that broker out.
+        retry_until("every broker to know the others", lambda: all(map(knows_all_brokers, self.cluster.bootstrap().split(","))))
         self.admin = AdminClient(self.anonymous)
 
         def is_ready() -> bool:
