@@ -6,13 +6,13 @@ use std::{cell::RefCell, fs, path::Path, rc::Rc};
 use protocol::{Offset, ProducerId};
 
 use super::{Log, OpenOptions, crash_tests::copy};
-use crate::AppendOutcome;
 use crate::format::{FileKind, SYNC_FAILURE_FILE};
 use crate::fs::disk::faults;
 use crate::fs::disk::power_loss::{DirectoryWriteOrdering, PowerLossRecorder};
 use crate::test_support::{
     TestLog, batch, lead, read_all, sequenced, small, synced_below, try_lead, try_read,
 };
+use crate::{AppendOutcome, LogConfig};
 
 /// A power loss during retention may bring back the oldest segment, but the log start offset was stored before.
 #[test]
@@ -246,6 +246,39 @@ fn a_new_log_that_lost_the_end_of_its_first_segment_ends_there() {
         let (log, report) = Log::open(&dir, small(), OpenOptions::default()).expect("opens");
         assert_eq!((log.log_end_offset(), log.segment_count()), (Offset(4), 1));
         assert!(!report.lost);
+    }
+}
+
+/// A log that acknowledges from the page cache does not sync a segment when it rolls, so the next flush must.
+#[test]
+fn a_flush_syncs_the_segments_that_were_sealed_since_the_last_one() {
+    let config = LogConfig {
+        flush_messages: 1000,
+        ..small()
+    };
+    let log = TestLog::new(config.clone());
+    let recorder = PowerLossRecorder::of(&log.dir());
+    let mut moments = recorder.moments(|| {
+        faults::with(recorder.hook(), || {
+            for sequence in 0..3 {
+                lead(&log, sequenced(1, 0, sequence), 0);
+                log.roll(0).expect("roll");
+            }
+            assert_eq!(log.flush().expect("flush"), Offset(3));
+        });
+    });
+    let after_flush = moments.pop().expect("the end at least");
+    for seed in 0..8 {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let path = dir.path().join("t-0");
+        after_flush.leave(DirectoryWriteOrdering::Files, seed, &path);
+        let (log, report) = Log::open(&path, config.clone(), synced_below(3)).expect("opens");
+        assert_eq!(
+            (report.lost, log.damaged_ranges()),
+            (false, vec![]),
+            "seed {seed}"
+        );
+        assert_eq!(read_all(&log, 0, 1 << 20).len(), 3, "seed {seed}");
     }
 }
 
