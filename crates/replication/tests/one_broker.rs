@@ -271,7 +271,7 @@ async fn resigning_fails_waiting_requests_and_leadership_can_resume() {
 
 /// The controller session timed out while an earlier image was waiting for the disk.
 #[tokio::test]
-async fn an_image_from_before_the_resignation_makes_no_leader() {
+async fn an_assignment_from_before_the_resignation_makes_no_leader() {
     let cluster = Cluster::with_brokers(&[ONE]);
     let tp = cluster.create_topic("events", &[ONE]);
     let broker = Broker::start(&cluster, ONE);
