@@ -78,6 +78,20 @@ pub(crate) enum TaskError {
     Log(String),
 }
 
+impl TaskError {
+    /// Whether the controller rejected a commit because this broker no longer uploads the partition. A shutdown, an
+    /// election or a topic's deletion causes that if it overtakes an upload, so it deserves no warning.
+    pub(crate) fn is_leadership_change(&self) -> bool {
+        matches!(
+            self,
+            Self::Commit(CommitError::Rejected {
+                code: ErrorCode::FencedLeaderEpoch | ErrorCode::NotLeaderOrFollower,
+                ..
+            })
+        )
+    }
+}
+
 /// A series of failures of a partition's work.
 #[derive(Clone, Debug)]
 pub(crate) struct TaskFailure {
@@ -219,5 +233,26 @@ impl TierContext {
             Ok(_) => Err(TaskError::NoStore(STORE_UNCHECKED.to_owned())),
             Err(why) => Err(TaskError::NoStore(why.clone())),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::tiering::TierCommitError;
+    use protocol::{PartitionIndex, TopicId, TopicPartition};
+
+    use super::{CommitError, TaskError};
+
+    #[test]
+    fn only_a_rejection_of_a_former_leader_is_a_leadership_change() {
+        let is_change = |error: TierCommitError| {
+            let (code, message) = (error.code(), error.to_string());
+            TaskError::Commit(CommitError::Rejected { code, message }).is_leadership_change()
+        };
+        let tp = TopicPartition::new(TopicId::random(), PartitionIndex(0));
+        assert!(is_change(TierCommitError::Fenced(tp)));
+        assert!(is_change(TierCommitError::NotTiered(tp)));
+        assert!(!is_change(TierCommitError::Superseded(tp)));
+        assert!(!TaskError::Commit(CommitError::Unknown("timed out".to_owned())).is_leadership_change());
     }
 }

@@ -334,8 +334,10 @@ impl Scheduler {
                 }
             }
             Err(error) => {
+                let earlier = tracked.failure.as_ref();
                 // The check of the store logs its failure once for all partitions.
-                if tracked.failure.is_none()
+                if earlier.is_none_or(|failure| failure.error.is_leadership_change())
+                    && !error.is_leadership_change()
                     && !matches!(error, TaskError::NoStore(_) | TaskError::AwaitsOriginal)
                 {
                     tracing::warn!(partition = %tp, %error, "tiering failed; will retry");
