@@ -16,12 +16,13 @@ mdbook_needed=0.5
 lint_toolchain=1.95
 # conda-forge's Rust for cross builds. Without a version, the solver may pair the compiler with another release's standard library.
 cross_toolchain=1.94.0
-# The commits from which upgrades are tested: 0.5.0, 0.4.0, 0.3.0 and 0.2.0.
-last_release=c11d793b
+# The commits from which upgrades are tested: 0.6.0, 0.5.0, 0.4.0, 0.3.0 and 0.2.0.
+last_release=bb828956
+release_0_5=c11d793b
 release_0_4=b35c0d34
 oldest_tested_release=665a7520
 # shellcheck disable=SC2034
-tested_releases=("$last_release" "$release_0_4" 4a889361 "$oldest_tested_release")
+tested_releases=("$last_release" "$release_0_5" "$release_0_4" 4a889361 "$oldest_tested_release")
 # Tools from conda-forge are installed here, and replace older ones.
 conda_tools=${CARGO_TARGET_DIR:-$ottla_source/target}/tools
 # Debian keeps the KDC's programs in /usr/sbin, which is not on an ordinary user's PATH.

@@ -58,6 +58,7 @@ impl Node for NodeProbeService {
                 .map(ActiveController::to_wire),
             quorum: Some(self.voter_discovery.status()),
             rack: self.rack.clone(),
+            file_settings: None,
         }))
     }
 

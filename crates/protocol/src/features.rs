@@ -27,6 +27,7 @@ use crate::grpc::v1::SupportedFeature;
 /// | 15 | tables with partitions, delete files, the second mapping of types, or the mode `json` |
 /// | 16 | ACLs for groups; the audit topic |
 /// | 17 | moves that spread replicas over racks or raise an internal topic's replication factor; leader racks; the switchover of clients; group settings on a mirror link; topic policies |
+/// | 18 | the state that safe defaults need |
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The level of `metadata.version` from which the active controller's log entries have sequence numbers, and the
@@ -132,8 +133,11 @@ pub const LARGE_COORDINATOR_RECORDS: i16 = 17;
 /// ignore it.
 pub const CONNECTION_LIMIT_OVERRIDES: i16 = 17;
 
+/// The level of `metadata.version` that adds the state of the safe defaults, which 0.6.0 would misread or drop.
+pub const SAFE_DEFAULTS: i16 = 18;
+
 /// The level of `metadata.version` that new clusters start with.
-pub const NEWEST_METADATA_VERSION: i16 = RACK_LAYOUT;
+pub const NEWEST_METADATA_VERSION: i16 = SAFE_DEFAULTS;
 
 /// The level of `metadata.version` from which an ACL's host may be a name. An older node cannot apply such a record.
 pub const ACL_HOST_NAMES: i16 = 10;

@@ -56,6 +56,7 @@ impl Node for NodeProbeService {
             active_controller,
             quorum: None,
             rack: String::new(),
+            file_settings: None,
         }))
     }
 
