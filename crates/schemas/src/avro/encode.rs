@@ -140,19 +140,27 @@ impl AvroEncoder<'_> {
         }
     }
 
-    /// Fails for text such as `"12.34"` in place of a decimal's bytes, if the precision shows the mistake.
+    /// Fails for text such as `"12.34"` in place of a decimal's bytes. Digits alone are often the bytes of a real amount, so
+    /// they fail only if the precision shows the mistake.
     fn check_not_text(&self, index: TypeIndex, bytes: &[u8]) -> Result<(), String> {
-        if let Some(
-            unit @ LogicalUnit::Decimal {
+        if !bytes.iter().all(|byte| b"0123456789+-.,eE$ ".contains(byte)) {
+            return Ok(());
+        }
+        let has_fraction = bytes
+            .windows(3)
+            .any(|part| matches!(part, [b'0'..=b'9', b'.' | b',', b'0'..=b'9']));
+        let exceeds_precision = match self.schema.units.get(&index) {
+            Some(LogicalUnit::Decimal {
                 precision: precision @ 1..,
                 ..
-            },
-        ) = self.schema.units.get(&index)
-            && bytes.iter().all(|byte| b"0123456789+-.,eE$ ".contains(byte))
-            && decimal::to_text(bytes, 0).is_some_and(|digits| digits.len() as u64 > *precision)
-        {
+            }) => decimal::to_text(bytes, 0).is_some_and(|digits| digits.len() as u64 > *precision),
+            _ => false,
+        };
+        if has_fraction || exceeds_precision {
             return Err(format!(
-                "a string gives the bytes of a decimal, and these exceed {unit}; write the number without quotes"
+                "a string gives the bytes of a decimal, so \"{:.60}\" would be stored as another number; write the number \
+                 without quotes",
+                String::from_utf8_lossy(bytes)
             ));
         }
         Ok(())
@@ -175,7 +183,11 @@ impl AvroEncoder<'_> {
             }
             _ => raw_bytes(value)?,
         };
-        if self.style == JsonStyle::Standard && !self.is_default && !value.is_number() {
+        if decimal_scale.is_some()
+            && self.style == JsonStyle::Standard
+            && !self.is_default
+            && !value.is_number()
+        {
             self.check_not_text(index, &bytes)?;
         }
         match size {

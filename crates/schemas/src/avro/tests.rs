@@ -264,9 +264,20 @@ fn encode_standard(schema: &Value, text: &str) -> Result<Vec<u8>, String> {
 }
 
 #[test]
-fn standard_json_refuses_only_text_beyond_a_decimals_precision() {
-    let nullable = json!(["null", decimal(10, 2)]);
-    for text in [r#""12.34""#, r#"{"bytes":"12.34"}"#, r#""$1,200""#] {
+fn standard_json_refuses_an_amount_in_quotes() {
+    let nullable = json!(["null", decimal(18, 2)]);
+    assert_eq!(encode_standard(&nullable, r#""12""#).unwrap(), b"\x02\x0412");
+    assert_eq!(
+        encode_standard(&json!(["bytes"]), r#""1.5""#).unwrap(),
+        b"\x00\x061.5"
+    );
+    for text in [
+        r#""12.34""#,
+        r#""-1,5""#,
+        r#"{"bytes":"12.34"}"#,
+        r#""$1,200""#,
+        r#""123456789""#,
+    ] {
         assert!(
             encode_standard(&nullable, text)
                 .unwrap_err()
