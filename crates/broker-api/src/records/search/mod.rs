@@ -363,16 +363,13 @@ async fn find_ranges(
     if requested.is_empty() {
         requested.extend(topic.partitions.keys().map(|&partition| all(partition)));
     }
-    let times = [request.from_timestamp_ms, request.until_timestamp_ms];
+    // No record precedes the first one at or after a time. But older ones can follow it, so the end time sets no end offset.
     let ats = [
         Some(At::Earliest(EarliestOffset {})),
         Some(At::Latest(LatestOffset {})),
+        request.from_timestamp_ms.map(At::TimestampMs),
     ];
-    let ats: Vec<At> = ats
-        .into_iter()
-        .chain(times.map(|time| time.map(At::TimestampMs)))
-        .flatten()
-        .collect();
+    let ats: Vec<At> = ats.into_iter().flatten().collect();
     let read_committed = isolation(request.isolation)? == FetchIsolation::ReadCommitted;
     let queries = requested.iter().flat_map(|(partition, ..)| {
         ats.iter().map(|&at| OffsetQuery {
@@ -391,17 +388,12 @@ async fn find_ranges(
             offset(known.first()).unwrap_or(0),
             offset(known.get(1)).unwrap_or(0),
         );
-        let mut by_time = known.iter().skip(2);
         // If no record is at or after the timestamp, use the end offset.
-        let mut at = |time: Option<i64>, otherwise| match time {
-            Some(_) => offset(by_time.next()).unwrap_or(end),
-            None => otherwise,
-        };
-        let (earliest, latest) = (at(times[0], first), at(times[1], end));
+        let earliest = known.get(2).map_or(first, |found| found.offset.unwrap_or(end));
         OffsetRange {
             partition,
             from: from.max(first).max(earliest),
-            until: until.min(end).min(latest),
+            until: until.min(end),
         }
     });
     Ok(ranges.filter(|range| range.offsets() > 0).collect())
