@@ -282,7 +282,7 @@ fn share_group() -> Vec<Vec<u8>> {
         window: Some(StoredShareWindow {
             start_offset: 300,
             ranges: vec![range],
-            loss: None,
+            ..StoredShareWindow::default()
         }),
     };
     let changes = [

@@ -16,8 +16,9 @@ use protocol::grpc::v1::{
     RelayWriteMarkersReply, RelayWriteMarkersRequest,
 };
 use protocol::grpc::v1::{
-    RelayConfirmLeaderReply, RelayConfirmLeaderRequest, RelayCutReply, RelayCutRequest,
-    RelaySkipShareRecordRequest, RelayTieredFollowerReply, RelayTieredFollowerRequest, SkipRecordResponse,
+    RedriveGivenUpResponse, RelayConfirmLeaderReply, RelayConfirmLeaderRequest, RelayCutReply,
+    RelayCutRequest, RelayRedriveShareRecordsRequest, RelaySkipShareRecordRequest, RelayTieredFollowerReply,
+    RelayTieredFollowerRequest, SkipRecordResponse,
 };
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicId};
 use tokio::time::Instant;
@@ -96,6 +97,7 @@ protocol::grpc::implement_service! {
         fn sync_share_windows(RelaySyncShareWindowsRequest) -> RelaySyncShareWindowsReply;
         fn inspect_share_windows(RelayInspectShareWindowsRequest) -> RelayInspectShareWindowsReply;
         fn skip_share_record(RelaySkipShareRecordRequest) -> SkipRecordResponse;
+        fn redrive_share_records(RelayRedriveShareRecordsRequest) -> RedriveGivenUpResponse;
         fn change_schemas(RelayChangeSchemasRequest) -> RelayChangeSchemasReply;
         fn committed(RelayCommittedRequest) -> RelayCommittedReply;
         fn fetch_offsets(RelayFetchOffsetsRequest) -> RelayFetchOffsetsReply;
@@ -207,6 +209,18 @@ impl InterBrokerForwardingService {
         self.check_hello(relayed.hello.as_ref())?;
         let request = relayed.request.unwrap_or_default();
         Ok(Response::new(share::skip_locally(&self.broker, &request).await))
+    }
+
+    async fn redrive_share_records(
+        &self,
+        request: Request<RelayRedriveShareRecordsRequest>,
+    ) -> Result<Response<RedriveGivenUpResponse>, Status> {
+        let relayed = request.into_inner();
+        self.check_hello(relayed.hello.as_ref())?;
+        let request = relayed.request.unwrap_or_default();
+        Ok(Response::new(
+            share::redrive_locally(&self.broker, &request).await,
+        ))
     }
 
     async fn change_schemas(

@@ -38,6 +38,7 @@ operations! {
     SearchRecords "search records",
     ResendRecord "resend record",
     RedriveDeadLetters "redrive dead letters",
+    RedriveGivenUpRecords "redrive given-up records",
 
     // Groups and transactions
     CommitOffsets "commit offsets",

@@ -5,7 +5,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use protocol::grpc::v1::{ShareWindowOperation, ShareWindowStatus, ShareWindowWrite, StoredShareWindow};
+use protocol::grpc::v1::{
+    RedriveGivenUpRequest, RedriveGivenUpResponse, ShareWindowOperation, ShareWindowStatus, ShareWindowWrite,
+    StoredShareWindow,
+};
 use protocol::{ErrorCode, LeaderEpoch};
 use replication::{FetchIsolation, ListenerSubscription, Partition, PartitionOffsets, PartitionReadError};
 use tokio::sync::watch;
@@ -256,6 +259,19 @@ impl SharePartition {
             .map_err(ShareError::invalid_request)
     }
 
+    /// Returns given-up records to the group, or only counts them. The result holds once the version is committed.
+    pub(crate) fn redrive(
+        &self,
+        request: &RedriveGivenUpRequest,
+    ) -> Result<(RedriveGivenUpResponse, u64), ErrorCode> {
+        let log_start = self.replica.offsets().log_start.get();
+        let redriven = self.update(|window, _| {
+            window.skip_deleted(log_start, Instant::now());
+            (window.redrive(request), window.version())
+        });
+        redriven.ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
     /// Waits until the coordinator has committed `version` or a later one.
     pub(crate) async fn until_committed(&self, version: u64) -> Result<(), ErrorCode> {
         let mut stored = self.stored.subscribe();
@@ -320,9 +336,15 @@ impl SharePartition {
         })?
     }
 
-    /// Finishes records that are in the dead-letter topic.
+    /// Finishes records that are in the dead-letter topic, or that no longer have one.
     pub(crate) fn dead_letters_written(&self, written: &[DeadLetterRange]) {
-        self.update(|window, _| window.archive(written));
+        self.update(|window, rules| {
+            if rules.has_dead_letters {
+                window.archive(written);
+            } else {
+                window.give_up_dead_letters(written, Instant::now());
+            }
+        });
         self.state.lock().dead_letter_error.clear();
     }
 

@@ -23,6 +23,7 @@ mod deleted_topics;
 mod effects;
 mod embedded;
 mod final_errors;
+pub mod given_up;
 mod handling;
 mod hidden_topics;
 mod ids;

@@ -4,8 +4,8 @@ use protocol::grpc::v1::{
     AdminDeleteGroupsRequest, AdminDeleteGroupsResponse, AdminListOffsetsRequest, AdminListOffsetsResponse,
     DeleteGroupOffsetsRequest, DeleteGroupOffsetsResponse, DescribeGroupLagRequest, DescribeGroupLagResponse,
     DescribeGroupRequest, DescribeGroupResponse, ListGroupLagRequest, ListGroupLagResponse,
-    ListGroupsRequest, ListGroupsResponse, ResetGroupOffsetsRequest, ResetGroupOffsetsResponse,
-    SkipRecordRequest, SkipRecordResponse,
+    ListGroupsRequest, ListGroupsResponse, RedriveGivenUpRequest, RedriveGivenUpResponse,
+    ResetGroupOffsetsRequest, ResetGroupOffsetsResponse, SkipRecordRequest, SkipRecordResponse,
 };
 use tonic::Status;
 
@@ -85,6 +85,14 @@ pub(super) async fn skip_record(
 ) -> Result<SkipRecordResponse, Status> {
     call.known_view()?;
     Ok(call.skip_record(request, call.forwarding).await)
+}
+
+pub(super) async fn redrive_given_up(
+    call: &AdminCall<'_>,
+    request: RedriveGivenUpRequest,
+) -> Result<RedriveGivenUpResponse, Status> {
+    call.known_view()?;
+    Ok(call.redrive_given_up(request, call.forwarding).await)
 }
 
 pub(super) async fn delete_group_offsets(

@@ -145,6 +145,8 @@ route! {
         event(DeleteOffsetsInTopic);
     groups::skip_record(SkipRecordRequest).await -> SkipRecordResponse,
         event(SkipRecord).with_response();
+    groups::redrive_given_up(RedriveGivenUpRequest).await -> RedriveGivenUpResponse,
+        event(RedriveGivenUpRecords).with_response();
     groups::admin_list_offsets(AdminListOffsetsRequest).await -> AdminListOffsetsResponse, NO_EVENT;
 
     mirroring::create_mirror_link(CreateMirrorLinkRequest).await -> CreateMirrorLinkResponse,

@@ -115,7 +115,7 @@ impl LagMonitor {
     fn unprocessed(&self, id: &str, history: &GroupHistory) -> Vec<UnprocessedRecords> {
         let totals = unprocessed::totals(history.lags(), self.dead_letters.of(id)).into_iter();
         totals
-            .map(|((reason, topic), records)| reason.explain(topic, records))
+            .map(|((reason, topic), records)| reason.explain(id, topic, records))
             .collect()
     }
 

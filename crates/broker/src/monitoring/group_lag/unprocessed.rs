@@ -25,7 +25,7 @@ impl Reason {
         }
     }
 
-    pub(super) fn explain(self, topic: &str, records: u64) -> UnprocessedRecords {
+    pub(super) fn explain(self, group: &str, topic: &str, records: u64) -> UnprocessedRecords {
         let counted = if records == 1 {
             "1 record".to_owned()
         } else {
@@ -39,7 +39,7 @@ impl Reason {
             ),
             Self::GivenUp => (
                 format!("The group has given up {counted} of {topic}."),
-                "Read the consumers' logs. Set the group's errors.deadletterqueue.topic.name to keep such records.".to_owned(),
+                format!("Correct the consumer. `ottla groups redrive {topic} --group {group} --all` shows what it can get again."),
             ),
             Self::AwaitingRedrive => (
                 format!("The dead-letter topic {topic} has {counted} awaiting a redrive."),

@@ -79,7 +79,7 @@ async fn write(
     let settings = partition.group.settings.current();
     let configured = settings.configured.dead_letter_topic.as_deref();
     let Some(name) = configured.filter(|_| settings.rules.has_dead_letters) else {
-        // The operator has removed the setting, which discards the records as if it had never been set.
+        // The operator has removed the setting, so the records are given up as if it had never been set.
         return Ok(ranges);
     };
     ensure_topic(broker, name).await?;

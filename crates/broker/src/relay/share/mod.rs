@@ -2,6 +2,7 @@
 
 mod dead_letter_batch;
 mod dead_letters;
+mod redrive;
 mod skip;
 mod store;
 
@@ -10,10 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::grpc::v1::{RelayInspectShareWindowsRequest, ShareWindowStatus};
-use protocol::{BrokerId, ErrorCode, TopicPartition};
+use protocol::{BrokerId, ErrorCode, PartitionIndex, TopicPartition};
 use tokio::time::{sleep, timeout};
 
 pub use self::dead_letter_batch::{IDENTITY_HEADER, OriginalIdentity};
+pub(crate) use self::redrive::redrive_at;
+pub use self::redrive::redrive_locally;
 pub(crate) use self::skip::skip_at;
 pub use self::skip::skip_locally;
 pub use self::store::sync_locally;
@@ -41,6 +44,28 @@ pub(crate) fn open_partition(
                 |(broker, group)| serve(broker, group),
             );
         })
+}
+
+/// Opens a window for an operator's request, and makes sure that the coordinator has no newer one.
+async fn open_current(
+    broker: &Arc<BrokerContext>,
+    group: &str,
+    topic: &str,
+    partition: i32,
+) -> Result<Arc<SharePartition>, ErrorCode> {
+    let topic = broker.images.current().topic(topic).map(|topic| topic.id);
+    let topic = topic.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let tp = TopicPartition::new(topic, PartitionIndex(partition));
+    let attempt = || async move {
+        let partition = open_partition(broker, group, tp)?;
+        partition.until_committed(partition.revalidate()).await?;
+        Ok::<_, ErrorCode>(partition)
+    };
+    match attempt().await {
+        Ok(partition) => Ok(partition),
+        // The first attempt closes a window that a reset has replaced.
+        Err(_) => attempt().await,
+    }
 }
 
 /// Serves a group until it has no window on this broker.

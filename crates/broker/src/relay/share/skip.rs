@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::grpc::v1::{RelaySkipShareRecordRequest, SkipRecordRequest, SkipRecordResponse};
-use protocol::{BrokerId, ErrorCode, Offset, PartitionIndex, TopicPartition};
+use protocol::{BrokerId, ErrorCode, Offset};
 use replication::PartitionReadError;
 use tokio::time::timeout;
 
-use super::open_partition;
+use super::open_current;
 use crate::context::BrokerContext;
 use crate::partitions::first_record::first_record;
 use crate::relay::kafka_error;
-use crate::share::{ShareError, SharePartition};
+use crate::share::ShareError;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -62,31 +62,11 @@ pub async fn skip_locally(broker: &Arc<BrokerContext>, request: &SkipRecordReque
     }
 }
 
-async fn current_window(
-    broker: &Arc<BrokerContext>,
-    request: &SkipRecordRequest,
-) -> Result<Arc<SharePartition>, ErrorCode> {
-    let topic = broker
-        .images
-        .current()
-        .topic(&request.topic)
-        .map(|topic| topic.id);
-    let topic = topic.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let tp = TopicPartition::new(topic, PartitionIndex(request.partition));
-    let partition = open_partition(broker, &request.group_id, tp)?;
-    partition.until_committed(partition.revalidate()).await?;
-    Ok(partition)
-}
-
 async fn skip(
     broker: &Arc<BrokerContext>,
     request: &SkipRecordRequest,
 ) -> Result<SkipRecordResponse, ShareError> {
-    let partition = match current_window(broker, request).await {
-        Ok(partition) => partition,
-        // The first attempt closes a window that a reset has replaced.
-        Err(_) => current_window(broker, request).await?,
-    };
+    let partition = open_current(broker, &request.group_id, &request.topic, request.partition).await?;
     let from = request.offset.map_or_else(|| partition.first_skippable(), Ok)?;
     let end = partition.replica.offsets().high_watermark.get();
     let found = first_record(&partition.replica, Offset(from)).await;

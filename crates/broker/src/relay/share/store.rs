@@ -170,13 +170,11 @@ pub async fn sync_locally(
 async fn start_window(broker: Arc<BrokerContext>, partition: Arc<SharePartition>, state_epoch: i64) {
     while partition.check_open().is_ok() {
         if let Ok(start_offset) = initial_offset(&broker, &partition).await {
-            let ranges = Vec::new();
             return partition.loaded(
                 state_epoch,
                 &StoredShareWindow {
                     start_offset,
-                    ranges,
-                    loss: None,
+                    ..StoredShareWindow::default()
                 },
                 broker.clock.cluster_ms(),
             );

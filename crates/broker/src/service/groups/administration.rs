@@ -8,7 +8,7 @@ use crate::peers::admin::PeerAdminClient;
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
     AdminGroupResult, DeleteGroupOffsetsResponse, DescribeGroupLagResponse, DescribeGroupResponse,
-    KafkaError, ResetGroupOffsetsResponse, SkipRecordResponse,
+    KafkaError, RedriveGivenUpResponse, ResetGroupOffsetsResponse, SkipRecordResponse,
 };
 use security::acl::Operation;
 use tokio::time::Instant;
@@ -51,6 +51,7 @@ group_responses!(
     DeleteGroupOffsetsResponse,
     DescribeGroupResponse,
     DescribeGroupLagResponse,
+    RedriveGivenUpResponse,
     ResetGroupOffsetsResponse,
     SkipRecordResponse,
     AdminGroupResult

@@ -13,6 +13,7 @@ mod lag;
 mod list;
 mod offset_fetch_proxy;
 mod offsets;
+mod redrive;
 mod reset;
 mod retry;
 mod share_admin;

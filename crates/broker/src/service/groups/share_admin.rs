@@ -117,6 +117,7 @@ impl CallerScopedBrokerService {
             end_offset: end,
             lag: end.map(|end| offset.lag(end)),
             delivery: deliveries.remove(&offset.partition),
+            awaiting_redrive: offset.awaiting_redrive,
             ..GroupOffset::default()
         });
         Ok(progress.collect())

@@ -10,13 +10,14 @@ use kafka_protocol::messages::{
     DeleteShareGroupOffsetsResponse,
 };
 use kafka_protocol::protocol::StrBytes;
-use protocol::ErrorCode;
 use protocol::grpc::v1::offset_query::At;
-use protocol::grpc::v1::{LatestOffset, OffsetQuery};
+use protocol::grpc::v1::{KafkaError, LatestOffset, OffsetQuery};
+use protocol::{BrokerId, ErrorCode, PartitionIndex};
 use security::acl::Operation;
 
-use super::mismatch;
+use super::{group_error, mismatch};
 use crate::audit::AuditedOperation;
+use crate::relay::kafka_error;
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy};
 
 impl CallerScopedBrokerService {
@@ -27,6 +28,27 @@ impl CallerScopedBrokerService {
             GroupReply::DescribeShareOffsets(offsets) => offsets,
             other => Err(mismatch(&other)),
         }
+    }
+
+    /// Returns the leader of a partition that a share group has read. Asking the leader of any other partition would give the
+    /// group a start offset there.
+    pub(super) async fn share_partition_leader(
+        &self,
+        group: &str,
+        topic: &str,
+        partition: i32,
+    ) -> Result<BrokerId, KafkaError> {
+        let offsets = self.share_start_offsets(group).await;
+        let offsets = offsets.map_err(|code| group_error(code, group))?;
+        if !offsets.contains_key(&(topic.to_owned(), partition)) {
+            let why = "the group has not read this partition; `ottla groups lag` lists its partitions";
+            return Err(kafka_error(ErrorCode::InvalidRequest, why));
+        }
+        let image = self.image();
+        let leader = image
+            .topic(topic)
+            .and_then(|topic| topic.partitions.get(&PartitionIndex(partition))?.leader);
+        leader.ok_or_else(|| kafka_error(ErrorCode::LeaderNotAvailable, "the partition has no leader"))
     }
 
     /// Returns the end offset of each partition, or `None` if its leader did not respond.

@@ -9,12 +9,12 @@ use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, LeaveGroupRequest, StreamsGroupHeartbeatRequest,
 };
 use kafka_protocol::protocol::StrBytes;
+use protocol::ErrorCode;
 use protocol::grpc::v1::offset_query::At;
 use protocol::grpc::v1::{
     DescribeGroupResponse, EarliestOffset, KafkaError, LatestOffset, OffsetQuery, ResetOffset,
     SkipRecordRequest, SkipRecordResponse,
 };
-use protocol::{ErrorCode, PartitionIndex};
 use security::acl::Operation;
 use tonic::{Response, Status};
 
@@ -170,16 +170,9 @@ impl CallerScopedBrokerService {
     }
 
     async fn skip_share_record(&self, request: &SkipRecordRequest) -> Result<SkipRecordResponse, KafkaError> {
-        if position(request, self.share_start_offsets(&request.group_id).await)?.is_none() {
-            let why = "the group has not read this partition; `ottla groups lag` lists its partitions";
-            return Err(kafka_error(ErrorCode::InvalidRequest, why));
-        }
-        let (image, index) = (self.image(), PartitionIndex(request.partition));
-        let leader = image
-            .topic(&request.topic)
-            .and_then(|topic| topic.partitions.get(&index)?.leader);
-        let leader = leader
-            .ok_or_else(|| kafka_error(ErrorCode::LeaderNotAvailable, "the partition has no leader"))?;
+        let leader = self
+            .share_partition_leader(&request.group_id, &request.topic, request.partition)
+            .await?;
         Ok(skip_at(self.broker(AuthorizationGrant::FREE), leader, request).await)
     }
 

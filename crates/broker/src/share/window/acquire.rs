@@ -105,7 +105,7 @@ impl ShareWindow {
         else {
             return outcome;
         };
-        let (end, limit) = (self.end(), self.limit(rules));
+        let limit = self.limit(rules);
         self.extend_to(extent.until, RecordState::NEVER_DELIVERED);
         let (mut changes, mut must_store) = (Vec::new(), false);
         let mut spans = self.spans_from(next);
@@ -154,7 +154,7 @@ impl ShareWindow {
             } else {
                 last
             };
-            let is_outside = first >= end && needed >= limit;
+            let is_outside = count == 0 && needed >= limit;
             if is_over_budget || is_outside || redelivery_size.is_some() && !acquired.is_empty() {
                 outcome.is_last = true;
                 break;
@@ -163,7 +163,7 @@ impl ShareWindow {
                 Some(last - first + 1),
                 redelivery_size,
                 budget.is_exact.then_some(budget.records),
-                (first >= end).then(|| limit - first),
+                (count == 0).then(|| limit - first),
             ];
             let size = sizes.into_iter().flatten().min().unwrap_or(1);
             outcome.is_last = redelivery_size.is_some() || first + size <= last;

@@ -5,6 +5,7 @@
 //! records.
 
 mod acquire;
+mod redrive;
 mod retry;
 mod skip;
 #[cfg(test)]
@@ -14,10 +15,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use coordinator::group::record_loss;
+use coordinator::group::{given_up, record_loss};
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
-    OldestShareRecord, RecordLoss, ShareRange, ShareRecordState, ShareWindowStatus, StoredShareWindow,
+    GivenUpRange, OldestShareRecord, RecordLoss, ShareRange, ShareRecordState, ShareWindowStatus,
+    StoredShareWindow,
 };
 
 pub(crate) use self::acquire::AcquiredRange;
@@ -143,6 +145,8 @@ pub(super) struct ShareWindow {
     skipped: BTreeSet<i64>,
     /// Dead letters and the records that an operator skips are not counted.
     loss: Option<RecordLoss>,
+    /// The records that were given up without a dead letter, until a redrive or the log's retention takes them.
+    given_up: Vec<GivenUpRange>,
 }
 
 impl ShareWindow {
@@ -161,7 +165,9 @@ impl ShareWindow {
             loaded: now,
             skipped: BTreeSet::new(),
             loss: stored.loss,
+            given_up: stored.given_up.clone(),
         };
+        given_up::retain(&mut window.given_up, 0..log_end);
         for range in &stored.ranges {
             let (first, last) = (
                 range.first_offset.max(window.end()),
@@ -232,6 +238,7 @@ impl ShareWindow {
             start_offset: self.start,
             ranges,
             loss: self.loss,
+            given_up: self.given_up.clone(),
         }
     }
 
@@ -265,15 +272,18 @@ impl ShareWindow {
         spans.map(|span| span.last - span.first + 1).sum()
     }
 
-    /// The offset from which no new record is delivered. With a retry backoff, finished records do not count, because one
-    /// waiting record would otherwise stop the partition.
+    /// The offset from which no record gets its first delivery. After a redrive it may lie inside the window. With a retry
+    /// backoff, finished records do not count, because one waiting record would otherwise stop the partition.
     fn limit(&self, rules: DeliveryRules) -> i64 {
-        let uncounted = if rules.retry_backoff.is_zero() {
-            0
-        } else {
-            self.count(RecordState::is_finished)
-        };
-        (self.start + uncounted).saturating_add(rules.max_locks)
+        let mut limit = self.start.saturating_add(rules.max_locks);
+        if !rules.retry_backoff.is_zero() {
+            for span in &self.spans {
+                if span.first <= limit && span.state.is_finished() {
+                    limit = limit.saturating_add(span.last - span.first + 1);
+                }
+            }
+        }
+        limit
     }
 
     fn is_full(&self, rules: DeliveryRules) -> bool {
@@ -282,10 +292,14 @@ impl ShareWindow {
 
     /// The first offset at or above `floor` that may be delivered, if the log has it.
     pub(super) fn next_offset(&self, floor: i64, rules: DeliveryRules) -> Option<i64> {
-        let is_available = |span: &&Span| matches!(span.state, RecordState::Available { .. });
+        let limit = self.limit(rules);
+        let is_available = |span: &&Span| match span.state {
+            RecordState::Available { count } => count > 0 || span.first.max(floor) < limit,
+            _ => false,
+        };
         match self.spans_from(floor).iter().find(is_available) {
             Some(span) => Some(span.first.max(floor)),
-            None => (!self.is_full(rules)).then(|| self.end()),
+            None => (self.end() < limit).then(|| self.end()),
         }
     }
 
@@ -299,7 +313,7 @@ impl ShareWindow {
         now: Instant,
     ) -> Result<(), ShareError> {
         let mut changes = Vec::with_capacity(acknowledgements.len());
-        let (mut must_store, mut given_up) = (false, 0);
+        let (mut must_store, mut abandoned) = (false, Vec::new());
         for &Acknowledgement { first, last, kind } in acknowledgements {
             if last >= self.end() {
                 // As in Kafka, the code depends on whether any record is in flight.
@@ -346,13 +360,13 @@ impl ShareWindow {
                     _ => must_store = true,
                 }
                 if state == RecordState::Archived && kind != AcknowledgeType::Gap {
-                    given_up += last - first + 1;
+                    abandoned.push(given_up::exact(first, last));
                 }
                 changes.push(Span { first, last, state });
             }
         }
         self.overwrite(changes);
-        self.count_loss(0, given_up, now);
+        self.remember_given_up(abandoned, now);
         self.version += u64::from(must_store);
         Ok(())
     }
@@ -372,17 +386,16 @@ impl ShareWindow {
     }
 
     fn release(&mut self, rules: DeliveryRules, now: Instant, selects: impl Fn(&RecordState) -> bool) -> i64 {
-        let (mut released, mut given_up) = (0, 0);
+        let (mut released, mut abandoned) = (0, Vec::new());
         for span in self.spans.iter_mut().filter(|span| selects(&span.state)) {
             span.state = RecordState::released(span.state.to_wire().1, rules, now);
-            let records = span.last - span.first + 1;
-            released += records;
+            released += span.last - span.first + 1;
             if span.state == RecordState::Archived {
-                given_up += records;
+                abandoned.push(given_up::exact(span.first, span.last));
             }
         }
         if released > 0 {
-            self.count_loss(0, given_up, now);
+            self.remember_given_up(abandoned, now);
             self.normalize();
             self.version += 1;
         }
@@ -392,6 +405,7 @@ impl ShareWindow {
     /// Archives the available offsets below the log start offset. A consumer may still acknowledge the records that it
     /// holds, and dead letters are still written.
     pub(super) fn skip_deleted(&mut self, log_start: i64, now: Instant) {
+        self.version += u64::from(given_up::retain(&mut self.given_up, log_start..i64::MAX));
         if log_start <= self.start {
             return;
         }

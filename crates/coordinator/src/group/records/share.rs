@@ -15,6 +15,7 @@ use super::{PositionOrigin, RecordError};
 use crate::{
     group::{
         assignor::Assignment,
+        given_up,
         ids::{GroupEpoch, GroupId, MemberId},
         record_loss,
     },
@@ -96,6 +97,7 @@ impl ShareWindowRecord {
     pub(in super::super) fn is_valid(window: &StoredShareWindow) -> bool {
         let mut next = window.start_offset;
         next >= 0
+            && given_up::is_valid(&window.given_up)
             && window.ranges.iter().all(|range| {
                 let is_ordered = next <= range.first_offset
                     && range.first_offset <= range.last_offset
@@ -183,9 +185,14 @@ impl ShareWindowRecord {
         let ranges = self.window.iter().flat_map(|window| &window.ranges);
         let has_retries = ranges.clone().any(|range| range.retry_at_ms != 0);
         let loss = self.window.as_ref().and_then(|window| window.loss);
-        writer.tagged_fields(
-            u32::from(self.origin.is_some()) + u32::from(has_retries) + u32::from(loss.is_some()),
-        );
+        let given_up = self.window.as_ref().map_or(&[][..], |window| &window.given_up);
+        let present = [
+            self.origin.is_some(),
+            has_retries,
+            loss.is_some(),
+            !given_up.is_empty(),
+        ];
+        writer.tagged_fields(present.into_iter().map(u32::from).sum());
         if let Some(origin) = &self.origin {
             writer.next_tagged_field(PositionOrigin::TAG, |field| origin.write(field));
         }
@@ -199,12 +206,16 @@ impl ShareWindowRecord {
         if let Some(loss) = &loss {
             writer.next_tagged_field(record_loss::TAG, |field| record_loss::write(loss, field));
         }
+        if !given_up.is_empty() {
+            writer.next_tagged_field(given_up::TAG, |field| given_up::write(given_up, field));
+        }
     }
 
     fn read_tagged_field(&mut self, tag: u32, field: &mut WireReader<'_>) -> Result<(), WireError> {
         match (tag, &mut self.window) {
             (PositionOrigin::TAG, _) => self.origin = Some(PositionOrigin::read(field)?),
             (record_loss::TAG, Some(window)) => window.loss = Some(record_loss::read(field)?),
+            (given_up::TAG, Some(window)) => window.given_up = given_up::read(field)?,
             (RETRY_TIMES_TAG, Some(window)) => {
                 for range in &mut window.ranges {
                     range.retry_at_ms = field.varlong()?.max(0);
@@ -220,8 +231,7 @@ fn read_window(reader: &mut WireReader<'_>, ranges: usize) -> Result<StoredShare
     let small = |number: i64| i32::try_from(number).map_err(|_| RecordError::ShareWindow);
     let mut window = StoredShareWindow {
         start_offset: reader.varlong()?,
-        ranges: Vec::new(),
-        loss: None,
+        ..StoredShareWindow::default()
     };
     let mut next = window.start_offset;
     for _ in 0..ranges {
@@ -237,8 +247,7 @@ fn read_window(reader: &mut WireReader<'_>, ranges: usize) -> Result<StoredShare
             retry_at_ms: 0,
         });
     }
-    let is_valid = ShareWindowRecord::is_valid(&window);
-    is_valid.then_some(window).ok_or(RecordError::ShareWindow)
+    Ok(window)
 }
 
 fn read_epoch(reader: &mut WireReader<'_>) -> Result<GroupEpoch, RecordError> {
@@ -373,6 +382,11 @@ impl ShareGroupChange {
             _ => return Err(RecordError::UnsupportedKey(version)),
         };
         key.end()?;
+        if let Self::Window(_, Some(record)) = &change
+            && !record.window.as_ref().is_none_or(ShareWindowRecord::is_valid)
+        {
+            return Err(RecordError::ShareWindow);
+        }
         Ok(change)
     }
 

@@ -8,6 +8,7 @@ use protocol::{ErrorCode, Offset, PartitionIndex, TopicPartition};
 use super::{ShareGroup, StateEpochs};
 use crate::group::{
     effects::GroupEventContext,
+    given_up,
     import::{OUTDATED, needs_empty_group},
     positions::{ImportAction, Position, PositionReports, decide_import},
     records::{ShareGroupChange, ShareWindowRecord},
@@ -125,6 +126,7 @@ impl ShareGroup {
             window
                 .ranges
                 .retain(|range| range.first_offset < limit.end_offset);
+            given_up::retain(&mut window.given_up, 0..limit.end_offset);
             if let Some(last) = window.ranges.last_mut() {
                 last.last_offset = last.last_offset.min(limit.end_offset - 1);
             }

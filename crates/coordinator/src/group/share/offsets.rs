@@ -24,6 +24,7 @@ use protocol::{
 use super::{ShareGroup, StateEpochs};
 use crate::group::{
     effects::GroupEventContext,
+    given_up,
     records::{PositionOrigin, ShareGroupChange, ShareWindowRecord},
     topics::{TopicView, TopicsView},
 };
@@ -43,6 +44,8 @@ pub struct ShareOffset {
     pub due_times: Vec<(i64, i64)>,
     /// The records that the group has moved past without processing them.
     pub loss: Option<RecordLoss>,
+    /// The number of given-up records that a redrive can deliver again.
+    pub awaiting_redrive: u64,
     /// The epoch of the leader that last loaded the window, unless it was reset since.
     pub leader_epoch: Option<LeaderEpoch>,
 }
@@ -67,6 +70,7 @@ impl ShareGroup {
                 finished: record.finished(),
                 due_times: record.due_times(),
                 loss: record.window.as_ref()?.loss,
+                awaiting_redrive: given_up::count(&record.window.as_ref()?.given_up),
                 leader_epoch: record.leader_epoch,
             })
         });
@@ -74,7 +78,7 @@ impl ShareGroup {
     }
 
     /// Replaces a window with an empty one and fences its holder. A negative offset leaves the start to
-    /// `share.auto.offset.reset`.
+    /// `share.auto.offset.reset`. The given-up records below the new start offset still await a redrive.
     pub(super) fn reset(
         &mut self,
         (topic, partition): (&TopicView, PartitionIndex),
@@ -83,6 +87,10 @@ impl ShareGroup {
         epochs: &mut StateEpochs,
         fx: &mut GroupEventContext<'_>,
     ) {
+        let at = TopicPartition::new(topic.id, partition);
+        let old = self.stored.windows.get(&at).and_then(|old| old.window.as_ref());
+        let mut given_up = old.map(|old| old.given_up.clone()).unwrap_or_default();
+        given_up::retain(&mut given_up, 0..start_offset.max(0));
         let record = ShareWindowRecord {
             topic: topic.name.as_str().into(),
             initial_partitions: self.initial_partitions(topic),
@@ -94,9 +102,9 @@ impl ShareGroup {
                 start_offset,
                 ranges: Vec::new(),
                 loss: None,
+                given_up,
             }),
         };
-        let at = TopicPartition::new(topic.id, partition);
         self.create(fx);
         self.write(ShareGroupChange::Window(at, Some(Arc::new(record))), fx);
     }

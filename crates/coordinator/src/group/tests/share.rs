@@ -97,6 +97,7 @@ fn window(start_offset: i64) -> StoredShareWindow {
         start_offset,
         ranges,
         loss: crate::group::record_loss::add(None, 2, 3, 4),
+        given_up: vec![crate::group::given_up::exact(start_offset + 2, start_offset + 4)],
     }
 }
 

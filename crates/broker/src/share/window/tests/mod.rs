@@ -418,3 +418,77 @@ fn records_that_nobody_will_process_are_counted_across_a_change_of_leader() {
         assert_eq!((loss.expired, loss.given_up), (20, given_up));
     }
 }
+
+fn redrive(log: &mut Fixture, offset: Option<i64>, execute: bool, again: bool) -> (u64, u64) {
+    let response = log.window.redrive(&protocol::grpc::v1::RedriveGivenUpRequest {
+        offset,
+        execute,
+        again,
+        ..Default::default()
+    });
+    (response.records, response.merged_records)
+}
+
+/// Accepts records until none is left, and returns their offsets.
+fn accept_all(log: &mut Fixture) -> Vec<i64> {
+    let mut offsets = Vec::new();
+    loop {
+        let ranges = log.fetch("a", i64::MAX, false);
+        let fetched: Vec<_> = ranges.iter().flat_map(|range| range.0..=range.1).collect();
+        assert!(fetched.len() as i64 <= log.rules.max_locks);
+        if fetched.is_empty() {
+            return offsets;
+        }
+        offsets.extend(fetched);
+        let accepted: Vec<_> = ranges.iter().map(|range| (range.0, range.1, Accept)).collect();
+        log.ack("a", &accepted).unwrap();
+    }
+}
+
+#[test]
+fn a_redrive_delivers_exactly_the_given_up_records_within_the_lock_limit() {
+    for retry_backoff in [Duration::ZERO, Duration::from_secs(1)] {
+        let rules = DeliveryRules {
+            delivery_limit: 1,
+            retry_backoff,
+            ..RULES
+        };
+        let mut log = Fixture::new(&[(0, 599)], rules);
+        for (first, kind) in [
+            (0, Reject),
+            (100, Release),
+            (200, Accept),
+            (300, Reject),
+            (400, Accept),
+        ] {
+            assert_eq!(log.fetch("a", 100, true), [(first, first + 99, 1)]);
+            log.ack("a", &[(first, first + 99, kind)]).unwrap();
+        }
+        log.load(&log.window.stored());
+        log.window.skip_deleted(10, log.now);
+        assert_eq!(redrive(&mut log, None, false, false), (290, 0));
+        assert_eq!(redrive(&mut log, Some(250), true, false), (0, 0));
+        assert_eq!(redrive(&mut log, Some(350), true, false), (1, 0));
+        assert_eq!(redrive(&mut log, None, true, false), (289, 0));
+        assert_eq!(redrive(&mut log, None, true, false), (0, 0));
+        log.load(&log.window.stored());
+        let expected: Vec<_> = (10..200).chain(300..400).chain(500..600).collect();
+        assert_eq!(accept_all(&mut log), expected);
+        assert_eq!(log.window.stored().loss.map(|loss| loss.given_up), Some(10));
+    }
+}
+
+#[test]
+fn accepted_records_in_merged_ranges_are_repeated_only_on_request() {
+    let mut log = Fixture::new(&[(0, 1199)], RULES);
+    for first in (0..1200).step_by(2) {
+        log.fetch("a", 2, true);
+        log.ack("a", &[(first, first, Reject), (first + 1, first + 1, Accept)])
+            .unwrap();
+    }
+    assert_eq!(log.window.stored().given_up.len(), given_up::MAX_RANGES);
+    assert_eq!(redrive(&mut log, None, true, false), (499, 101));
+    assert!(accept_all(&mut log).into_iter().eq((202..1200).step_by(2)));
+    assert_eq!(redrive(&mut log, None, true, true), (101, 101));
+    assert!(accept_all(&mut log).into_iter().eq(0..=200));
+}
