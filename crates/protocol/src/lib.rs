@@ -17,6 +17,7 @@ pub mod features;
 pub mod guard;
 pub mod hello;
 pub mod ids;
+pub mod key_hash;
 mod previous_delay;
 pub mod records;
 mod topic_name;

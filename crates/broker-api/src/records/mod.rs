@@ -7,6 +7,7 @@
 
 mod batches;
 mod deadline;
+mod destination;
 mod fetch;
 mod leaders;
 mod partitioner;
@@ -29,9 +30,10 @@ use protocol::batch::Compression;
 use protocol::grpc::v1::records_server::{Records, RecordsServer};
 use protocol::grpc::v1::{
     Acks as WireAcks, CommitRequest, CommitResponse, CommittedRequest, CommittedResponse,
-    Compression as WireCompression, FetchRequest, FetchResponse, IsolationLevel, ProduceManyResponse,
-    ProduceRequest, ProduceResponse, ProducedRecord, RedriveRequest, RedriveResponse,
-    RedriveWithOptionsRequest, ResendRequest, ResendResponse, SearchRequest, SearchResponse,
+    Compression as WireCompression, DescribeDestinationRequest, DescribeDestinationResponse, FetchRequest,
+    FetchResponse, IsolationLevel, ProduceManyResponse, ProduceRequest, ProduceResponse, ProducedRecord,
+    RedriveRequest, RedriveResponse, RedriveWithOptionsRequest, ResendRequest, ResendResponse, SearchRequest,
+    SearchResponse,
 };
 use replication::Acks;
 use security::quota::QuotaKey;
@@ -331,6 +333,7 @@ protocol::grpc::implement_service! {
         fn fetch(FetchRequest) -> FetchStream;
         fn search(SearchRequest) -> SearchStream;
         fn resend(ResendRequest) -> ResendResponse;
+        fn describe_destination(DescribeDestinationRequest) -> DescribeDestinationResponse;
         fn redrive(RedriveRequest) -> RedriveResponse;
         fn redrive_with_options(RedriveWithOptionsRequest) -> RedriveResponse;
         fn commit(CommitRequest) -> CommitResponse;
@@ -384,6 +387,14 @@ impl RecordsService {
         let result = self.measured("Records.Resend", self.copy_record(request)).await;
         audit.finish(&result);
         result
+    }
+
+    async fn describe_destination(
+        &self,
+        request: Request<DescribeDestinationRequest>,
+    ) -> Result<Response<DescribeDestinationResponse>, Status> {
+        self.measured("Records.DescribeDestination", self.inspect_destination(request))
+            .await
     }
 
     async fn redrive(&self, request: Request<RedriveRequest>) -> Result<Response<RedriveResponse>, Status> {

@@ -24,7 +24,7 @@ const MAX_RECORDS: usize = 100;
 const MAX_BYTES: usize = 1 << 20;
 
 /// A record as stored in the log, where header names need not be valid UTF-8.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct StoredRecord {
     pub(super) key: Option<Bytes>,
     pub(super) value: Option<Bytes>,
@@ -32,7 +32,7 @@ pub(super) struct StoredRecord {
 }
 
 /// A record with the offset and the timestamp that its copy does not keep.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct LogRecord {
     pub(super) offset: i64,
     pub(super) timestamp_ms: i64,

@@ -48,6 +48,7 @@ pub(super) struct Origin {
     writer: Writer,
     pub(super) topic: TopicName,
     pub(super) partition: Option<i32>,
+    pub(super) offset: Option<i64>,
     /// Present if the original may be better than the letter's copy, and can be recognized.
     pub(super) offset_to_read: Option<i64>,
     timestamp_ms: Option<i64>,
@@ -116,17 +117,22 @@ pub(super) fn origin(letter: &StoredRecord) -> Option<Origin> {
     };
     let long = |name: &str| Some(i64::from_be_bytes(header(name)?.try_into().ok()?));
     let (partition, offset): (Option<i32>, Option<i64>) = match writer {
-        Writer::ShareGroup => (
+        Writer::ShareGroup | Writer::Connect => (
             header("partition").and_then(text),
             header("offset").and_then(text),
         ),
-        Writer::Connect => (header("partition").and_then(text), None),
         Writer::Spring | Writer::SpringRetryTopics => (
             header("partition")
                 .and_then(|value| value.try_into().ok())
                 .map(i32::from_be_bytes),
-            long("timestamp").and_then(|_| long("offset")),
+            long("offset"),
         ),
+    };
+    let offset = offset.filter(|offset| (0..i64::MAX).contains(offset));
+    let reads_original = match writer {
+        Writer::ShareGroup => true,
+        Writer::Connect => false,
+        Writer::Spring | Writer::SpringRetryTopics => long("timestamp").is_some(),
     };
     Some(Origin {
         identity: IDENTITY_HEADER
@@ -136,7 +142,8 @@ pub(super) fn origin(letter: &StoredRecord) -> Option<Origin> {
         writer,
         topic: TopicName::new(&text::<String>(header("topic")?)?).ok()?,
         partition,
-        offset_to_read: offset.filter(|offset| (0..i64::MAX).contains(offset)),
+        offset,
+        offset_to_read: offset.filter(|_| reads_original),
         timestamp_ms: long("timestamp"),
     })
 }

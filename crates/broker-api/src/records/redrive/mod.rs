@@ -3,6 +3,7 @@
 //! Dead letters stay in their topic. A consumer group without members records which of them are handled, after they have been
 //! sent. A crash can therefore duplicate the records of one call, and loses none.
 
+mod compacted;
 mod dead_letter;
 mod letters;
 
@@ -25,10 +26,11 @@ use security::acl::Operation;
 use tokio::time::Instant;
 use tonic::{Code, Request, Status};
 
+use self::compacted::{CompactedPartitions, Conflict};
 use self::dead_letter::{Content, CurrentTopic, Original};
 use self::letters::{FilterResult, Letter};
 use super::fetch::{confirmed_view, topic_to_read};
-use super::resend::{LogRecord, read_batches, read_record};
+use super::resend::{LogRecord, StoredRecord, read_batches, read_record};
 use super::selection::RecordSelection;
 use super::write::topic_to_write;
 use super::{RecordsService, deadline, status};
@@ -65,6 +67,16 @@ struct Redrive {
     request: RedriveRequest,
     filter: String,
     to_topic: Option<String>,
+    overwrite: bool,
+}
+
+/// A record that is ready to be sent.
+struct Outgoing {
+    record: StoredRecord,
+    topic: Arc<Topic>,
+    partition: i32,
+    /// If the record returns to the partition that it came from: its offset there, or 0 if that is unknown.
+    original_offset: Option<i64>,
 }
 
 impl RecordsService {
@@ -80,6 +92,7 @@ impl RecordsService {
             request: options.redrive.unwrap_or_default(),
             filter: options.filter,
             to_topic: Some(options.to_topic).filter(|name| !name.is_empty()),
+            overwrite: options.overwrite,
         };
         // The progress is committed even if the client disconnects.
         let outcome = supervision::spawn_contained("redrive", redrive.run()).await;
@@ -205,7 +218,7 @@ impl Redrive {
         stored: HandledOffsets,
         response: &mut RedriveResponse,
     ) -> Result<i64, Status> {
-        let (first, until, began) = (offsets.start, offsets.end, Instant::now());
+        let (first, until) = (offsets.start, offsets.end);
         // Nothing is sent unless the progress can be stored.
         self.store(partition, &stored).await?;
         let decode =
@@ -220,6 +233,9 @@ impl Redrive {
             decode,
         )
         .await?;
+        let mut compacted = self.scan_compacted(&letters, &stored).await;
+        // The scan does not count, or a slow one would be repeated for each letter.
+        let began = Instant::now();
         let mut handled = stored.clone();
         if letters.is_empty() {
             handled = self.extended(&handled, first..next).unwrap_or(handled);
@@ -268,7 +284,7 @@ impl Redrive {
                 offset,
                 ..RedrivenRecord::default()
             };
-            match self.send_back(letter, &mut result).await {
+            match self.send_back(letter, &mut compacted, &mut result).await {
                 Ok(()) => handled = extended,
                 Err(error) if is_refusal(&error) => {
                     result.problem = format!("{}. The next redrive tries it again", error.message());
@@ -346,8 +362,88 @@ impl Redrive {
         }
     }
 
-    /// Sends one record. If it no longer exists anywhere, this succeeds with a `problem` in the result.
-    async fn send_back(&self, letter: LogRecord, result: &mut RedrivenRecord) -> Result<(), Status> {
+    /// Whether a record must not change the value of its key in this topic.
+    fn protects_values(&self, topic: &Topic) -> bool {
+        let settings = self.records.topic_settings(&self.service, topic);
+        settings.cleanup_policy.compact && !self.overwrite
+    }
+
+    /// Reads each compacted partition once for all letters that go there. Errors recur when a letter is sent.
+    async fn scan_compacted(&self, letters: &[Letter], handled: &HandledOffsets) -> CompactedPartitions {
+        let image = Arc::clone(&self.service.images().borrow());
+        let mut compacted = CompactedPartitions::default();
+        for Letter {
+            stored,
+            filter_result,
+            ..
+        } in letters
+        {
+            let origin = dead_letter::origin(&stored.record);
+            let named = origin.as_ref().map(|origin| origin.topic.as_str());
+            let topic = self
+                .to_topic
+                .as_deref()
+                .or(named)
+                .and_then(|name| image.topic(name));
+            if matches!(filter_result, FilterResult::Matched)
+                && (self.request.again || handled.next_unhandled(stored.offset) == stored.offset)
+                && topic.is_some_and(|topic| self.protects_values(topic))
+                && let Ok(Some(outgoing)) = self.prepare(stored.clone(), &mut RedrivenRecord::default()).await
+            {
+                compacted.watch(&outgoing);
+            }
+        }
+        compacted.read_all(self).await;
+        compacted
+    }
+
+    /// Sends one record. If it no longer exists or is out of date, this succeeds with a `problem` in the result.
+    async fn send_back(
+        &self,
+        letter: LogRecord,
+        compacted: &mut CompactedPartitions,
+        result: &mut RedrivenRecord,
+    ) -> Result<(), Status> {
+        let Some(outgoing) = self.prepare(letter, result).await? else {
+            return Ok(());
+        };
+        if self.protects_values(&outgoing.topic) {
+            match compacted.conflict(self, &outgoing).await? {
+                Some(Conflict::Outdated(why)) => {
+                    result.problem =
+                        format!("{why}. It counts as handled; --again --overwrite would send it");
+                    return Ok(());
+                }
+                Some(Conflict::Undecided(why)) => {
+                    return Err(Status::failed_precondition(format!(
+                        "{why}; --overwrite would send it"
+                    )));
+                }
+                None => {}
+            }
+        }
+        if self.request.execute {
+            let (name, deadline) = (outgoing.topic.name.as_str(), deadline::of_attempt(None, None));
+            let sent = self.records.append_copy(
+                &self.service,
+                &outgoing.record,
+                name,
+                Some(outgoing.partition),
+                deadline,
+            );
+            let offset = sent.await?.offset;
+            compacted.sent(&outgoing, offset);
+            result.to_offset = Some(offset);
+        }
+        Ok(())
+    }
+
+    /// Finds a letter's record and its destination. If the record no longer exists anywhere, the result gets a `problem`.
+    async fn prepare(
+        &self,
+        letter: LogRecord,
+        result: &mut RedrivenRecord,
+    ) -> Result<Option<Outgoing>, Status> {
         let origin = dead_letter::origin(&letter.record);
         let name = match (&self.to_topic, &origin) {
             (Some(name), _) => name.as_str(),
@@ -393,18 +489,16 @@ impl Redrive {
             Content::Lost => {
                 "the original is deleted, and the dead letter has no copy (errors.deadletterqueue.copy.record.enable)"
                     .clone_into(&mut result.problem);
-                return Ok(());
+                return Ok(None);
             }
         };
         result.to_partition = partition.unwrap_or_else(|| self.records.partition_for(&topic, &record).get());
-        if self.request.execute {
-            let deadline = deadline::of_attempt(None, None);
-            let sent =
-                self.records
-                    .append_copy(&self.service, &record, name, Some(result.to_partition), deadline);
-            result.to_offset = Some(sent.await?.offset);
-        }
-        Ok(())
+        Ok(Some(Outgoing {
+            record,
+            topic,
+            partition: result.to_partition,
+            original_offset: partition.and(own).map(|origin| origin.offset.unwrap_or(0)),
+        }))
     }
 
     fn group(&self) -> String {

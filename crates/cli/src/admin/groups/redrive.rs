@@ -35,6 +35,9 @@ pub(super) struct RedriveArgs {
     /// Include dead letters that an earlier redrive has handled.
     #[arg(long)]
     again: bool,
+    /// Send a record to a compacted topic even if its key has another value there, or was deleted.
+    #[arg(long)]
+    overwrite: bool,
     /// Send the records.
     #[arg(long)]
     execute: bool,
@@ -124,6 +127,7 @@ impl RedriveArgs {
                 redrive: Some(request.clone()),
                 filter: self.filter.clone().unwrap_or_default(),
                 to_topic: self.to.clone().unwrap_or_default(),
+                overwrite: self.overwrite,
             };
             let response = match client.redrive_with_options(options).await {
                 Err(status) if status.code() == tonic::Code::Unimplemented => {
