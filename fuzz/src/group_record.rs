@@ -113,6 +113,7 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         topic_id: None,
         origin: None,
         loss: None,
+        unsubscribed_ms: None,
     };
     let brief = OffsetValue {
         leader_epoch: None,

@@ -40,6 +40,7 @@ struct OffsetDetails {
     topic_id: Option<TopicId>,
     origin: Option<Box<PositionOrigin>>,
     loss: Option<Box<RecordLoss>>,
+    unsubscribed_ms: Option<i64>,
 }
 
 impl PartitionOffset {
@@ -53,6 +54,7 @@ impl PartitionOffset {
             topic_id: self.details.topic_id,
             origin: self.details.origin.clone(),
             loss: self.details.loss.clone(),
+            unsubscribed_ms: self.details.unsubscribed_ms,
         }
     }
 }
@@ -140,6 +142,7 @@ impl CommittedOffsets {
             topic_id,
             origin,
             loss,
+            unsubscribed_ms,
         } = value;
         let found = self.find(topic);
         let topics = Arc::make_mut(&mut self.topics);
@@ -162,6 +165,7 @@ impl CommittedOffsets {
             topic_id,
             origin,
             loss,
+            unsubscribed_ms,
         };
         let mut adjacent = (at.saturating_sub(1)..=at + 1).filter_map(|at| partitions.get(at));
         let details = match adjacent.find(|other| *other.details == details) {
@@ -231,6 +235,7 @@ mod tests {
             topic_id: (number > 4).then_some(TopicId::ZERO),
             origin: None,
             loss: None,
+            unsubscribed_ms: (number == 2).then_some(8),
         }
     }
 

@@ -66,8 +66,16 @@ impl GroupShard {
             return outcome;
         }
         let group_id = request.group_id().map(GroupId::from);
+        let is_commit = matches!(
+            request,
+            GroupRequest::CommitOffsets(_) | GroupRequest::CommitInTransaction { .. }
+        );
         handling.dispatch(request);
         if let Some(group_id) = group_id {
+            let may_have_changed_members = !is_commit && !handling.outcome.records.is_empty();
+            if may_have_changed_members && let Some((entry, mut fx)) = handling.group(group_id.as_str()) {
+                entry.note_ended_subscriptions(&group_id, &mut fx);
+            }
             self.remove_if_vacant(&group_id);
         }
         outcome

@@ -206,6 +206,7 @@ impl GroupWithOffsets {
                     topic_id: fx.topics.view.topic_by_name(&new.topic).map(|topic| topic.id),
                     origin: origin.map(Box::new),
                     loss: None,
+                    unsubscribed_ms: None,
                 },
                 (ImportAction::Mark(origin), Some(old)) if old.expire_timestamp_ms.is_none() => {
                     reports.kept(position, new);

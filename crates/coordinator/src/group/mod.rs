@@ -37,6 +37,7 @@ pub mod records;
 mod rejections;
 mod replies;
 mod request;
+mod retention;
 mod shard;
 mod share;
 mod streams;

@@ -301,6 +301,7 @@ impl CommitValidator<'_> {
                 .map(|topic| topic.id),
             origin: None,
             loss: None,
+            unsubscribed_ms: None,
         };
         Ok(GroupStateChange::Offset(key, Some(value)))
     }

@@ -94,6 +94,8 @@ pub(super) struct GroupWithOffsets {
     /// Whether OffsetDelete removed the group's last offset. As in Kafka, the group then still exists, and can be
     /// deleted, until the next expiry check.
     pub(super) retained_while_vacant: bool,
+    /// The topics that the members subscribed to when they last changed, in order.
+    pub(super) subscribed: Vec<Arc<str>>,
 }
 
 impl GroupWithOffsets {
@@ -103,6 +105,7 @@ impl GroupWithOffsets {
             group: Group::Classic(ClassicGroup::new(id)),
             offsets: GroupOffsets::default(),
             retained_while_vacant: false,
+            subscribed: Vec::new(),
         }
     }
 
@@ -316,6 +319,7 @@ impl GroupShard {
         let mut nothing = GroupCoordinatorResult::default();
         let mut fx = GroupEventContext::new(now, &self.config, &self.topics, &mut self.timers, &mut nothing);
         for entry in self.groups.values_mut() {
+            entry.subscribed = entry.group.subscribed_topics().unwrap_or_default();
             match &mut entry.group {
                 Group::Classic(group) => group.loaded(&mut fx),
                 Group::Consumer(group) => group.loaded(&mut fx),
@@ -401,6 +405,7 @@ impl GroupShard {
         };
         let mut fx = GroupEventContext::new(now, &self.config, &self.topics, &mut self.timers, outcome);
         event(entry, &mut fx);
+        entry.note_ended_subscriptions(id, &mut fx);
         self.remove_if_vacant(id);
     }
 
@@ -468,11 +473,8 @@ impl GroupShard {
                 .deletion_ms
                 .filter(|_| expires)
                 .map_or_else(Vec::new, |now_ms| {
-                    entry.offsets.expiry(id, |topic, offset| match group {
-                        Group::Classic(group) => group.has_expired(topic, offset, now_ms, retention_ms),
-                        Group::Consumer(group) => group.has_expired(topic, offset, now_ms, retention_ms),
-                        Group::Streams(group) => group.has_expired(topic, offset, now_ms, retention_ms),
-                        Group::Share(_) => false,
+                    entry.offsets.expiry(id, |topic, offset| {
+                        group.has_expired(topic, offset, now_ms, retention_ms)
                     })
                 });
             let abandoned = entry.is_abandoned();

@@ -255,6 +255,7 @@ fn group_records_lose_the_epochs_and_histories_that_kafka_does_not_know() {
             topic_id: epoch.map(|epoch| if epoch == EPOCH { ORDERS } else { TopicId::random() }),
             origin: None,
             loss: None,
+            unsubscribed_ms: None,
         };
         GroupStateChange::Offset(key, Some(value))
     };

@@ -48,6 +48,7 @@ fn group(id: &str, partitions: i32, commits: &[(i64, i64)]) -> GroupPositions {
                 topic_id: None,
                 origin: None,
                 loss: None,
+                unsubscribed_ms: None,
             };
             let record = GroupStateChange::Offset(key, Some(value)).encode();
             shard.replay(&record.key, record.value.as_deref()).unwrap();

@@ -47,7 +47,7 @@ use super::{
     effects::GroupEventContext,
     embedded,
     ids::{GenerationId, GroupId, InstanceId, MemberId, wire},
-    records::{GroupMetadata, OffsetValue},
+    records::GroupMetadata,
     request::GroupReply,
     transactional_commit::has_no_member_info,
     views::GroupKind,
@@ -359,30 +359,19 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether an offset has expired (KIP-211). An offset with its own expiry time expires then. Other offsets expire
-    /// one retention period after:
-    /// - their commit, if the group never had members or if all members are known to subscribe to other topics;
-    /// - the time at which the group became empty.
-    pub(super) fn has_expired(
-        &self,
-        topic: &str,
-        offset: &OffsetValue,
-        now_ms: i64,
-        retention_ms: i64,
-    ) -> bool {
-        if self.is_subscribed_to(topic) {
-            return false;
-        }
-        let since_ms = match (&self.protocol_type, self.state) {
-            (None, _) => offset.commit_timestamp_ms,
-            (Some(_), ClassicGroupState::Empty) => self.state_since_ms.unwrap_or(offset.commit_timestamp_ms),
-            (Some(_), ClassicGroupState::Stable) if self.subscribed.is_some() => offset.commit_timestamp_ms,
-            _ => return false,
+    /// Whether a member may be consuming a topic. That is so for every topic during a rebalance, and if the subscriptions are unknown.
+    pub(super) fn may_consume(&self, topic: &str) -> bool {
+        let are_topics_known = match self.state {
+            ClassicGroupState::Empty => true,
+            ClassicGroupState::Stable => self.subscribed.is_some(),
+            _ => false,
         };
-        match offset.expire_timestamp_ms {
-            Some(at) => now_ms >= at,
-            None => now_ms.saturating_sub(since_ms) >= retention_ms,
-        }
+        self.is_subscribed_to(topic) || (self.protocol_type.is_some() && !are_topics_known)
+    }
+
+    /// The members' topics in order, unless they are unknown.
+    pub(super) fn subscribed_topics(&self) -> Option<Vec<Arc<str>>> {
+        Some(self.subscribed.as_ref()?.iter().cloned().collect())
     }
 
     /// When the last member left, in milliseconds since 1970, if the group is empty and that is known.

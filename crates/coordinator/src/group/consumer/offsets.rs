@@ -1,4 +1,6 @@
-//! A consumer group's rules for committing, fetching and expiring offsets.
+//! A consumer group's rules for committing and fetching offsets.
+
+use std::sync::Arc;
 
 use kafka_protocol::messages::{
     OffsetCommitRequest, TxnOffsetCommitRequest, offset_fetch_request::OffsetFetchRequestGroup,
@@ -6,9 +8,7 @@ use kafka_protocol::messages::{
 use protocol::{ErrorCode, PartitionIndex};
 
 use super::ConsumerGroup;
-use crate::group::{
-    ids::GroupEpoch, records::OffsetValue, topics::TopicsView, transactional_commit::has_no_member_info,
-};
+use crate::group::{ids::GroupEpoch, topics::TopicsView, transactional_commit::has_no_member_info};
 
 /// The first OffsetCommit version that can return STALE_MEMBER_EPOCH. KIP-848 members must use at least this version.
 const COMMIT_STALE_EPOCH_VERSION: i16 = 9;
@@ -119,21 +119,8 @@ impl ConsumerGroup {
         self.store.names_topic(topic)
     }
 
-    /// Whether an offset has expired. It has if no member subscribes to its topic, and either its own expiry time or
-    /// the retention period since its commit has passed.
-    pub(in super::super) fn has_expired(
-        &self,
-        topic: &str,
-        offset: &OffsetValue,
-        now_ms: i64,
-        retention_ms: i64,
-    ) -> bool {
-        if self.is_subscribed_to(topic) {
-            return false;
-        }
-        match offset.expire_timestamp_ms {
-            Some(at) => now_ms >= at,
-            None => now_ms.saturating_sub(offset.commit_timestamp_ms) >= retention_ms,
-        }
+    /// The members' topics in order.
+    pub(in super::super) fn subscribed_topics(&self) -> Vec<Arc<str>> {
+        self.store.topics().cloned().collect()
     }
 }

@@ -10,6 +10,8 @@ use crate::group::record_loss;
 use crate::wire::{WireReader, WireWriter};
 
 const TOPIC_ID_TAG: u32 = 0;
+/// The tagged field of [`OffsetValue::unsubscribed_ms`], which Kafka and earlier releases skip.
+const UNSUBSCRIBED_TAG: u32 = 10_010;
 
 /// The key of a committed offset: the group, topic and partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -90,6 +92,8 @@ pub struct OffsetValue {
     pub origin: Option<Box<PositionOrigin>>,
     /// The records that the group has recently moved past without processing them.
     pub loss: Option<Box<RecordLoss>>,
+    /// When the group last stopped consuming the topic, in milliseconds since 1970, if that was long after the commit.
+    pub unsubscribed_ms: Option<i64>,
 }
 
 impl OffsetValue {
@@ -113,7 +117,7 @@ impl OffsetValue {
         } else {
             None
         };
-        let (mut topic_id, mut origin, mut loss) = (None, None, None);
+        let (mut topic_id, mut origin, mut loss, mut unsubscribed_ms) = (None, None, None, None);
         reader.known_tagged_fields(|tag, mut field| {
             if tag == TOPIC_ID_TAG {
                 topic_id = Some(field.uuid()?).filter(|id| !id.is_nil()).map(TopicId);
@@ -121,6 +125,8 @@ impl OffsetValue {
                 origin = Some(Box::new(PositionOrigin::read(&mut field)?));
             } else if tag == record_loss::TAG {
                 loss = Some(Box::new(record_loss::read(&mut field)?));
+            } else if tag == UNSUBSCRIBED_TAG {
+                unsubscribed_ms = Some(field.i64()?);
             }
             Ok::<_, RecordError>(())
         })?;
@@ -134,6 +140,7 @@ impl OffsetValue {
             topic_id,
             origin,
             loss,
+            unsubscribed_ms,
         })
     }
 
@@ -143,7 +150,8 @@ impl OffsetValue {
         let mut writer = WireWriter::default();
         let tags = u32::from(self.topic_id.is_some())
             + u32::from(self.origin.is_some())
-            + u32::from(self.loss.is_some());
+            + u32::from(self.loss.is_some())
+            + u32::from(self.unsubscribed_ms.is_some());
         let version = match (self.expire_timestamp_ms, tags) {
             (Some(_), _) => 1,
             (None, 0) => 3,
@@ -169,6 +177,9 @@ impl OffsetValue {
             }
             if let Some(loss) = &self.loss {
                 writer.next_tagged_field(record_loss::TAG, |field| record_loss::write(loss, field));
+            }
+            if let Some(at) = self.unsubscribed_ms {
+                writer.next_tagged_field(UNSUBSCRIBED_TAG, |field| field.i64(at));
             }
         }
         writer.finish()

@@ -33,6 +33,7 @@ fn offset_value() -> OffsetValue {
         topic_id: None,
         origin: None,
         loss: None,
+        unsubscribed_ms: None,
     }
 }
 
@@ -307,6 +308,7 @@ proptest! {
             topic_id: (expire.is_none() && at > 0).then_some(protocol::TopicId(uuid::Uuid::from_u128(7))),
             origin: None,
             loss: None,
+            unsubscribed_ms: (expire.is_none() && at % 2 == 0).then_some(at),
         };
         let change = GroupStateChange::Offset(offset_key(), Some(value));
         let record = change.encode();

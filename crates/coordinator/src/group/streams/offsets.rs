@@ -1,4 +1,6 @@
-//! A streams group's rules for committing, fetching and expiring offsets.
+//! A streams group's rules for committing and fetching offsets.
+
+use std::sync::Arc;
 
 use kafka_protocol::messages::{
     OffsetCommitRequest, TxnOffsetCommitRequest, offset_fetch_request::OffsetFetchRequestGroup,
@@ -9,7 +11,7 @@ use super::{
     StreamsGroup,
     tasks::{TaskId, TaskRole},
 };
-use crate::group::{ids::GroupEpoch, records::OffsetValue, transactional_commit::has_no_member_info};
+use crate::group::{ids::GroupEpoch, transactional_commit::has_no_member_info};
 
 /// The first OffsetCommit version that can return STALE_MEMBER_EPOCH. Members must use at least this version.
 const COMMIT_STALE_EPOCH_VERSION: i16 = 9;
@@ -107,19 +109,8 @@ impl StreamsGroup {
         !self.is_empty() && topology.is_none_or(|topology| topology.reader_of(topic).is_some())
     }
 
-    /// Whether an offset has expired. It has if no member consumes its topic, and either its own expiry time or the
-    /// retention period since its commit has passed.
-    pub(in super::super) fn has_expired(
-        &self,
-        topic: &str,
-        offset: &OffsetValue,
-        now_ms: i64,
-        retention_ms: i64,
-    ) -> bool {
-        let is_old = match offset.expire_timestamp_ms {
-            Some(at) => now_ms >= at,
-            None => now_ms.saturating_sub(offset.commit_timestamp_ms) >= retention_ms,
-        };
-        is_old && !self.is_subscribed_to(topic)
+    /// The topics that the topology reads in order, unless it could not be loaded.
+    pub(in super::super) fn subscribed_topics(&self) -> Option<Vec<Arc<str>>> {
+        Some(self.store.topology.as_ref()?.read_topics().cloned().collect())
     }
 }

@@ -114,6 +114,11 @@ impl Topology {
     pub(super) fn reader_of(&self, topic: &str) -> Option<&Arc<str>> {
         self.readers.get(topic)
     }
+
+    /// The topics that some subtopology reads, in order.
+    pub(super) fn read_topics(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.readers.keys()
+    }
 }
 
 fn invalid<T>(why: String) -> Result<T, StreamsGroupError> {

@@ -36,6 +36,7 @@ fn commit(group: usize) -> CoordinatorRecord {
         topic_id: None,
         origin: None,
         loss: None,
+        unsubscribed_ms: None,
     };
     GroupStateChange::Offset(key, Some(value)).encode()
 }

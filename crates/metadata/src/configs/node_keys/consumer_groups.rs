@@ -70,8 +70,8 @@ config_keys! {
     OFFSETS_RETENTION_CHECK_INTERVAL_MS: u64 =
         long("offsets.retention.check.interval.ms").default("600000").valid(AtLeast(1));
 
-    /// How long unused committed offsets are retained. For a classic group, the time starts when the group becomes
-    /// empty. For a KIP-848 consumer group and for standalone consumers, it starts when each offset is committed.
+    /// How long unused committed offsets are retained. The time starts when the group stops consuming the topic, or at the
+    /// commit if that is later.
     OFFSETS_RETENTION_MINUTES: u64 = int("offsets.retention.minutes").default("10080").valid(AtLeast(1));
 
     /// The number of partitions that `__consumer_offsets` is created with. It must not change afterwards.

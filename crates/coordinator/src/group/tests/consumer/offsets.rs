@@ -149,11 +149,44 @@ fn unsubscribed_offsets_expire_and_the_group_is_deleted_with_the_last() {
     assert_eq!((bench.committed("t"), bench.committed("u")), (7, -1));
     bench.beat(beats("a", -1));
     bench.pass(11 * 60_000);
+    bench.fail_over();
+    bench.pass(WEEK_MS - 12 * 60_000);
+    assert_eq!((bench.state(), bench.committed("t")), ("Empty", 7));
+    bench.pass(11 * 60_000);
     assert_eq!(bench.state(), "Dead");
     assert_eq!(bench.committed("t"), -1);
     bench.replays_every_outcome = true;
     bench.fail_over();
     assert!(bench.shard.snapshot().0.is_empty());
+}
+
+#[test]
+fn an_idle_offset_outlasts_the_crash_of_its_topics_only_subscriber() {
+    let mut bench = Bench::with(crate::group::GroupConfig {
+        offsets_retention_ms: 600_000,
+        offsets_retention_check_interval_ms: 10_000,
+        ..crate::group::GroupConfig::default()
+    });
+    bench.set_topics(&[("t", 6), ("u", 3)]);
+    bench.beat(joins("a", &["t"]));
+    assert_eq!(commits(&mut bench, 9, "a", 1, "t"), ErrorCode::None);
+    let mut members = vec![("a", 1), ("b", bench.beat(joins("b", &["u"])).member_epoch)];
+    let pass_seconds = |bench: &mut Bench, members: &mut [(&str, i32)], seconds: u64| {
+        for _ in 0..seconds / 20 {
+            bench.pass(20_000);
+            for (member, epoch) in &mut *members {
+                *epoch = bench.beat(beats(member, *epoch)).member_epoch;
+            }
+        }
+    };
+    pass_seconds(&mut bench, &mut members, 700);
+    bench.fail_over();
+    // The session of `a` expires after 45 seconds, and the group never becomes empty.
+    members.remove(0);
+    pass_seconds(&mut bench, &mut members, 600);
+    assert_eq!(bench.committed("t"), 7);
+    pass_seconds(&mut bench, &mut members, 80);
+    assert_eq!((bench.state(), bench.committed("t")), ("Stable", -1));
 }
 
 #[test]

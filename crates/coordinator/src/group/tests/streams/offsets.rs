@@ -124,6 +124,24 @@ fn offsets_of_input_topics_stay_while_the_group_has_members() {
 }
 
 #[test]
+fn an_idle_offset_outlasts_a_restart() {
+    let mut bench = ready(GroupConfig {
+        offsets_retention_ms: 10_000,
+        offsets_retention_check_interval_ms: 1_000,
+        ..config()
+    });
+    bench.streams(join("a"));
+    assert_eq!(commit(&mut bench, "a", 2, "t", 0), ErrorCode::None);
+    bench.pass(20_000);
+    bench.streams(beat("a", -1));
+    bench.fail_over();
+    bench.pass(9_000);
+    assert_eq!(bench.committed("t"), 7);
+    bench.pass(2_000);
+    assert_eq!(bench.committed("t"), -1);
+}
+
+#[test]
 fn only_empty_groups_change_their_protocol_and_they_keep_their_offsets() {
     let mut bench = ready(config());
     for _ in 0..2 {
