@@ -235,6 +235,22 @@ fn number(value: f64) -> Value {
     }
 }
 
+/// Names a quota's entity as Kafka's tools do.
+pub(crate) fn entity_name(entity: &QuotaEntity) -> String {
+    let components = [
+        ("user-principal", &entity.user),
+        ("client-id", &entity.client_id),
+        ("ip", &entity.ip),
+    ];
+    let names = components
+        .into_iter()
+        .filter_map(|(kind, name)| match name.as_deref()? {
+            "" => Some(format!("the default {kind}")),
+            name => Some(format!("{kind} '{name}'")),
+        });
+    names.collect::<Vec<_>>().join(", ")
+}
+
 /// Formats one component (user, client id or IP address) of a quota entity as Kafka's tools do.
 fn part(name: Option<&str>) -> Value {
     match name {

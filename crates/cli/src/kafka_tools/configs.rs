@@ -6,15 +6,15 @@ use anyhow::{Context, bail, ensure};
 use properties::client_file::read_client_properties;
 use protocol::grpc::v1::{
     AdminAlterConfigsRequest, AdminConfigScope, AlterQuotasRequest, DescribeConfigsRequest,
-    ListGroupsRequest, ListQuotasRequest, ListTopicsRequest, ListUsersRequest, QuotaEntity,
-    RemoveUserRequest, ScramKeys, SetPasswordRequest,
+    ListGroupsRequest, ListQuotasRequest, ListTopicsRequest, ListUsersRequest, RemoveUserRequest, ScramKeys,
+    SetPasswordRequest,
 };
 use security::{Secret, scram::ITERATIONS};
 
 use super::config_list::parse_config_list;
 use super::connection::{ToolAdminSession, ToolConnectionArgs};
 use super::entities::{EntityFlags, SelectedConfigEntities, SelectedQuotaEntities};
-use crate::admin::{AuthenticatedAdminClient, alter_configs, alter_quotas, check, response_of};
+use crate::admin::{AuthenticatedAdminClient, alter_configs, alter_quotas, check, entity_name, response_of};
 use crate::{passwords, printable::print_line};
 
 /// Describe and alter configurations, quotas and SCRAM credentials.
@@ -351,19 +351,4 @@ async fn describe_entities(
         }
     }
     Ok(())
-}
-
-fn entity_name(entity: &QuotaEntity) -> String {
-    let components = [
-        ("user-principal", &entity.user),
-        ("client-id", &entity.client_id),
-        ("ip", &entity.ip),
-    ];
-    let names = components
-        .into_iter()
-        .filter_map(|(kind, name)| match name.as_deref()? {
-            "" => Some(format!("the default {kind}")),
-            name => Some(format!("{kind} '{name}'")),
-        });
-    names.collect::<Vec<_>>().join(", ")
 }

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_client::QuotaEntry;
+use metadata::mirrors::MirrorLink;
 use metadata::{ClusterImage, access};
-use protocol::grpc::v1::{ClientQuotaRecord, mirror_change::Change};
+use protocol::grpc::v1::{ClientQuotaRecord, CopiedQuota, mirror_change::Change};
 use security::quota::{QuotaEntity, QuotaKey};
 
 pub use metadata::access::{acl_from_wire, to_admin_acl};
@@ -72,4 +73,13 @@ pub fn plan_quotas(image: &ClusterImage, name: &str, source: &[QuotaEntry]) -> A
         ));
     }
     plan
+}
+
+/// The quotas that the link has created. A failback gives them this cluster's values at the source too.
+pub(super) fn copied_quotas(link: &MirrorLink) -> Vec<CopiedQuota> {
+    let copied = link.quotas.iter().map(|(entity, key)| CopiedQuota {
+        entity: Some(access::entity_to_wire(entity)),
+        key: key.as_str().to_owned(),
+    });
+    copied.collect()
 }

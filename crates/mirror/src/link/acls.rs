@@ -188,19 +188,35 @@ struct AclPlanner<'a> {
 }
 
 impl<'a> AclPlanner<'a> {
-    fn classify(&mut self, link: &str, source: &'a ClusterMetadata) {
-        let image = self.image;
+    /// A planner that knows this cluster's topics, and nothing of the source yet.
+    fn new(image: &'a ClusterImage, name: &str, link: &'a MirrorLink, selection: &'a LinkSelection) -> Self {
+        let mut planner = Self {
+            image,
+            link,
+            selection,
+            source: BTreeSet::new(),
+            is_reversed: image.mirrors.has_demoted_topics(name),
+            mirrored: BTreeSet::new(),
+            promoted: link.deleted_topics.iter().map(String::as_str).collect(),
+            own: BTreeSet::new(),
+            local_principals: BTreeSet::new(),
+            warnings: GroupedMessages::default(),
+        };
         for topic in image.topics.values().filter(|topic| !topic.name.is_internal()) {
             let names = match image.mirrors.topics.get(&topic.id) {
-                None => &mut self.own,
-                Some(mirror) if mirror.is_promoted() => &mut self.promoted,
-                Some(mirror) if mirror.link == link => &mut self.mirrored,
+                None => &mut planner.own,
+                Some(mirror) if mirror.is_promoted() => &mut planner.promoted,
+                Some(mirror) if mirror.link == name => &mut planner.mirrored,
                 Some(_) => continue,
             };
             names.insert(topic.name.as_str());
         }
-        self.promoted
-            .extend(self.link.deleted_topics.iter().map(String::as_str));
+        planner
+    }
+
+    fn add_source(&mut self, source: &'a ClusterMetadata, acls: &'a AclListing) {
+        let image = self.image;
+        self.source = acls.bindings.iter().collect();
         for name in source.topics.keys().map(protocol::TopicName::as_str) {
             if self.selection.has_topic(name) && image.topic(name).is_none() && !self.promoted.contains(name)
             {
@@ -496,19 +512,8 @@ pub fn plan_acls(
     let Some(link) = image.mirrors.links.get(name).filter(|_| source.has_authorizer) else {
         return AccessPlan::default();
     };
-    let mut planner = AclPlanner {
-        image,
-        link,
-        selection,
-        source: source.bindings.iter().collect(),
-        is_reversed: image.mirrors.has_demoted_topics(name),
-        mirrored: BTreeSet::new(),
-        promoted: BTreeSet::new(),
-        own: BTreeSet::new(),
-        local_principals: BTreeSet::new(),
-        warnings: GroupedMessages::default(),
-    };
-    planner.classify(name, topics);
+    let mut planner = AclPlanner::new(image, name, link, selection);
+    planner.add_source(topics, source);
     for acl in &source.unsupported {
         planner
             .warnings
@@ -573,12 +578,22 @@ pub fn plan_acls(
     }
 }
 
-/// The copied ALLOWs that an operator has removed here. A failback removes them at the source too.
-pub fn revoked_acls(image: &ClusterImage, link: &MirrorLink) -> Vec<Acl> {
-    let revoked = link
-        .acls
-        .iter()
-        .filter(|acl| acl.permission == Permission::Allow && !image.acls.contains(acl));
+/// The copied ACLs that an operator has removed here. A failback removes them at the source too.
+///
+/// A DENY for a resource that the link does not copy is left out. Its copy only limited a broader ALLOW, but the original
+/// protects data that is still at the source.
+pub fn revoked_acls(image: &ClusterImage, name: &str, link: &MirrorLink) -> Vec<Acl> {
+    let selection = LinkSelection::new(&link.settings).ok();
+    let planner = selection
+        .as_ref()
+        .map(|selection| AclPlanner::new(image, name, link, selection));
+    let is_for_link = |acl| {
+        planner
+            .as_ref()
+            .is_some_and(|it| it.scope(acl) != AclScope::Other)
+    };
+    let removed = link.acls.iter().filter(|acl| !image.acls.contains(acl));
+    let revoked = removed.filter(|&acl| acl.permission == Permission::Allow || is_for_link(acl));
     revoked.map(access::acl_to_wire).collect()
 }
 

@@ -7,12 +7,25 @@ use metadata::configs::{ConfigScope, DEAD_LETTER_TOPIC_KEY, is_same_setting, val
 use metadata::mirrors::{GroupSetting, MirrorLink};
 use metadata::{ClusterImage, ConfigResource};
 use protocol::ErrorCode;
-use protocol::grpc::v1::{ConfigEntry, MirrorDifferenceKind, SyncGroupChange};
+use protocol::grpc::v1::{ChangedGroupSetting, ConfigEntry, MirrorDifferenceKind, SyncGroupChange};
 
 use super::LinkSelection;
 use super::differences::Differences;
 
 const KIND: MirrorDifferenceKind = MirrorDifferenceKind::Group;
+
+/// The copied settings that an operator has changed or deleted here. A failback repeats that at the source.
+pub(super) fn changed_group_settings(image: &ClusterImage, link: &MirrorLink) -> Vec<ChangedGroupSetting> {
+    let changed = link.group_settings.keys().filter_map(|(group, key)| {
+        let GroupSetting { value, copied } = GroupSetting::of(image, link, group, key);
+        (value != copied).then(|| ChangedGroupSetting {
+            group_id: group.clone(),
+            key: key.clone(),
+            value: value.map(str::to_owned),
+        })
+    });
+    changed.collect()
+}
 
 /// Plans for one link.
 #[derive(Debug)]

@@ -10,7 +10,9 @@ use protocol::grpc::v1::{
     MirrorTopicDescription, MirrorTopicState,
 };
 
+use super::access::{copied_quotas, revoked_acls};
 use super::copy::{CopyFailure, KEYS_UNCHECKED};
+use super::group_settings::changed_group_settings;
 use super::reports::LinkReports;
 use super::reversal::other_topics;
 use super::{GroupedMessages, abridged};
@@ -86,14 +88,21 @@ pub fn describe_link(
     } else {
         (Vec::new(), Vec::new())
     };
+    let (revoked_acls, changed_group_settings, copied_quotas) = if request.include_topics {
+        (
+            revoked_acls(image, name, link),
+            changed_group_settings(image, link),
+            copied_quotas(link),
+        )
+    } else {
+        (Vec::new(), Vec::new(), Vec::new())
+    };
     MirrorLinkDescription {
         local_topics,
         added_topics,
-        revoked_acls: if request.include_topics {
-            super::access::revoked_acls(image, link)
-        } else {
-            Vec::new()
-        },
+        revoked_acls,
+        changed_group_settings,
+        copied_quotas,
         deleted_topics: link
             .deleted_topics
             .iter()

@@ -21,6 +21,7 @@ use protocol::{
 };
 use security::acl::{AclBinding, NoAclPolicy};
 
+mod failback;
 mod settings;
 
 use super::access::plan_acls;

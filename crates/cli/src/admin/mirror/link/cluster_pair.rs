@@ -10,18 +10,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use metadata::configs::{TURNED_AWAY_KEY, TurnedAway};
-use mirror::link::access::{acl_from_wire, to_admin_acl};
 use mirror::link::reversal::reverse_settings;
 use protocol::features::SITE_SWITCHOVER;
 use protocol::grpc::v1::{
-    AccessAdoption, Acl, AlterMirrorLinkRequest, CreateMirrorLinkRequest, DeleteMirrorLinkRequest,
+    AccessAdoption, AlterMirrorLinkRequest, CreateMirrorLinkRequest, DeleteMirrorLinkRequest,
     DemoteTopicsRequest, KafkaError, MirrorLinkDescription, MirrorLinkSettings, MirrorTopicDescription,
-    RemoveAclsRequest, SetTopicsReadOnlyRequest,
+    SetTopicsReadOnlyRequest,
 };
 
 use super::move_checks::check_clients_can_move;
+use super::repeated_changes::repeat_on_peer;
 use super::{describe, describe_one, turn_away};
-use crate::admin::acls::exact_filter;
 use crate::admin::output::OutputTable;
 use crate::admin::{AuthenticatedAdminClient, ConnectionArgs, OutputFormat, failure, response_of};
 use crate::printable::eprint_line;
@@ -63,8 +62,8 @@ pub(super) struct ClusterPair<'a> {
     reverse: MirrorLinkSettings,
     /// `ottla.clients.turned.away` at the peer.
     pub(super) peer_turns_away: TurnedAway,
-    /// Whether the peer has refused to remove an ACL that was revoked here.
-    peer_keeps_revoked_acls: bool,
+    /// Whether the peer has rejected a change of an ACL, a quota or a group setting that was made here.
+    peer_lacks_changes: bool,
 }
 
 impl<'a> ClusterPair<'a> {
@@ -142,7 +141,7 @@ impl<'a> ClusterPair<'a> {
             unfenced,
             reverse,
             peer_turns_away: TurnedAway::from_value(&theirs.clients_turned_away),
-            peer_keeps_revoked_acls: false,
+            peer_lacks_changes: false,
         };
         if pair.link.is_some() {
             let reached = pair.create_reverse_link(true).await?;
@@ -331,28 +330,6 @@ impl<'a> ClusterPair<'a> {
         Ok(())
     }
 
-    /// Removes the peer's originals of the copied ACLs that were revoked here. Its link would take them for its own.
-    async fn revoke_on_peer(&mut self, revoked: &[Acl]) -> anyhow::Result<()> {
-        for acl in revoked {
-            let acl = acl_from_wire(acl).map_err(anyhow::Error::msg)?;
-            let filter = exact_filter(to_admin_acl(&acl));
-            let response = response_of(
-                self.peer
-                    .remove_acls(RemoveAclsRequest { filter: Some(filter) })
-                    .await,
-            )?;
-            match failure(response.error.as_ref()) {
-                Some(error) => {
-                    eprint_line!("warning: the peer keeps an ACL that was revoked here: {acl}: {error}");
-                    self.peer_keeps_revoked_acls = true;
-                }
-                None if response.removed.is_empty() => {}
-                None => eprint_line!("revoked on the peer too: {acl}"),
-            }
-        }
-        Ok(())
-    }
-
     /// Makes the peer a mirror of this cluster's promoted topics, and deletes the link here.
     pub(super) async fn turn_around(
         &mut self,
@@ -367,12 +344,10 @@ impl<'a> ClusterPair<'a> {
             // The clients are waiting, and the remaining steps may take long or fail.
             eprint_line!("this cluster accepts writes, and the source's clients can come here now");
         }
-        let MirrorLinkDescription {
-            topics, revoked_acls, ..
-        } = describe_one(self.local, self.name, false).await?;
-        self.revoke_on_peer(&revoked_acls).await?;
+        let link = describe_one(self.local, self.name, false).await?;
+        self.peer_lacks_changes = !repeat_on_peer(self.local, &mut self.peer, &link).await?;
         self.create_reverse_link(false).await?;
-        let result = self.demote_and_unlink(&topics, require_read_only).await;
+        let result = self.demote_and_unlink(&link.topics, require_read_only).await;
         // The peer truncates the topics that it has accepted all the same, and the operator may never repeat the command.
         if result.is_err()
             && let Err(why) = self.print_diverged(Instant::now() + REPORT_TIMEOUT, format).await
@@ -476,8 +451,8 @@ impl<'a> ClusterPair<'a> {
         if self.peer_turns_away == TurnedAway::Everybody {
             eprint_line!("the peer turns Kafka clients away; point their bootstrap name at this cluster now");
         }
-        if self.peer_keeps_revoked_acls {
-            bail!("the link is turned around, but the peer keeps the revoked ACLs above; remove them there");
+        if self.peer_lacks_changes {
+            bail!("the link is turned around, but the peer has rejected the changes above; make them there");
         }
         Ok(ExitCode::SUCCESS)
     }

@@ -7,6 +7,7 @@ mod make_writable;
 mod move_checks;
 mod progress;
 mod promote;
+mod repeated_changes;
 mod reverse;
 mod status;
 mod turn_away;
