@@ -121,6 +121,13 @@ impl RequestStarter {
         }
     }
 
+    /// Notes whether the client has introduced itself as a mirror link.
+    pub(super) fn set_mirror_link(&self, is_mirror_link: bool) {
+        self.connection
+            .is_mirror_link
+            .store(is_mirror_link, Ordering::Relaxed);
+    }
+
     /// Returns whether a request has waited for overloaded disks since the last call.
     pub(super) fn take_has_waited(&self) -> bool {
         self.connection.has_waited.swap(false, Ordering::Relaxed)

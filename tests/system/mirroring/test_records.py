@@ -167,7 +167,7 @@ class RecordsTest(MirrorTest):
         self.erase_key()
         self.keep_tombstones(3_600_000)
         self.west.mirror("resume")
-        retry_until("the setting", lambda: self.west.overrides("t")["delete.retention.ms"] == "3600000")
+        retry_until("the setting", lambda: self.west.configs("t")["delete.retention.ms"] == "3600000")
         self.west.stop()
         self.west.start()
         self.west.wait_for_status("removed tombstones")
@@ -340,7 +340,7 @@ class RecordsTest(MirrorTest):
     def test_nothing_is_copied_under_a_compaction_that_the_source_has_ended(self):
         self.link_compacted(3_600_000)
         self.east.ottla("configs", "alter", "--topic", "t", "--set", "cleanup.policy=delete")
-        retry_until("the setting", lambda: self.east.produce("t", ["x"], key="k") or self.west.overrides("t")["cleanup.policy"] == "delete")
+        retry_until("the setting", lambda: self.east.produce("t", ["x"], key="k") or self.west.configs("t")["cleanup.policy"] == "delete")
         self.west.mirror("promote")
         # The first records may be copied under settings that the fetcher read within the last second.
         self.assertLessEqual(set(self.east.read("t")[6:]), set(self.west.read("t")))

@@ -55,7 +55,7 @@ def test_a_link_names_missing_policies_and_ignores_its_own() -> None:
         for expected in ("3600000", "-1"):
             west.mirror("pause")
             west.mirror("resume")
-            retry_until("the source's retention", lambda value=expected: west.overrides("shop.orders")["retention.ms"] == value)
+            retry_until("the source's retention", lambda value=expected: west.configs("shop.orders")["retention.ms"] == value)
             east.ottla("configs", "alter", "--topic", "shop.orders", "--set", "retention.ms=-1")
 
 

@@ -132,9 +132,10 @@ class Site(Launcher):
         self.admin.delete_topics([topic])[topic].result()
         retry_until(f"the deletion of {topic}", lambda: topic not in self.topics())
 
-    def overrides(self, topic: str) -> dict[str, str]:
+    def configs(self, topic: str) -> dict[str, str]:
+        """The effective value of each of a topic's keys."""
         (described,) = self.admin.describe_configs([ConfigResource("topic", topic)]).values()
-        return {key: entry.value for key, entry in described.result().items() if entry.source == 1}
+        return {key: entry.value for key, entry in described.result().items()}
 
     def produce(self, topic: str, records: Iterable[str | None], key: str | None = None, batch: int = 1) -> None:
         errors: list[KafkaError | None] = []

@@ -5,6 +5,7 @@
 //! configuration. As in Kafka, a broker's configuration must be requested from that broker.
 
 use std::borrow::Cow;
+use std::sync::atomic::Ordering;
 
 use kafka_protocol::{
     messages::{
@@ -16,7 +17,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use metadata::configs::{kafka_type, node_keys, to_kafka_form};
+use metadata::configs::{kafka_type, node_keys, show_pinned_defaults_as_stored, to_kafka_form};
 
 use crate::api::KafkaApi;
 use crate::dispatch::run;
@@ -87,6 +88,9 @@ fn describe(
     }
     let resource = config_resource::parse(wanted.resource_type, &wanted.resource_name)?;
     let mut configs = request.service.describe_configs(&resource)?;
+    if request.connection.is_mirror_link.load(Ordering::Relaxed) {
+        show_pinned_defaults_as_stored(&mut configs);
+    }
     configs.retain(|config| !(config.is_default && THROTTLES.contains(&&*config.name)));
     if let Some(mut alias) = configs
         .iter()

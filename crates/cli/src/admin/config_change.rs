@@ -6,8 +6,8 @@ use std::collections::{BTreeSet, HashMap};
 
 use metadata::config_warnings::{self, ACCEPTS_DEAD_LETTERS_KEY, MIN_ISR_KEY, Settings};
 use metadata::configs::{
-    ConfigError, ConfigScope, DEAD_LETTER_TOPIC_KEY, IGNORED_CONFIGS, LEADER_RACKS_KEY, config_kind,
-    is_bookkeeping_key, stored_topic_key,
+    ConfigError, ConfigScope, DEAD_LETTER_TOPIC_KEY, IGNORED_CONFIGS, LEADER_RACKS_KEY, PINNED_DEFAULTS_KEY,
+    PinnedDefaults, config_kind, is_bookkeeping_key, stored_topic_key,
 };
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
@@ -87,19 +87,35 @@ pub(crate) async fn alter_configs(
             .error
             .as_ref(),
     )?;
-    for key in &request.delete {
-        // The description does not show whether a bookkeeping key is set.
-        let is_unset =
-            |before: &Settings| !before.own.contains_key(stored_topic_key(key)) && !is_bookkeeping_key(key);
-        if before.as_ref().is_some_and(is_unset) {
-            eprint_line!(
-                "ottla: {key} was not set, so it was not deleted{}",
-                spelling_hint(scope, key)
-            );
-        }
+    if let Some(before) = before {
+        explain_deletions(&request, &before);
     }
     warn(client, &request).await;
     Ok(())
+}
+
+/// Names the deleted keys that were not set, and those that have a pinned default.
+fn explain_deletions(request: &AdminAlterConfigsRequest, before: &Settings) {
+    let pinned = PinnedDefaults::parse(before.inherited.get(PINNED_DEFAULTS_KEY).map(String::as_str));
+    let mut named = request.set.keys().chain(&request.delete);
+    let is_release = named.any(|key| key == PINNED_DEFAULTS_KEY);
+    // The description does not show whether a bookkeeping key is set.
+    for key in request.delete.iter().filter(|key| !is_bookkeeping_key(key)) {
+        match pinned.0.get(stored_topic_key(key)) {
+            Some(_) if is_release => {}
+            Some(default) => eprint_line!(
+                "ottla: {key} has the pinned default {}; to use this cluster's default instead, run `ottla configs alter \
+                 --topic {} --unpin {key}`",
+                default.value,
+                request.name
+            ),
+            None if before.own.contains_key(stored_topic_key(key)) => {}
+            None => eprint_line!(
+                "ottla: {key} was not set, so it was not deleted{}",
+                spelling_hint(request.scope(), key)
+            ),
+        }
+    }
 }
 
 fn spelling_hint(scope: AdminConfigScope, key: &str) -> String {

@@ -6,8 +6,8 @@ use anyhow::{bail, ensure};
 use protocol::grpc::v1::{AdminAlterConfigsRequest, AdminConfigScope, DescribeConfigsRequest};
 
 use super::{
-    ConnectionArgs, OutputFormat, alter_configs, check, delay_change, output::OutputTable, response_of,
-    settings,
+    ConnectionArgs, OutputFormat, alter_configs, check, delay_change, output::OutputTable, pinned_defaults,
+    response_of, settings,
 };
 
 /// Describe and alter configurations.
@@ -72,6 +72,9 @@ enum ConfigsCommand {
         /// Reset a key to its default.
         #[arg(long = "delete", value_name = "KEY")]
         delete: Vec<String>,
+        /// Release the default that a topic policy, a mirror link or a restore has given a topic's key, so that this cluster's applies.
+        #[arg(long, value_name = "KEY", conflicts_with_all = ["set", "delete", "broker", "cluster", "group"])]
+        unpin: Vec<String>,
         /// Validate the change without applying it.
         #[arg(long)]
         dry_run: bool,
@@ -93,10 +96,14 @@ impl ConfigsArgs {
                     )?;
                     check(reply.error.as_ref())?;
                     let mut rows = OutputTable::new(["key", "value", "source", "read only"]);
-                    for config in reply.configs {
+                    let pinned = pinned_defaults::keys_in_force(&reply.configs);
+                    for mut config in reply.configs {
                         if !changed || config.source != "DEFAULT_CONFIG" {
                             let value = match format {
                                 OutputFormat::Table => {
+                                    if pinned.contains(&config.name) {
+                                        config.source.push_str(" (pinned)");
+                                    }
                                     human_units::setting::annotated(&config.name, &config.value)
                                 }
                                 OutputFormat::Json => config.value,
@@ -117,23 +124,27 @@ impl ConfigsArgs {
                 resource,
                 set,
                 delete,
+                unpin,
                 dry_run,
             } => {
                 let (scope, name) = resource.wire()?;
                 let set = settings(&set)?;
                 ensure!(
-                    !set.is_empty() || !delete.is_empty(),
-                    "nothing to do: give --set or --delete"
+                    !set.is_empty() || !delete.is_empty() || !unpin.is_empty(),
+                    "nothing to do: give --set, --delete or --unpin"
                 );
-                let request = AdminAlterConfigsRequest {
+                let mut request = AdminAlterConfigsRequest {
                     scope,
                     name,
                     set,
                     delete,
                     validate_only: dry_run,
                 };
-                let delayed_topic = delay_change::topic_of(&request);
                 self.target.run(async |mut client| {
+                    if !unpin.is_empty() {
+                        pinned_defaults::add_release(&mut client, &mut request, &unpin).await?;
+                    }
+                    let delayed_topic = delay_change::topic_of(&request);
                     alter_configs(&mut client, request).await?;
                     format.print_result(if dry_run { "would be accepted" } else { "altered" });
                     if let Some(topic) = delayed_topic {

@@ -6,7 +6,7 @@ use metadata::{
     ClusterImage, ConfigResource,
     configs::{
         CleanerSettings, ConfigError, ConfigScope, ConfigType, DEAD_LETTER_COPY_KEY, DEAD_LETTER_TOPIC_KEY,
-        MAX_SUBSCRIPTIONS, NodeDefaults, SCHEMA_REGISTRY_KEY, TopicSettings, audit_topic,
+        MAX_SUBSCRIPTIONS, NodeDefaults, PinnedDefaults, SCHEMA_REGISTRY_KEY, TopicSettings, audit_topic,
         check_group_overrides, config_kind, effective_value, is_own_mark, list_items, node_keys,
         policies::{PolicyCheck, TopicPolicy, TopicState},
         previous_delay_records, stored_value, subscription_names, topic_keys, validate,
@@ -34,7 +34,7 @@ const MIN_ISR: &str = topic_keys::MIN_INSYNC_REPLICAS.name;
 const FROM_FILE: &str = "ottla.min.insync.replicas.from.file";
 
 /// Changes configurations, each resource separately. The change is incremental unless `replace_all` is set, which
-/// removes the keys that the request does not name.
+/// removes the keys that the request does not name. A topic's removed key returns to its pinned default, if it has one.
 ///
 /// A change of `min.insync.replicas` also updates the affected ELRs: a lower value lets the high watermark advance, so
 /// replicas outside the ISR no longer have every record. Enabling unclean elections also elects leaders for leaderless
@@ -46,7 +46,8 @@ pub fn alter_configs(
     alter_each(view, request, Some(PolicyCheck::new(view.defaults)))
 }
 
-/// [`alter_configs`] for a mirror link or a recovery, which a topic policy must never block.
+/// [`alter_configs`] for a mirror link or a recovery, which a topic policy must never block. They copy a topic's stored
+/// settings exactly, so a removed key does not return to its pinned default.
 pub(super) fn alter_configs_without_policies(
     view: DecisionContext<'_>,
     request: &AlterConfigsRequest,
@@ -204,6 +205,9 @@ fn alter(
             new.entry(key.clone()).or_insert(None);
         }
     }
+    if policies.is_some() {
+        keep_pinned_defaults(view, &resource, &mut new)?;
+    }
     if resource == ConfigResource::ClusterDefault {
         uncover_min_isr(view, &mut new);
         new.remove(audit_topic::ID_KEY);
@@ -262,6 +266,27 @@ fn alter(
         ConfigResource::Broker(_) => metadata::configs::check_connection_overrides(&changed.0, &resource)?,
     }
     Ok(changed)
+}
+
+/// Returns a topic's removed keys to their pinned defaults. Those are validated, because a client may have written the list.
+fn keep_pinned_defaults(
+    view: DecisionContext<'_>,
+    resource: &ConfigResource,
+    new: &mut BTreeMap<String, Option<String>>,
+) -> Result<(), AlterConfigsError> {
+    let requested = new.clone();
+    PinnedDefaults::complete_changes(view.image, resource, new);
+    for (key, value) in new {
+        if requested.get(key) != Some(value) && value.is_some() {
+            let restored = AlterConfig {
+                key: key.clone(),
+                op: ConfigOp::Set.into(),
+                value: value.take(),
+            };
+            *value = changed_value(view, resource, &restored)?;
+        }
+    }
+    Ok(())
 }
 
 /// Validates that the log cleaner's configured memory is enough for its thread count. Only dynamic settings are

@@ -4,7 +4,7 @@
 use controller::decisions;
 use metadata::ConfigResource;
 use metadata::configs::policies::TopicPolicy;
-use metadata::configs::{TopicSettings, min_insync_replicas};
+use metadata::configs::{PinnedDefaults, TopicSettings, min_insync_replicas};
 use proptest::prelude::*;
 use protocol::features::TOPIC_POLICIES;
 use protocol::grpc::v1::{
@@ -251,13 +251,54 @@ fn defaults_fill_in_only_what_a_client_has_left_open() {
 }
 
 #[test]
+fn a_removed_key_returns_to_the_policys_default_until_that_is_released() {
+    const KEY: &str = "retention.ms";
+    let mut tenants = Tenants::new();
+    tenants.policy("", "default.retention.ms=5");
+    assert_eq!(tenants.create(topic("open", 1, 1, "")), Ok(()));
+    assert_eq!(tenants.create(topic("stated", 1, 1, "retention.ms=6")), Ok(()));
+    tenants.policy("", "default.retention.ms=8");
+    // The value, and whether it is the default.
+    let state = |tenants: &Tenants, name: &str| {
+        let value = tenants.own_setting(name, KEY)?;
+        let pinned = PinnedDefaults::of(
+            &tenants.0.image,
+            &ConfigResource::Topic(name.parse().expect("valid")),
+        );
+        Some((
+            value.parse::<i64>().expect("a number"),
+            pinned.contains(KEY, value),
+        ))
+    };
+    for name in ["open", "stated"] {
+        for (op, settings, expected) in [
+            (None, "segment.ms=60000", (5, true)),
+            (Some(ConfigOp::Delete), KEY, (5, true)),
+            (Some(ConfigOp::Set), "retention.ms=7", (7, false)),
+            (Some(ConfigOp::Delete), KEY, (5, true)),
+            // A tool that declares the default's value must find its setting.
+            (None, "retention.ms=5", (5, false)),
+            (None, "", (5, true)),
+        ] {
+            assert_eq!(tenants.configure(name, op, settings), Ok(()));
+            assert_eq!(state(&tenants, name), Some(expected), "{name}: {op:?} {settings}");
+        }
+        let released = tenants.configure(name, Some(ConfigOp::Delete), "retention.ms ottla.pinned.defaults");
+        assert_eq!((released, state(&tenants, name)), (Ok(()), None));
+    }
+    assert_eq!(
+        tenants.set("open", "retention.ms=7 ottla.pinned.defaults=retention.ms=soon"),
+        Ok(())
+    );
+    let error = tenants.alter(ConfigResourceType::Topic, "open", Some(ConfigOp::Delete), KEY);
+    assert_eq!(code(Some(&error)), ErrorCode::InvalidConfig);
+}
+
+#[test]
 fn every_way_to_alter_settings_gets_the_same_verdict_for_the_same_result() {
     let mut tenants = Tenants::new();
-    tenants.policy(
-        "",
-        "default.retention.bytes=5 max.retention.bytes=9 allowed.cleanup.policy=delete",
-    );
-    assert_eq!(tenants.create(topic("t", 1, 1, "")), Ok(()));
+    tenants.policy("", "max.retention.bytes=9 allowed.cleanup.policy=delete");
+    assert_eq!(tenants.create(topic("t", 1, 1, "retention.bytes=5")), Ok(()));
     let unlimited = tenants.set("t", "retention.bytes=-1");
     assert_rejected(unlimited.clone(), "retention.bytes is -1 (unlimited)");
     assert_eq!(

@@ -62,7 +62,7 @@ pub fn is_drained_directory(image: &ClusterImage, broker: BrokerId, directory: D
 /// Whether a configuration key is written by the controller, like the one that marks a broker as drained. A
 /// request that replaces all settings must preserve it.
 pub fn is_own_mark(key: &str) -> bool {
-    key == DRAINED || super::is_previous_delay_key(key)
+    key == DRAINED || super::is_bookkeeping_key(key)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    CLIENT_METRICS_CONFIGS, GROUP_CONFIGS, IGNORED_CONFIGS, NODE_CONFIGS, TOPIC_CONFIGS,
+    CLIENT_METRICS_CONFIGS, GROUP_CONFIGS, IGNORED_CONFIGS, NODE_CONFIGS, PinnedDefaults, TOPIC_CONFIGS,
     def::{BrokerSynonym, ConfigDef, ConfigType, UpdateMode},
     listener_keys::listener_def,
     node_keys,
@@ -65,8 +65,10 @@ pub fn describe(
                 .topic(topic.as_str())
                 .and_then(|topic| topic.partitions.values().next())
                 .map_or(1, |partition| partition.replication_factor());
+            let pinned = PinnedDefaults::of(image, resource);
             let describe_key = |def: &'static ConfigDef| {
                 let mut found: Vec<_> = topic_values(image, topic, def, node).collect();
+                add_pinned_default(&mut found, def, &pinned);
                 if found.is_empty() {
                     // min.insync.replicas alone has a default that depends on the topic.
                     found.push(SourcedValue {
@@ -122,6 +124,43 @@ pub fn describe(
                 Some(described(def, vec![found]))
             })
             .collect(),
+    }
+}
+
+/// Lists a pinned default after the owner's value, or in its place if the owner has set none.
+///
+/// It has the source of the cluster-wide defaults. Declarative tools leave such a value alone, and MirrorMaker still copies it,
+/// unlike a built-in default.
+fn add_pinned_default(found: &mut Vec<SourcedValue>, def: &'static ConfigDef, pinned: &PinnedDefaults) {
+    let stored = found.first().filter(|first| first.source == ConfigSource::Topic);
+    let (Some(stored), Some(default)) = (stored, pinned.0.get(def.name)) else {
+        return;
+    };
+    let is_in_force = pinned.contains(def.name, &stored.value);
+    let default = SourcedValue {
+        source: ConfigSource::DynamicDefaultBroker,
+        key: def.name,
+        value: default.value.clone(),
+    };
+    if is_in_force {
+        found[0] = default;
+    } else {
+        found.insert(1, default);
+    }
+}
+
+/// Gives a described topic's pinned defaults the source of its own settings. A mirror link needs this form, because it copies
+/// only a few of the keys that it sees as defaults.
+pub fn show_pinned_defaults_as_stored(configs: &mut [DescribedConfig]) {
+    let list = configs
+        .iter()
+        .find(|config| config.name == super::PINNED_DEFAULTS_KEY);
+    let pinned = PinnedDefaults::parse(list.and_then(|list| list.value.as_deref()));
+    for config in configs {
+        let value = config.value.as_deref().unwrap_or_default();
+        if config.source == ConfigSource::DynamicDefaultBroker && pinned.contains(&config.name, value) {
+            config.source = ConfigSource::Topic;
+        }
     }
 }
 
@@ -301,6 +340,42 @@ mod tests {
             .find(|key| key.name == "min.insync.replicas")
             .expect("there");
         assert_eq!((min_isr.value.as_deref(), min_isr.is_default), (Some("1"), true));
+    }
+
+    #[test]
+    fn a_pinned_default_is_described_as_a_default_except_to_mirror_links() {
+        use ConfigSource::{Default, DynamicDefaultBroker, Topic};
+        let topic = ConfigResource::Topic("t".parse().expect("valid"));
+        let set = [
+            ("retention.bytes", "5"),
+            ("retention.ms", "6"),
+            (
+                "ottla.pinned.defaults",
+                "retention.bytes=5;overridden.retention.ms=6",
+            ),
+        ];
+        let set = set.map(|(key, value)| records::config_record(&topic, key, Some(value)));
+        let image = ClusterImage::default().speculate(&set).expect("fits");
+        let mut described = describe(&image, &topic, &NodeDefaults::default());
+        let find = |described: &[DescribedConfig], key: &str| {
+            let config = described.iter().find(|config| config.name == key).expect("there");
+            let synonyms: Vec<_> = config.synonyms.iter().map(|synonym| synonym.source).collect();
+            (config.value.clone().expect("set"), config.source, synonyms)
+        };
+        assert_eq!(
+            find(&described, "retention.bytes"),
+            (
+                "5".to_owned(),
+                DynamicDefaultBroker,
+                vec![DynamicDefaultBroker, Default]
+            )
+        );
+        assert_eq!(
+            find(&described, "retention.ms"),
+            ("6".to_owned(), Topic, vec![Topic, DynamicDefaultBroker, Default])
+        );
+        show_pinned_defaults_as_stored(&mut described);
+        assert_eq!(find(&described, "retention.bytes").1, Topic);
     }
 
     #[test]

@@ -75,7 +75,10 @@ pub use connection_limits::{
 pub use def::list_items;
 pub use def::{BrokerSynonym, ConfigDef, ConfigError, ConfigType, HIDDEN, UpdateMode, ValidValues};
 pub use delays::{delivery_delay, is_previous_delay_key, previous_delay_records};
-pub use describe::{ConfigSynonym, DescribedConfig, describe, describe_listeners, effective_value};
+pub use describe::{
+    ConfigSynonym, DescribedConfig, describe, describe_listeners, effective_value,
+    show_pinned_defaults_as_stored,
+};
 pub use different_defaults::{DIFFERENT_DEFAULTS, KafkaDefaultDifference};
 pub use disk_reserve::disk_reserve;
 pub use follower_cache::follower_cache_bytes;
@@ -94,7 +97,7 @@ pub use markdown::to_markdown;
 pub use move_rate::move_bytes_per_second;
 pub use node_keys::{NODE_CONFIGS, node_default};
 pub use partition_verification::verifies_partitions;
-pub use pinned_defaults::{PINNED_DEFAULTS_KEY, PinnedDefaults, is_bookkeeping_key};
+pub use pinned_defaults::{PINNED_DEFAULTS_KEY, PinnedDefault, PinnedDefaults, is_bookkeeping_key};
 pub use replication_rates::{ReplicationThrottleRates, ThrottleSide, is_throttled};
 pub use resolve::{ConfigSource, NodeDefaults, node_setting};
 pub use schema_settings::{

@@ -173,9 +173,9 @@ config_keys! {
     /// An empty list means no preference.
     OTTLA_LEADER_RACKS: String = inherited("ottla.leader.racks", node_keys::OTTLA_LEADER_RACKS);
 
-    /// The settings that a mirror link or a restore has given the topic because they were defaults in the cluster that it
-    /// came from, and those that it got as a topic policy's defaults, as `KEY=VALUE;KEY=VALUE`. `ottla apply` neither reports
-    /// nor prunes them while they have these values.
+    /// The defaults that a topic policy, a mirror link or a restore has given the topic, as `KEY=VALUE;KEY=VALUE`. A key that
+    /// the topic's owner has set begins with `overridden.`. A deleted key returns to its value in this list, until `ottla
+    /// configs alter --unpin` releases it.
     OTTLA_PINNED_DEFAULTS: String = string("ottla.pinned.defaults").default("");
 
     /// Like `ottla.protobuf.value.schema`, for keys.

@@ -1,6 +1,6 @@
 //! Plans the changes that make a link's topics match the source's.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_client::{BrokerError, ClusterMetadata, ConfigEntry, ConfigSource, TopicMetadata};
 use metadata::configs::{
@@ -347,7 +347,8 @@ impl<'a> TopicPlanner<'a> {
         })
     }
 
-    /// Lists the keys that the topic has here after the `changed` ones, although they are only defaults at the source.
+    /// Lists the pinned defaults that the topic has here after the `changed` keys: the source's own pinned defaults, and the keys
+    /// that are set here although they are only defaults at the source.
     fn pinned_defaults(
         &self,
         topic: &ConfigResource,
@@ -355,23 +356,31 @@ impl<'a> TopicPlanner<'a> {
         wanted: &BTreeMap<&str, Option<&str>>,
         changed: &BTreeMap<&str, Option<&str>>,
     ) -> Option<String> {
-        let here = PinnedDefaults(self.image.config(topic, PINNED_DEFAULTS_KEY));
+        let (here, there) = (PinnedDefaults::of(self.image, topic), pinned_at_source(source));
         let local_limits = [
             topic_keys::LOCAL_RETENTION_BYTES.name,
             topic_keys::LOCAL_RETENTION_MS.name,
         ];
-        let pinned = PINNED_KEYS.into_iter().chain(local_limits).filter_map(|key| {
-            let value = changed
-                .get(key)
-                .copied()
-                .unwrap_or_else(|| self.image.config(topic, key))?;
-            // A key that is copied only when the topic is created may have been set by this cluster's operator since.
-            let is_from_source = wanted.contains_key(key)
-                || here.contains(key, value)
-                || ConfigEntry::value_of(source, key) == Some(value);
-            (is_from_source && own_value(source, key).is_none()).then_some((key, value))
-        });
-        PinnedDefaults::encode(pinned)
+        let listed = here.0.keys().chain(there.0.keys()).map(String::as_str);
+        let keys: BTreeSet<_> = listed.chain(PINNED_KEYS).chain(local_limits).collect();
+        let mut pinned = PinnedDefaults::default();
+        for key in keys {
+            let changed = changed.get(key).copied();
+            let Some(value) = changed.unwrap_or_else(|| self.image.config(topic, key)) else {
+                continue;
+            };
+            let (is_synced, is_own) = (wanted.contains_key(key), own_value(source, key).is_some());
+            match (here.0.get(key).filter(|_| !is_synced), there.0.get(key)) {
+                // A key that is copied only when the topic is created belongs to this cluster's operator.
+                (Some(kept), _) => pinned.insert(key, &kept.value, kept.is_overridden),
+                (None, Some(default)) if is_own && is_synced => pinned.insert(key, &default.value, true),
+                (None, _) if !is_own && (is_synced || ConfigEntry::value_of(source, key) == Some(value)) => {
+                    pinned.insert(key, value, false);
+                }
+                (None, _) => {}
+            }
+        }
+        pinned.encode()
     }
 
     /// Names a key that stays as it is here, if the source's topic sets another value. `remedy` is the next step.
@@ -574,12 +583,16 @@ impl<'a> TopicPlanner<'a> {
     }
 }
 
-/// The value that the source's topic sets itself, unless it has brought that from another cluster's defaults.
+fn pinned_at_source(configs: &[ConfigEntry]) -> PinnedDefaults {
+    PinnedDefaults::parse(ConfigEntry::value_of(configs, PINNED_DEFAULTS_KEY))
+}
+
+/// The value that the owner of the source's topic has set. An Ottla source shows a link its pinned defaults with the same source.
 fn own_value<'c>(configs: &'c [ConfigEntry], key: &str) -> Option<&'c str> {
     let entry = configs
         .iter()
         .find(|entry| entry.name == key && entry.source == ConfigSource::Topic)?;
-    let pinned = PinnedDefaults(ConfigEntry::value_of(configs, PINNED_DEFAULTS_KEY));
+    let pinned = pinned_at_source(configs);
     entry
         .value
         .as_deref()

@@ -55,12 +55,14 @@ pub(super) fn restored_settings(image: &ClusterImage, topic: &TopicBackup) -> Ve
         is_restored(key) && (key != LEADER_RACKS_KEY || unusable_racks(image, topic).is_none())
     });
     // The topic may have come from yet another cluster.
-    let earlier = configs.remove(PINNED_DEFAULTS_KEY);
-    let pinned = configs.iter().filter(|(key, value)| {
-        topic.pinned_keys.contains(key) || PinnedDefaults(earlier.as_deref()).contains(key, value)
-    });
-    let pinned = PinnedDefaults::encode(pinned.map(|(key, value)| (key.as_str(), value.as_str())));
-    let pinned = pinned.filter(|_| image.metadata_version() >= SITE_SWITCHOVER);
+    let mut pinned = PinnedDefaults::parse(configs.remove(PINNED_DEFAULTS_KEY).as_deref());
+    pinned.0.retain(|key, _| configs.contains_key(key));
+    for (key, value) in configs.iter().filter(|(key, _)| topic.pinned_keys.contains(key)) {
+        pinned.insert(key, value, false);
+    }
+    let pinned = pinned
+        .encode()
+        .filter(|_| image.metadata_version() >= SITE_SWITCHOVER);
     configs.extend(pinned.map(|pinned| (PINNED_DEFAULTS_KEY.to_owned(), pinned)));
     let entries = configs.into_iter().map(|(key, value)| ConfigEntry {
         key,
@@ -207,7 +209,10 @@ mod tests {
         });
         assert_eq!(
             marks,
-            [None, Some("cleanup.policy=delete;max.message.bytes=7".to_owned())]
+            [
+                None,
+                Some("cleanup.policy=delete;max.message.bytes=7;retention.ms=4".to_owned())
+            ]
         );
     }
 }

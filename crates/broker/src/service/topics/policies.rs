@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use metadata::configs::policies::{PolicyCheck, TopicPolicy, TopicShape, TopicState, Violation};
-use metadata::configs::{ConfigScope, NodeDefaults, node_keys, node_setting, stored_topic_key, stored_value};
+use metadata::configs::{
+    ConfigScope, NodeDefaults, PinnedDefaults, node_keys, node_setting, stored_topic_key, stored_value,
+};
 use metadata::{ClusterImage, ConfigResource, records};
 use protocol::TopicName;
 use protocol::grpc::v1::{
@@ -206,15 +208,21 @@ impl PlannedCluster<'_> {
             shape.replication_factors = [factor].into();
         }
         let resource = ConfigResource::Topic(name.clone());
-        let mut settings = Vec::new();
-        for key in &change.delete {
-            settings.push(records::config_record(&resource, stored_topic_key(key), None));
-        }
+        let deleted = change
+            .delete
+            .iter()
+            .map(|key| (stored_topic_key(key).to_owned(), None));
+        let mut settings: BTreeMap<_, _> = deleted.collect();
         for config in &wanted.configs {
             let key = stored_topic_key(&config.key);
             let value = stored_value(ConfigScope::Topic, key, config.value.as_deref()?).ok()?;
-            settings.push(records::config_record(&resource, key, Some(&value)));
+            settings.insert(key.to_owned(), Some(value));
         }
+        PinnedDefaults::complete_changes(&self.image, &resource, &mut settings);
+        let settings: Vec<_> = settings
+            .iter()
+            .map(|(key, value)| records::config_record(&resource, key, value.as_deref()))
+            .collect();
         let image = self.image.speculate(&settings).ok()?;
         let before = TopicState {
             image: &self.image,

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use metadata::access::to_admin_acl;
+use metadata::configs::is_bookkeeping_key;
 use metadata::configs::policies::REJECTION_PHRASE;
-use metadata::configs::{PINNED_DEFAULTS_KEY, PinnedDefaults, is_bookkeeping_key};
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
     AddAclsRequest, AddPartitionsRequest, AdminAclFilter, AdminAlterConfigsRequest,
@@ -267,20 +267,14 @@ async fn own_configs(
     };
     let response = response_of(client.describe_configs(request).await)?;
     check(response.error.as_ref())?;
-    let pinned = response
-        .configs
-        .iter()
-        .find(|config| config.name == PINNED_DEFAULTS_KEY);
-    let pinned = PinnedDefaults(pinned.map(|config| config.value.as_str()));
-    let mut own = OwnConfigs::default();
+    let mut own = OwnConfigs {
+        pinned_keys: crate::admin::pinned_defaults::keys_in_force(&response.configs),
+        ..OwnConfigs::default()
+    };
     for config in &response.configs {
-        if matches!(config.source.as_str(), "DYNAMIC_TOPIC_CONFIG" | "GROUP_CONFIG") {
+        let is_override = matches!(config.source.as_str(), "DYNAMIC_TOPIC_CONFIG" | "GROUP_CONFIG");
+        if is_override || own.pinned_keys.contains(&config.name) {
             own.configs.insert(config.name.clone(), config.value.clone());
-            own.pinned_keys.extend(
-                pinned
-                    .contains(&config.name, &config.value)
-                    .then(|| config.name.clone()),
-            );
         } else if is_bookkeeping_key(&config.name) {
             own.bookkeeping.insert(config.name.clone(), config.value.clone());
         }

@@ -109,10 +109,11 @@ impl<'a> TopicPolicy<'a> {
             let mut given = topic.configs.iter();
             given.any(|config| stored_topic_key(&config.key) == key)
         };
-        let mut settings = Vec::new();
+        let (mut settings, mut pinned) = (Vec::new(), PinnedDefaults::default());
         for (_, key, value) in self.rules().filter(|(_, key, _)| key.rule == Rule::Default) {
             let count = match key.subject {
                 Subject::Setting(def) => {
+                    pinned.insert(def.name, value, is_given(def.name));
                     settings.extend((!is_given(def.name)).then_some((def.name, value)));
                     continue;
                 }
@@ -123,9 +124,7 @@ impl<'a> TopicPolicy<'a> {
                 *count = value.parse().unwrap_or(*count);
             }
         }
-        // The mark tells `ottla apply` that a file without these settings still matches the topic.
-        let mark =
-            PinnedDefaults::encode(settings.iter().copied()).filter(|_| !is_given(PINNED_DEFAULTS_KEY));
+        let mark = pinned.encode().filter(|_| !is_given(PINNED_DEFAULTS_KEY));
         settings.extend(mark.as_deref().map(|mark| (PINNED_DEFAULTS_KEY, mark)));
         topic
             .configs

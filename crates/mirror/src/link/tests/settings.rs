@@ -120,6 +120,40 @@ fn only_selected_groups_that_may_have_settings_are_read() {
 }
 
 #[test]
+fn the_defaults_of_the_sources_policy_stay_defaults_also_if_they_are_overridden() {
+    let list = "compression.type=zstd;flush.ms=3;overridden.retention.ms=5";
+    let source = entries(&[
+        ("compression.type", "zstd", ConfigSource::Topic),
+        ("flush.ms", "3", ConfigSource::Topic),
+        ("retention.ms", "6", ConfigSource::Topic),
+        (PINNED_DEFAULTS_KEY, list, ConfigSource::Default),
+    ]);
+    let mut image = image(None);
+    image
+        .features
+        .insert(METADATA_VERSION.to_owned(), SITE_SWITCHOVER);
+    let planned = |image: &ClusterImage, topic: &str, key: &str| {
+        let change =
+            TopicPlanner::new(image, false).plan(&name(topic), &source_topic(topic_id(), 1), &source);
+        change?.configs.into_iter().find(|it| it.key == key)?.value
+    };
+    assert_eq!(
+        planned(&image, "new", "compression.type").as_deref(),
+        Some("zstd")
+    );
+    assert_eq!(planned(&image, "new", PINNED_DEFAULTS_KEY).as_deref(), Some(list));
+
+    // This cluster's operator has overridden a key that is copied only once.
+    let orders = ConfigResource::Topic(name("orders"));
+    let image = with_setting(&image, &orders, "flush.ms", "3");
+    let image = with_setting(&image, &orders, PINNED_DEFAULTS_KEY, "overridden.flush.ms=3");
+    assert_eq!(
+        planned(&image, "orders", PINNED_DEFAULTS_KEY),
+        Some(list.replace("flush", "overridden.flush"))
+    );
+}
+
+#[test]
 fn the_sources_defaults_are_marked_as_pinned_from_level_17() {
     let source = entries(&[
         ("cleanup.policy", "delete", ConfigSource::Default),
