@@ -15,6 +15,8 @@ mod delay_change;
 mod delete_records;
 mod deleted_topics;
 mod denial;
+#[cfg(feature = "librdkafka")]
+mod destination;
 mod doctor;
 mod features;
 #[cfg(feature = "librdkafka")]
@@ -75,6 +77,8 @@ pub use cluster::ClusterArgs;
 pub(crate) use config_change::{alter_configs, warn_of_new_topic};
 pub use configs::ConfigsArgs;
 pub(crate) use denial::denial;
+#[cfg(feature = "librdkafka")]
+pub(crate) use destination::describe_destination;
 pub use doctor::DoctorArgs;
 pub use features::FeaturesArgs;
 #[cfg(feature = "librdkafka")]
