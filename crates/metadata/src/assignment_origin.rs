@@ -16,7 +16,7 @@ pub struct AssignmentOrigin {
     /// Brokers that were already marked as drained when an operator explicitly assigned the partition to them. The
     /// drain does not move these replicas.
     pub named_while_drained: Vec<BrokerId>,
-    /// Who chose an internal topic's replication factor, if `reason` no longer shows it.
+    /// Who chose the replication factor, if `reason` no longer shows it.
     pub factor: v1::FactorOrigin,
 }
 

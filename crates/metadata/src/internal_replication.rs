@@ -108,7 +108,7 @@ impl ClusterImage {
     }
 }
 
-fn is_operators_choice(origin: &AssignmentOrigin) -> bool {
+pub(crate) fn is_operators_choice(origin: &AssignmentOrigin) -> bool {
     !origin.pinned.is_empty()
         || match origin.factor {
             FactorOrigin::Operator => true,

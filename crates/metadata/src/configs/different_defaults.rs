@@ -36,6 +36,11 @@ pub static DIFFERENT_DEFAULTS: &[KafkaDefaultDifference] = &[
         ottla: "1000, so a failed controller is replaced sooner",
     },
     KafkaDefaultDifference {
+        key: node_keys::DEFAULT_REPLICATION_FACTOR.name,
+        kafka: "1",
+        ottla: "3, or one replica per broker until there are three",
+    },
+    KafkaDefaultDifference {
         key: node_keys::LOG_FLUSH_INTERVAL_MESSAGES.name,
         kafka: "9223372036854775807",
         ottla: "1, so records are on disk before they are acknowledged",

@@ -13,6 +13,7 @@ const OUR_DEFAULTS: [&str; 15] = [
     "controller.quorum.election.timeout.ms",
     "controller.quorum.fetch.timeout.ms",
     "controller.quorum.voters",
+    "default.replication.factor",
     "flush.messages",
     "follower.fetch.last.tiered.offset.enable",
     "listener.security.protocol.map",

@@ -18,6 +18,7 @@ mod client_metrics;
 mod connection_limits;
 pub mod cordons;
 mod def;
+pub mod default_replication;
 mod delays;
 mod describe;
 mod different_defaults;

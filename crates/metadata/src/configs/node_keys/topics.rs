@@ -10,10 +10,10 @@ config_keys! {
     /// Whether a topic is created automatically when a client requests it and it does not exist.
     AUTO_CREATE_TOPICS_ENABLE: bool = boolean("auto.create.topics.enable").default("true");
 
-    /// The replication factor of topics that are created without one. Controllers read it. A broker that sets it uses
-    /// its own value for the topics that it creates automatically.
+    /// The replication factor of topics that are created without one. If it is set, a topic cannot be created on fewer
+    /// brokers. If it is not, a topic gets at most one replica per broker, and grows when brokers are added.
     DEFAULT_REPLICATION_FACTOR: i32 =
-        int("default.replication.factor").default("1").valid(Between(1, 32_767));
+        int("default.replication.factor").default("3").valid(Between(1, 32_767));
 
     /// Whether topics can be deleted. Read by controllers.
     DELETE_TOPIC_ENABLE: bool = boolean("delete.topic.enable").default("true");
