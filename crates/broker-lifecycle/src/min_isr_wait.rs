@@ -88,6 +88,7 @@ fn needed_by(image: &ClusterImage, broker: BrokerId) -> Vec<TopicPartition> {
         partition.isr.contains(&broker)
             && partition.isr.len() <= min_isr
             && partition.replicas.len() > min_isr
+            && !(image.is_growing_to_default(*tp) && partition.original().len() <= min_isr)
     };
     let replicas = image.partitions_by_broker.get(&broker).into_iter().flatten();
     replicas.copied().filter(is_needed).collect()

@@ -135,6 +135,10 @@ impl MetadataImageListener for ReplicaReconciler {
         self.replicas.set_slow_disks(slow);
     }
 
+    fn on_held_copies(&self, held: Vec<TopicPartition>) {
+        self.replicas.set_held_copies(held);
+    }
+
     fn slow_disks(&self) -> Arc<SlowDisks> {
         self.replicas.slow_disks()
     }

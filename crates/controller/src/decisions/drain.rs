@@ -15,6 +15,7 @@ use protocol::{
 
 use super::{
     ControllerResult, DecisionContext, DrainError,
+    default_factor::shrunk_for_drain,
     partition_change::{PartitionChange, partitions_of},
 };
 
@@ -22,7 +23,7 @@ use super::{
 const MAX_TOPICS_LISTED: usize = 5;
 
 /// Marks a broker as drained. Fails if too few other brokers remain for its partitions, because the drain could never
-/// finish.
+/// finish. Partitions with the default replication factor shrink instead, if they can.
 pub fn drain(view: DecisionContext<'_>, broker: BrokerId) -> Result<ControllerResult<()>, DrainError> {
     if view.image.metadata_version() < REASSIGNMENT {
         return Err(DrainError::Level(view.image.metadata_version()));
@@ -53,6 +54,7 @@ pub fn drain(view: DecisionContext<'_>, broker: BrokerId) -> Result<ControllerRe
                     > left
             })
         })
+        .filter(|&tp| shrunk_for_drain(view, tp, broker).is_none_or(|_| left == 0))
         .filter_map(|tp| Some(view.image.topics.get(&tp.topic_id)?.name.to_string()))
         .collect();
     too_large.dedup();

@@ -157,7 +157,7 @@ fn recover(
         reason: MoveReason::Operator,
         pinned: Vec::new(),
         named_while_drained: Vec::new(),
-        factor: super::reassignments::factor_origin(view.image, tp),
+        factor: view.image.partition_factor_origin(tp),
     };
     let replicas = substitutes(view, leader, partition.target().len());
     change

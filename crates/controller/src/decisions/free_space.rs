@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::grpc::v1::MoveReason;
 use protocol::{BrokerId, DirectoryId, TopicPartition};
 
-use super::DecisionContext;
+use super::{DecisionContext, HeldCopies, undelete::space_that_keeps_deleted_topics};
 
 /// Determines how much space must stay free after a new replica is copied to a disk: the disk's size divided by this
 /// value, up to [`MAX_HEADROOM`], on top of the broker's disk reserve. The disk's other partitions grow during the
@@ -34,6 +34,8 @@ pub(super) struct FreeSpace<'a> {
     view: DecisionContext<'a>,
     /// The bytes that out-of-sync replicas have yet to copy, by broker and file system.
     pending: BTreeMap<(BrokerId, DirectoryId), u64>,
+    /// These copies take no space, or one that is too large would keep all others from its disk.
+    pub(super) held: HeldCopies,
 }
 
 /// An out-of-sync replica on a live broker. The data that it still has to fetch needs disk space.
@@ -49,6 +51,7 @@ impl<'a> FreeSpace<'a> {
         let mut space = Self {
             view,
             pending: BTreeMap::new(),
+            held: HeldCopies::find(view),
         };
         for &tp in &view.image.reassigned {
             space.reserve_for_lagging_replicas(tp);
@@ -59,7 +62,9 @@ impl<'a> FreeSpace<'a> {
     /// Subtracts from the free space the bytes that the partition's out-of-sync replicas still have to fetch.
     pub(super) fn reserve_for_lagging_replicas(&mut self, tp: TopicPartition) {
         for copy in pending_copies(self.view, tp) {
-            self.reserve(copy.broker, copy.directory, copy.remaining);
+            if !self.held.contains(copy.broker, tp) {
+                self.reserve(copy.broker, copy.directory, copy.remaining);
+            }
         }
     }
 
@@ -81,9 +86,7 @@ impl<'a> FreeSpace<'a> {
         }
         match self.left(broker, directory, size) {
             None => FreeSpaceRatingForReplica::Ample,
-            Some((left, total)) if left <= MAX_HEADROOM.min(total / HEADROOM_DIVISOR) => {
-                FreeSpaceRatingForReplica::TooLarge
-            }
+            Some((left, total)) if left <= headroom(total) => FreeSpaceRatingForReplica::TooLarge,
             Some((left, total)) if percent(left, total) < AMPLE_PERCENT => FreeSpaceRatingForReplica::Tight,
             Some(_) => FreeSpaceRatingForReplica::Ample,
         }
@@ -171,6 +174,9 @@ impl<'a> FreeSpace<'a> {
 /// Returns the replicas being added by reassignments whose log directory is full, or will be full before the copy
 /// completes. If several compete for one file system, reassignments by operators get the space first, and then the
 /// copies that are closest to completion.
+///
+/// A copy in progress may use half of the headroom that the balancer demands at its start, so that it is not started and
+/// stopped in turns. An operator's copy must not cause the purge of a deleted topic either.
 pub(super) fn copies_without_space(view: DecisionContext<'_>) -> BTreeSet<(TopicPartition, BrokerId)> {
     let mut by_file_system: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for &tp in &view.image.reassigned {
@@ -190,14 +196,26 @@ pub(super) fn copies_without_space(view: DecisionContext<'_>) -> BTreeSet<(Topic
         copies.sort_unstable();
         let space = view.disks.space(broker, file_system);
         let mut usable = space.map_or(u64::MAX, |space| space.usable_with_sizes);
-        for (_, remaining, tp, directory) in copies {
-            if view.disks.full.contains(broker, directory) || remaining > usable {
+        let for_others = space.map_or(0, |space| headroom(space.total) / 2);
+        let for_deleted = space_that_keeps_deleted_topics(view, broker, file_system);
+        for (is_automatic, remaining, tp, directory) in copies {
+            let kept = if is_automatic {
+                for_others
+            } else {
+                for_others.max(for_deleted)
+            };
+            if view.disks.full.contains(broker, directory) || remaining > usable.saturating_sub(kept) {
                 without_space.insert((tp, broker));
+            } else {
+                usable -= remaining;
             }
-            usable = usable.saturating_sub(remaining);
         }
     }
     without_space
+}
+
+fn headroom(disk_size: u64) -> u64 {
+    MAX_HEADROOM.min(disk_size / HEADROOM_DIVISOR)
 }
 
 fn pending_copies(view: DecisionContext<'_>, tp: TopicPartition) -> impl Iterator<Item = PendingReplicaCopy> {

@@ -22,6 +22,7 @@ mod balancer;
 mod brokers;
 mod cluster_clock;
 mod configs;
+mod default_factor;
 mod delegation_tokens;
 mod directories;
 mod disk_measurement;
@@ -34,6 +35,7 @@ mod features;
 mod found_directories;
 mod free_space;
 mod full_disks;
+mod held_copies;
 mod internal_topics;
 mod lockout;
 mod log_comparison;
@@ -81,6 +83,7 @@ pub use features::{
     FeatureSupportByNode, SupportedFeatureLevels, check_levels, finalized_level, update_features,
 };
 pub use full_disks::{FullLogDirs, demote_replicas_on_full_disks};
+pub use held_copies::HeldCopies;
 pub use log_comparison::{COMPARISON_TIMEOUT_MS, ReportedLogs, compare_logs};
 pub use mirrors::{MirrorDecisionInputs, alter_mirror};
 pub use placement::{NotEnoughBrokers, ReplicaPlacer};

@@ -140,16 +140,18 @@ fn check_policies(
 
 /// Whether a request for the present replication factor must be recorded, so that the cluster never raises it.
 fn confirms_factor(image: &ClusterImage, tp: TopicPartition) -> bool {
-    image.topics.get(&tp.topic_id).is_some_and(|topic| {
-        (image.is_internal(topic) || is_registry_topic(image, &topic.name))
-            && image.factor_origin(topic) != FactorOrigin::Operator
-    })
-}
-
-/// Who chose the replication factor of the partition's topic. A change of replicas that is not such a choice must record this.
-pub(super) fn factor_origin(image: &ClusterImage, tp: TopicPartition) -> FactorOrigin {
-    let topic = image.topics.get(&tp.topic_id);
-    topic.map_or(FactorOrigin::Unspecified, |topic| image.factor_origin(topic))
+    match image.partition_factor_origin(tp) {
+        FactorOrigin::Operator => false,
+        FactorOrigin::Cluster => true,
+        // The health report warns of these until an operator has confirmed them.
+        FactorOrigin::Unspecified => {
+            let topic = image.topics.get(&tp.topic_id);
+            topic.is_some_and(|topic| image.is_internal(topic) || is_registry_topic(image, &topic.name))
+                || image
+                    .partition(tp)
+                    .is_some_and(|partition| partition.target().len() == 1)
+        }
+    }
 }
 
 /// Builds the [`AssignmentOrigin`] for an operator's reassignment that lists the brokers in `named`. Adding a replica
@@ -188,7 +190,7 @@ fn unpin(view: DecisionContext<'_>, tp: TopicPartition) -> Result<Option<Metadat
         reason: origin.map_or(MoveReason::Operator, |origin| origin.reason),
         pinned: Vec::new(),
         named_while_drained: Vec::new(),
-        factor: factor_origin(view.image, tp),
+        factor: view.image.partition_factor_origin(tp),
     };
     Ok(change.with_origin(unpinned).record(|id| view.is_eligible(id)))
 }

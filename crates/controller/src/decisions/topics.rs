@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use metadata::configs::default_replication::{configured_factor, default_factor, is_user_topic};
 use metadata::{
     AssignmentOrigin, ClusterImage, ConfigResource, PartitionRegistration,
     configs::{
@@ -93,7 +94,7 @@ fn create_topic(
     }
     let assignments = if requested_change.assignments.is_empty() {
         let configured = working.image.speculate(&config_records)?;
-        working.place_new(requested_change, &configured.leader_racks(name.as_str()))?
+        working.place_new(requested_change, &name, &configured)?
     } else {
         working.check_count(requested_change.assignments.len())?;
         working.assigned_new(requested_change)?
@@ -130,7 +131,15 @@ fn create_topic(
         working.view.defaults,
     )?);
     let is_explicit = !requested_change.assignments.is_empty();
-    new_records.extend(working.partition_records(&configured, id, 0, &assignments, is_explicit));
+    let is_default = !is_explicit
+        && requested_change.replication_factor == -1
+        && configured_factor(&configured, working.view.defaults).is_none();
+    let origin = if is_default || working.is_factor_capped {
+        FactorOrigin::Cluster
+    } else {
+        FactorOrigin::Operator
+    };
+    new_records.extend(working.partition_records(&configured, id, 0, &assignments, is_explicit, origin));
     working.add(&name, new_records, assignments.len())?;
     let mut described = describe(&working.image, &resource, working.view.defaults);
     to_kafka_form(&resource, &mut described);
@@ -244,6 +253,19 @@ pub(super) fn new_topic_records(
     Ok(working.records)
 }
 
+/// Like [`new_topic_records`], for a topic whose replication factor was capped at the number of brokers. It grows later.
+pub(super) fn new_capped_topic_records(
+    view: DecisionContext<'_>,
+    topic: &NewTopic,
+    id: TopicId,
+    seed: u64,
+) -> Result<Vec<MetadataRecord>, TopicError> {
+    let mut working = TopicRequestWorkingState::new(view, seed);
+    working.is_factor_capped = true;
+    create_topic(&mut working, topic, false, &mut || id)?;
+    Ok(working.records)
+}
+
 /// The records that add partitions to one topic, even if it is a mirror.
 pub(super) fn new_partition_records(
     view: DecisionContext<'_>,
@@ -288,7 +310,17 @@ fn add_partitions(
     };
     working.check_count(more)?;
     let held: Vec<_> = topic.partitions.values().map(|p| p.replicas.clone()).collect();
-    let replication_factor = held.first().map_or(1, Vec::len);
+    let first = TopicPartition::new(topic.id, PartitionIndex(0));
+    let mut replication_factor = working
+        .image
+        .partition(first)
+        .map_or(1, |first| first.target().len());
+    if working.image.has_default_factor(first)
+        && requested_change.assignments.is_empty()
+        && replication_factor > working.image.brokers_for_replicas()
+    {
+        replication_factor = working.default_factor(&working.image, &topic.name);
+    }
     let assignments = if requested_change.assignments.is_empty() {
         let leader_racks = working.image.leader_racks(&requested_change.name);
         working
@@ -316,7 +348,12 @@ fn add_partitions(
     working.check_replica_limits(&assignments)?;
     let image = working.image.clone();
     let is_explicit = !requested_change.assignments.is_empty();
-    let new_records = working.partition_records(&image, topic.id, present, &assignments, is_explicit);
+    let origin = if is_explicit {
+        FactorOrigin::Operator
+    } else {
+        image.partition_factor_origin(first)
+    };
+    let new_records = working.partition_records(&image, topic.id, present, &assignments, is_explicit, origin);
     working.add(&topic.name, new_records, more)
 }
 
@@ -415,6 +452,8 @@ struct TopicRequestWorkingState<'a> {
     partitions: usize,
     /// `None` for mirrors, restores and the audit topic, which a topic policy must never block or change.
     policies: Option<PolicyCheck<'a>>,
+    /// Whether the request's replication factor is the number of brokers, and nobody's choice.
+    is_factor_capped: bool,
 }
 
 impl<'a> TopicRequestWorkingState<'a> {
@@ -426,6 +465,7 @@ impl<'a> TopicRequestWorkingState<'a> {
             records: Vec::new(),
             partitions: 0,
             policies: None,
+            is_factor_capped: false,
         }
     }
 
@@ -477,14 +517,31 @@ impl<'a> TopicRequestWorkingState<'a> {
         value.and_then(|value| value.trim().parse().ok()).unwrap_or(1)
     }
 
-    /// Places a new topic by number of partitions and replication factor.
+    /// The replication factor that the cluster chooses for a topic whose settings are in `image`.
+    fn default_factor(&self, image: &ClusterImage, topic: &TopicName) -> usize {
+        let live = image
+            .brokers
+            .keys()
+            .filter(|&&id| image.takes_replicas(id) && self.view.is_eligible(id));
+        default_factor(
+            image,
+            self.view.defaults,
+            topic,
+            image.brokers_for_replicas(),
+            live.count(),
+        )
+    }
+
+    /// Places a new topic by number of partitions and replication factor. `configured` has its settings.
     fn place_new(
         &mut self,
         requested_change: &NewTopic,
-        leader_racks: &[&str],
+        name: &TopicName,
+        configured: &ClusterImage,
     ) -> Result<Vec<Vec<BrokerId>>, TopicError> {
         let replication_factor = match requested_change.replication_factor {
-            -1 => self.default_number(node_keys::DEFAULT_REPLICATION_FACTOR.name),
+            -1 => configured_factor(configured, self.view.defaults)
+                .unwrap_or_else(|| self.default_factor(configured, name)),
             factor if factor > 0 => factor as usize,
             factor => {
                 return Err(TopicError::ReplicationFactor(format!(
@@ -503,7 +560,12 @@ impl<'a> TopicRequestWorkingState<'a> {
         };
         self.check_count(partitions)?;
         self.placer
-            .place(&[], partitions, replication_factor, leader_racks)
+            .place(
+                &[],
+                partitions,
+                replication_factor,
+                &configured.leader_racks(name.as_str()),
+            )
             .map_err(|error| TopicError::ReplicationFactor(error.to_string()))
     }
 
@@ -587,13 +649,12 @@ impl<'a> TopicRequestWorkingState<'a> {
         first: usize,
         assignments: &[Vec<BrokerId>],
         is_explicit: bool,
+        chosen_by: FactorOrigin,
     ) -> Vec<MetadataRecord> {
-        let factor = image
-            .topics
-            .get(&topic)
-            .map_or(FactorOrigin::Unspecified, |topic| {
-                image.factor_origin_at_creation(topic)
-            });
+        let factor = match image.topics.get(&topic) {
+            Some(topic) if !is_user_topic(&topic.name) => image.factor_origin_at_creation(topic),
+            _ => chosen_by,
+        };
         let mut new_records = Vec::with_capacity(assignments.len());
         for (index, replicas) in (first..).zip(assignments) {
             let tp = TopicPartition::new(topic, PartitionIndex(index as i32));

@@ -298,6 +298,27 @@ fn a_copy_is_redirected_or_cancelled_before_it_fills_its_destination() {
 }
 
 #[test]
+fn an_operators_copy_is_held_while_it_does_not_fit_and_holds_up_no_other() {
+    let mut world = World::new(&[1, 2, 3], NO_RACK).without_evenness();
+    let large = world.cluster.create("large", &[1], &[]);
+    let small = world.cluster.create("small", &[3], &[]);
+    world.heartbeat(1, 20, &[(large, 60)]);
+    world.heartbeat(2, 60, &[]);
+    world.heartbeat(3, 1, &[(small, 10)]);
+    world.reassign(large, &[1, 2]);
+    let is_held = |world: &World, tp| decisions::HeldCopies::find(world.cluster.view()).contains(b(2), tp);
+    assert!(is_held(&world, large), "it would end at the reserve");
+    world.heartbeat(1, 1, &[(large, 60)]);
+    world.drain(3);
+    assert_eq!(world.tick(1_000), [ReplicaMoveReason::Drain]);
+    assert_eq!(world.target(small), [2]);
+    assert!(is_held(&world, large) && !is_held(&world, small));
+    assert_eq!(world.stuck(), [(2, ReassignmentObstacle::DestinationFull(b(2)))]);
+    world.heartbeat(2, 80, &[]);
+    assert!(!is_held(&world, large) && !is_held(&world, small));
+}
+
+#[test]
 fn an_older_broker_that_a_copy_has_filled_is_not_chosen_again_at_once() {
     let mut world = World::new(&[1, 2, 3], NO_RACK);
     world.cluster.create("t", &[1, 2], &[]);

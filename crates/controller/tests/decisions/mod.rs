@@ -6,6 +6,7 @@ mod balancer;
 mod brokers;
 mod cluster;
 mod configs;
+mod default_factor;
 mod delegation_tokens;
 mod directories;
 mod full_disks;

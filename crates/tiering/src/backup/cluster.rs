@@ -152,6 +152,7 @@ fn topic_backup(image: &ClusterImage, node: &NodeDefaults, topic: &Topic) -> Top
             .map_or(1, |first| first.replication_factor()) as i32,
         configs: overrides.cloned().unwrap_or_default().into_iter().collect(),
         is_audit_topic: audit_topic::is_named(image, topic.name.as_str()),
+        has_default_replication_factor: image.follows_default_factor(topic),
         ..TopicBackup::default()
     };
     // A restored `_schemas` may lack the newest ids, so the registry stays read-only until the operator adopts it.

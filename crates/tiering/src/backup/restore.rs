@@ -369,6 +369,7 @@ impl Backups<'_> {
             name: new_name.clone(),
             partitions: topic.partitions,
             replication_factor: match request.replication_factor {
+                0 if topic.has_default_replication_factor => -1,
                 0 => topic.replication_factor,
                 factor => factor,
             },

@@ -677,6 +677,14 @@ fn record_broker_state(shared: &SessionState, state: &BrokerState, is_stale: boo
     shared
         .consumer
         .on_slow_disks(SlowDisks::from_wire(state.slow_log_dirs.as_ref()));
+    let held = state.held_copies.iter().filter_map(|held| {
+        let topic = protocol::TopicId::from_slice(&held.topic_id)?;
+        Some(TopicPartition::new(
+            topic,
+            protocol::PartitionIndex(held.partition),
+        ))
+    });
+    shared.consumer.on_held_copies(held.collect());
     shared.status.send_modify(|status| {
         // The first state of a session precedes its first heartbeat, so a broker that is serving stays caught up.
         let keeps_serving = status.is_ready() && !state.fenced;

@@ -82,6 +82,9 @@ pub trait MetadataImageListener: Send + Sync + 'static {
     /// Receives the cluster's slow disks from the controller.
     fn on_slow_disks(&self, _slow: SlowDisks) {}
 
+    /// Receives the new replicas of this broker that would not fit on their disks.
+    fn on_held_copies(&self, _held: Vec<TopicPartition>) {}
+
     /// The last list that [`MetadataImageListener::on_slow_disks`] received.
     fn slow_disks(&self) -> Arc<SlowDisks> {
         Arc::default()

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use metadata::configs::default_replication::configured_factor;
 use metadata::configs::{SCHEMAS_TOPIC, node_keys};
 use protocol::grpc::v1::{CreateTopicsRequest, NewTopic};
 use protocol::{CONSUMER_OFFSETS, ErrorCode, TRANSACTION_STATE, TopicName};
@@ -34,7 +35,8 @@ pub(crate) async fn create_missing<'a>(
         .map(|name| NewTopic {
             name: name.to_owned(),
             partitions: own_default(node_keys::NUM_PARTITIONS.name),
-            replication_factor: own_default(node_keys::DEFAULT_REPLICATION_FACTOR.name),
+            replication_factor: configured_factor(&image, &broker.config.node_defaults)
+                .map_or(-1, |factor| factor as i32),
             ..NewTopic::default()
         })
         .collect();

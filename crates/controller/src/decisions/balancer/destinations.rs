@@ -71,6 +71,36 @@ pub(super) fn choose(
     )))
 }
 
+/// Extends the partition's replica list to `factor` brokers, or as far as possible, in which case it reports the obstacle.
+/// `None` if the partition must wait for other moves or for a leader.
+pub(super) fn with_more_replicas(
+    round: &mut BalancingRound<'_>,
+    tp: TopicPartition,
+    partition: &PartitionRegistration,
+    factor: usize,
+) -> Option<Vec<BrokerId>> {
+    let is_taken = partition.is_reassigned() || round.has_moved(tp);
+    let leader = partition.leader.filter(|_| !is_taken)?;
+    let mut target = partition.replicas.clone();
+    while target.len() < factor {
+        let vacancy = ReplicaVacancy {
+            tp,
+            partition,
+            target: &target,
+            replaced: None,
+        };
+        match choose(round, &vacancy) {
+            Ok(destination) => target.push(destination),
+            Err(NoDestinationReason::Busy) => return None,
+            Err(NoDestinationReason::Blocked(why)) => {
+                round.stuck.push(tp, leader, why);
+                break;
+            }
+        }
+    }
+    Some(target)
+}
+
 /// Chooses a broker in a rack with fewer than `below` of the staying replicas, for a reassignment that is not urgent.
 pub(super) fn choose_in_emptier_rack(
     round: &BalancingRound<'_>,

@@ -6,13 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use metadata::{ClusterImage, InternalTopicFactors, PartitionRegistration};
+use metadata::{ClusterImage, InternalTopicFactors};
 use protocol::features::RACK_LAYOUT;
 use protocol::grpc::v1::FactorOrigin;
 use protocol::{BrokerId, TopicPartition};
 
-use super::destinations::{self, NoDestinationReason, ReplicaVacancy};
-use super::{BalancingRound, ReplicaMoveReason};
+use super::{BalancingRound, ReplicaMoveReason, destinations};
 
 /// The replication factors that the brokers reported when they opened their sessions. A dedicated controller's own file need
 /// not have these keys.
@@ -53,37 +52,11 @@ pub(super) fn raise(round: &mut BalancingRound<'_>, configured: &ConfiguredFacto
             continue;
         }
         for (&index, partition) in short {
-            add_replicas(round, TopicPartition::new(topic.id, index), partition, factor);
-        }
-    }
-}
-
-fn add_replicas(
-    round: &mut BalancingRound<'_>,
-    tp: TopicPartition,
-    partition: &PartitionRegistration,
-    factor: usize,
-) {
-    let is_taken = partition.is_reassigned() || round.has_moved(tp);
-    let Some(leader) = partition.leader.filter(|_| !is_taken) else {
-        return;
-    };
-    let mut target = partition.replicas.clone();
-    while target.len() < factor {
-        let vacancy = ReplicaVacancy {
-            tp,
-            partition,
-            target: &target,
-            replaced: None,
-        };
-        match destinations::choose(round, &vacancy) {
-            Ok(destination) => target.push(destination),
-            Err(NoDestinationReason::Busy) => return,
-            Err(NoDestinationReason::Blocked(why)) => {
-                round.stuck.push(tp, leader, why);
-                return;
+            let tp = TopicPartition::new(topic.id, index);
+            let target = destinations::with_more_replicas(round, tp, partition, factor);
+            if let Some(target) = target.filter(|target| target.len() == factor) {
+                round.reassign(tp, &target, ReplicaMoveReason::ReplicationFactor);
             }
         }
     }
-    round.reassign(tp, &target, ReplicaMoveReason::ReplicationFactor);
 }

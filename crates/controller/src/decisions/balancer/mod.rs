@@ -5,6 +5,7 @@
 //!   absences         which brokers have been down for longer than ottla.replica.recovery.delay.ms
 //!   recovery         replaces replicas on brokers that are gone, unregistered or drained, and destinations that failed
 //!   internal_topics  adds the replicas that internal topics did not get at their creation
+//!   growth           adds the replicas that topics with the default replication factor lack
 //!   racks            moves replicas from a rack that has too many of a partition's
 //!   leader_racks     sorts replica lists by ottla.leader.racks
 //!   evenness         only while nothing is copied and no broker is down: evens out replicas, leaders and bytes
@@ -17,6 +18,7 @@
 mod absences;
 mod destinations;
 mod evenness;
+mod growth;
 mod internal_topics;
 mod leader_racks;
 mod operators;
@@ -62,6 +64,7 @@ pub struct Balancer {
     /// Partitions with a replica outside the ISR.
     under_replicated: BTreeSet<TopicPartition>,
     configured_factors: internal_topics::ConfiguredFactors,
+    short_topics: growth::ShortTopics,
     racks: racks::RackAwarenessTracker,
     leader_racks: leader_racks::LeaderRackTracker,
     evenness: evenness::LoadBalancingState,
@@ -114,6 +117,9 @@ impl Balancer {
             }
             recovery::recover(&mut round, &self.named_while_down);
             internal_topics::raise(&mut round, &self.configured_factors);
+            if settings.even_out {
+                self.short_topics.grow(&mut round);
+            }
             self.racks.restore(&mut round, settings.even_out);
             self.leader_racks.sort(&mut round);
             if settings.even_out && round.moves.is_empty() && !round.is_copying() {
@@ -164,6 +170,7 @@ impl Balancer {
             } else {
                 self.under_replicated.remove(&tp);
             }
+            self.short_topics.observe(image, tp, partition);
             let before = self.seen.partition(tp);
             if before.is_none_or(|before| {
                 before.replicas != partition.replicas || before.removing != partition.removing

@@ -8,6 +8,7 @@ use protocol::{BrokerId, TopicPartition};
 use super::destinations::{self, NoDestinationReason, ReplicaVacancy};
 use super::operators::{self, ManualAssignmentsToDownBrokers};
 use super::{BalancingRound, ReassignmentObstacle, ReplicaMoveReason};
+use crate::decisions::default_factor::shrunk_for_drain;
 
 /// Starts as many reassignments off lost or drained brokers as the destination brokers have capacity for. Partitions
 /// with the smallest ISR go first.
@@ -67,6 +68,21 @@ fn repair(
         for id in unusable {
             round.stuck.push(tp, id, ReassignmentObstacle::NoLeader);
         }
+        return;
+    }
+    let drained = unusable.iter().find(|&&id| is_drained(round.view.image, id));
+    if let Some(fewer) = drained.and_then(|&id| shrunk_for_drain(round.view, tp, id)) {
+        round.reassign(tp, &fewer, ReplicaMoveReason::Drain);
+        return;
+    }
+    // Growth starts again with the brokers that can take a replica then.
+    if !unusable.is_empty()
+        && round.view.image.is_growing_to_default(tp)
+        && original
+            .iter()
+            .all(|id| partition.isr.contains(id) && !unusable.contains(id))
+    {
+        round.reassign(tp, &original, ReplicaMoveReason::Withdrawn);
         return;
     }
     let in_progress = operators::automatic_reason(round.view.image, tp).filter(|_| partition.is_reassigned());

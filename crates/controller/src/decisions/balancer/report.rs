@@ -27,7 +27,7 @@ pub enum ReplicaMoveReason {
     EvenBytes,
     /// One rack has at least two more of the partition's replicas than another.
     RackSpread,
-    /// An internal topic has fewer replicas than configured.
+    /// A topic has fewer replicas than configured, or than the default.
     ReplicationFactor,
     /// The replicas stay, and are sorted by `ottla.leader.racks`.
     LeaderRacks,

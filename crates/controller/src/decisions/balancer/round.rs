@@ -10,9 +10,7 @@ use super::absences::DowntimeTracker;
 use super::report::StuckReassignmentList;
 use super::{ReassignmentObstacle, ReplicaMove, ReplicaMoveReason, operators};
 use crate::decisions::{
-    DecisionContext, MonotonicTime, ReplicaPlacer,
-    free_space::copies_without_space,
-    reassignments::{factor_origin, reassign},
+    DecisionContext, MonotonicTime, ReplicaPlacer, free_space::copies_without_space, reassignments::reassign,
 };
 
 /// The maximum number of replicas that reassignments copy to one broker at a time: enough to keep its disk busy, and
@@ -53,6 +51,7 @@ impl<'a> BalancingRound<'a> {
         let image = view.image;
         let drained = image.brokers.keys().copied().filter(|&id| is_drained(image, id));
         let without_space = copies_without_space(view);
+        let placer = ReplicaPlacer::new(view, seed);
         // A stalled copy takes no slot, or ten of them would block all recovery onto their broker.
         let mut copies = BTreeMap::new();
         for &tp in &image.reassigned {
@@ -60,7 +59,8 @@ impl<'a> BalancingRound<'a> {
                 continue;
             };
             for &id in partition.adding.iter().filter(|id| !partition.isr.contains(id)) {
-                if !image.is_replica_offline(partition, id) && !view.disks.full.holds(partition, id) {
+                let lacks_room = view.disks.full.holds(partition, id) || placer.space.held.contains(id, tp);
+                if !image.is_replica_offline(partition, id) && !lacks_room {
                     *copies.entry(id).or_default() += 1;
                 }
             }
@@ -69,7 +69,7 @@ impl<'a> BalancingRound<'a> {
             view,
             now,
             absences,
-            placer: ReplicaPlacer::new(view, seed),
+            placer,
             leaving: absences.gone(image).chain(drained).collect(),
             without_space,
             avoided,
@@ -106,7 +106,7 @@ impl<'a> BalancingRound<'a> {
                 },
                 pinned: operators::pinned(image, tp),
                 named_while_drained: operators::named_while_drained(image, tp).to_vec(),
-                factor: factor_origin(image, tp),
+                factor: image.partition_factor_origin(tp),
             }),
         };
         match reassign(self.view, tp, target, origin, &mut self.placer) {
@@ -164,6 +164,11 @@ impl<'a> BalancingRound<'a> {
     pub(super) fn has_capacity(&self, broker: BrokerId) -> bool {
         let copies = self.copies.get(&broker);
         copies.is_none_or(|&copies| copies < COPIES_PER_BROKER)
+    }
+
+    /// Whether every broker uses less than half of its concurrent copies, so that a drain or a rebuild could start at once.
+    pub(super) fn has_spare_capacity(&self) -> bool {
+        self.copies.values().all(|&copies| copies < COPIES_PER_BROKER / 2)
     }
 
     /// The number of replicas on the broker, including those assigned to it in this balancing round.

@@ -10,7 +10,7 @@ use protocol::grpc::v1::{
 use protocol::{CONSUMER_OFFSETS, PartitionIndex, TRANSACTION_STATE, TopicId, TopicPartition};
 
 use super::{ChangeResult, EPOCH_HEADROOM, LinkDecision, MirrorError, epoch_above};
-use crate::decisions::topics::{new_partition_records, new_topic_records};
+use crate::decisions::topics::{new_capped_topic_records, new_partition_records, new_topic_records};
 use crate::decisions::{MAX_PARTITIONS_PER_REQUEST, TopicError, alter_configs_without_policies};
 
 /// The most partitions that one change adds. A larger topic reaches its size over several changes.
@@ -106,7 +106,14 @@ impl LinkDecision<'_> {
                 .cloned()
                 .collect(),
         };
-        let mut records = new_topic_records(self.view, &topic, id, self.inputs.seed)?;
+        let is_capped =
+            link.settings.replication_factor == 0 && replication_factor < change.source_replication_factor;
+        let create = if is_capped {
+            new_capped_topic_records
+        } else {
+            new_topic_records
+        };
+        let mut records = create(self.view, &topic, id, self.inputs.seed)?;
         let mirror = MirrorTopic {
             link: self.name.to_owned(),
             source_topic_id: source_id,

@@ -77,9 +77,25 @@ fn low_disks(view: DecisionContext<'_>) -> Vec<(BrokerId, DirectoryId)> {
     all.filter(|&(broker, directory)| {
         let space = view.disks.space(broker, directory);
         view.disks.full.contains(broker, directory)
-            || space.is_some_and(|space| space.usable < LOW_BYTES.min(space.total / 20))
+            || space.is_some_and(|space| space.usable < low_bytes(space.total))
     })
     .collect()
+}
+
+fn low_bytes(disk_size: u64) -> u64 {
+    LOW_BYTES.min(disk_size / 20)
+}
+
+/// The bytes that must stay free above the directory's reserve, so that no deleted topic is purged early.
+pub(in crate::decisions) fn space_that_keeps_deleted_topics(
+    view: DecisionContext<'_>,
+    broker: BrokerId,
+    directory: DirectoryId,
+) -> u64 {
+    let mut restorable = view.image.undelete.oldest_first();
+    let has_deleted = restorable.any(|deleted| is_on(view, deleted, (broker, directory)));
+    let space = view.disks.space(broker, directory).filter(|_| has_deleted);
+    space.map_or(0, |space| low_bytes(space.total))
 }
 
 /// Whether the topic may have a replica in the directory.

@@ -17,6 +17,7 @@ use protocol::grpc::v1::{
 };
 use protocol::{ErrorCode, ProducerId, TopicId, TopicName, TopicPartition};
 
+pub(super) use self::expiry::space_that_keeps_deleted_topics;
 pub use self::expiry::{PurgeReason, expire_deleted_topics};
 use self::replicas::ReplicaReports;
 use super::errors::ToKafkaErrorCode;

@@ -97,6 +97,9 @@ pub(super) struct ActiveControllerState {
     /// Log directories whose failure this process has already logged.
     offline_dirs_reported: BTreeSet<(BrokerId, DirectoryId)>,
     disks: DiskUsage,
+    held_copies: decisions::HeldCopies,
+    /// The committed image in which the held copies were last looked for.
+    held_copies_image: ClusterImage,
     reported_logs: decisions::ReportedLogs,
     /// When expired delegation tokens are removed next.
     token_check_at: MonotonicTime,
@@ -133,6 +136,8 @@ impl ActiveControllerState {
             sequence: 0,
             effects: Vec::new(),
             offline_dirs_reported: BTreeSet::new(),
+            held_copies: decisions::HeldCopies::default(),
+            held_copies_image: ClusterImage::default(),
             disks: DiskUsage::awaiting(image),
             reported_logs: decisions::ReportedLogs::default(),
             token_check_at: now,
@@ -242,6 +247,7 @@ impl ActiveControllerState {
             tracing::info!(partitions = reply.len(), why = %first.reason, "replicas move");
         }
         self.take(records, CommitWaiter::Nobody);
+        self.held_copies = decisions::HeldCopies::find(self.view());
         let report = || balancer.report(self.view(), now);
         let balance = supervision::catch("balancer", Impact::Contained, report);
         self.balancer = balancer;
@@ -264,6 +270,12 @@ impl ActiveControllerState {
             );
             self.speculative = image.clone();
         }
+        // A broker must learn of a hold together with its new replica, and not only after the balancer's next pass.
+        let seen = &self.held_copies_image;
+        if !(seen.reassigned.ptr_eq(&image.reassigned) && seen.brokers.ptr_eq(&image.brokers)) {
+            self.held_copies = decisions::HeldCopies::find(self.view());
+            self.held_copies_image = image.clone();
+        }
         for (&broker, link) in &self.links {
             let state = self.state_of(broker, link, image);
             link.signal.send_if_modified(|signal| {
@@ -272,7 +284,8 @@ impl ActiveControllerState {
                     signal.state.fenced,
                     signal.state.caught_up,
                     signal.state.may_shut_down,
-                ) != (state.fenced, state.caught_up, state.may_shut_down);
+                ) != (state.fenced, state.caught_up, state.may_shut_down)
+                    || signal.state.held_copies != state.held_copies;
                 if update {
                     signal.state = state;
                 }

@@ -320,6 +320,7 @@ impl ActiveControllerState {
             committed_offset: committed.offset.map_or(-1, Offset::get),
             cluster_clock_ms: 0,
             slow_log_dirs: self.disks.speeds.slow().to_wire(),
+            held_copies: self.held_copies.of(broker),
             // Kept, because this state may replace a heartbeat response that has not been sent yet.
             heartbeat_sent_after_ms: link.signal.borrow().state.heartbeat_sent_after_ms.or(Some(0)),
         }

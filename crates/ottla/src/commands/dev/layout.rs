@@ -160,7 +160,6 @@ impl Layout {
                 node_keys::OTTLA_TIER_URL.name,
                 std::path::absolute(self.data.join("tier"))?.display().to_string(),
             ),
-            (node_keys::DEFAULT_REPLICATION_FACTOR.name, replicas.clone()),
             (node_keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name, replicas),
             // As in Kafka's sample configuration, a new group does not wait for more members.
             (node_keys::GROUP_INITIAL_REBALANCE_DELAY_MS.name, "0".to_owned()),
