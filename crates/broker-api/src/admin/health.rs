@@ -13,6 +13,7 @@ mod placement;
 mod rack_loss;
 #[cfg(test)]
 mod rack_tests;
+mod single_replicas;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -256,6 +257,7 @@ impl HealthReportInputs<'_> {
             .chain(rack_losses)
             .chain(leader_racks::notes(image))
             .chain(internal_topics::problems(image, factors))
+            .chain(single_replicas::problems(image))
             .chain(placement::shared_racks(image))
             .chain(partitions::throttled_moves(image, &causes))
             .chain(self.links.iter().filter_map(mirrors::of_link))

@@ -82,6 +82,7 @@ pub(super) async fn list(
             leader_bytes: partition.leader.and_then(size),
             copied_bytes: copies.map(|&id| size(id)).sum(),
             lack_room: waiting.map(|id| id.get()).collect(),
+            grows_to_default_factor: image.is_growing_to_default(tp),
         }
     });
     ListReassignmentsResponse {

@@ -38,7 +38,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
             "tiered-storage" => report.add(finding(CheckKind::Tier, problem)),
             "iceberg-table" => report.add(finding(CheckKind::Table, problem)),
             "under-replicated" => report.add(under_replicated(cluster, problem)),
-            "offline-partitions" => report.add(finding(CheckKind::Partition, problem)),
+            "offline-partitions" | "single-replica" => report.add(finding(CheckKind::Partition, problem)),
             _ if problem.topic.is_empty() => report.add(finding(CheckKind::Broker, problem)),
             _ => report.add(finding(CheckKind::Partition, problem)),
         }
@@ -52,7 +52,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
             "mirror-link" => CheckKind::Mirror,
             "tiered-storage" => CheckKind::Tier,
             "iceberg-table" => CheckKind::Table,
-            "internal-topic-replicas" => CheckKind::Partition,
+            "internal-topic-replicas" | "single-replica" => CheckKind::Partition,
             _ => CheckKind::Balance,
         };
         Finding {

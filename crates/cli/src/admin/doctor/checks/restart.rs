@@ -12,11 +12,12 @@ use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeve
 
 /// The kinds of health problems that describe the past, or a replication factor that no waiting changes. An unknown kind
 /// counts as a risk.
-const HARMLESS: [&str; 4] = [
+const HARMLESS: [&str; 5] = [
     "truncated-records",
     "kept-journal",
     "records-lost",
     "internal-topic-replicas",
+    "single-replica",
 ];
 /// The smallest quorum that keeps its majority while one voter restarts.
 const MIN_VOTERS: usize = 3;
@@ -63,7 +64,7 @@ fn stopping_brokers(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
 }
 
 /// Reports the topics whose replication factor is being raised. They are not under-replicated, but they lack the replicas
-/// that the operator counts on.
+/// that the operator counts on. Nobody counts on those that the cluster adds to reach the default factor.
 fn growing_partitions(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     let reassignments = match &cluster.reassignments {
         Ok(reassignments) => reassignments,
@@ -71,7 +72,7 @@ fn growing_partitions(cluster: &CollectedClusterDiagnostics, report: &mut Doctor
     };
     let growing = reassignments
         .iter()
-        .filter(|found| found.adding.len() > found.removing.len());
+        .filter(|found| found.adding.len() > found.removing.len() && !found.grows_to_default_factor);
     let topics: BTreeSet<&str> = growing.map(|found| found.topic.as_str()).collect();
     if let Some(first) = topics.first() {
         let others = match topics.len() - 1 {

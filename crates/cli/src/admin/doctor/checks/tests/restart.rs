@@ -105,6 +105,19 @@ fn an_internal_topic_that_is_not_raised_does_not_block_a_restart() {
 }
 
 #[test]
+fn neither_a_single_replica_nor_its_growth_blocks_a_restart() {
+    let verdict = restart_verdict(|cluster| {
+        health_problem(cluster, "single-replica");
+        cluster.reassignments = Ok(vec![protocol::grpc::v1::Reassignment {
+            adding: vec![2, 3],
+            grows_to_default_factor: true,
+            ..Default::default()
+        }]);
+    });
+    assert_eq!(verdict, HealthVerdict::Healthy);
+}
+
+#[test]
 fn a_quorum_without_a_spare_voter_blocks_a_restart() {
     for (count, expected) in [
         (1, HealthVerdict::Unhealthy),
