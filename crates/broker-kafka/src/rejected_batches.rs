@@ -1,11 +1,9 @@
 //! Tracks, per connection, the batches of idempotent producers that failed with a retriable error.
 //!
 //! A producer has up to five batches in flight. If one is rejected for a transient reason that clears before the next
-//! one arrives, the log sees a sequence gap. Leaving that batch to the log is unsafe:
-//!
-//! - librdkafka handles `OUT_OF_ORDER_SEQUENCE_NUMBER` by bumping its epoch on all partitions. Any batch that is still
-//!   unacknowledged is then written twice.
-//! - A log with no state for the producer sees no gap. It accepts the second batch and rejects the first permanently.
+//! one arrives, the log sees a sequence gap. Leaving that batch to the log is unsafe, because librdkafka handles
+//! `OUT_OF_ORDER_SEQUENCE_NUMBER` by bumping its epoch on all partitions. Any batch that is still unacknowledged is then
+//! written twice.
 //!
 //! The batch after a rejected one therefore gets the same error. Each error is propagated once, and retried batches are
 //! validated by the log.

@@ -173,6 +173,12 @@ pub enum PartitionAppendError {
     /// An idempotent producer's batch has an out-of-order sequence number.
     #[error("the batch has an out-of-order sequence number")]
     OutOfOrderSequence,
+    /// The partition has no state for the producer, and an earlier batch may still be on its way. Nothing was appended.
+    #[error(
+        "the partition does not know this producer, and the batch does not have sequence 0; send the oldest \
+         unacknowledged batch again"
+    )]
+    UnknownProducer,
     /// The producer has been fenced by a write with a newer producer epoch.
     #[error("the producer's epoch is fenced")]
     InvalidProducerEpoch,
@@ -215,9 +221,11 @@ impl PartitionAppendError {
         match self {
             Self::Role(role) => role.code(),
             // Every client retries this error, and takes it to mean that nothing was appended.
-            Self::NotEnoughReplicas | Self::ReadOnly | Self::Mirror | Self::BehindStore => {
-                ErrorCode::NotEnoughReplicas
-            }
+            Self::NotEnoughReplicas
+            | Self::ReadOnly
+            | Self::Mirror
+            | Self::BehindStore
+            | Self::UnknownProducer => ErrorCode::NotEnoughReplicas,
             Self::NotEnoughReplicasAfterAppend => ErrorCode::NotEnoughReplicasAfterAppend,
             Self::TimedOut | Self::NoTurn | Self::Busy => ErrorCode::RequestTimedOut,
             Self::OutOfOrderSequence => ErrorCode::OutOfOrderSequenceNumber,

@@ -6,7 +6,7 @@
 //! was truncated after the comparison.
 
 use protocol::{LeaderEpoch, Offset};
-use storage::{AppendError, AppendMode, FullDisk, Log, ReadRequest, StorageError};
+use storage::{AppendError, AppendMode, Log, ReadRequest, StorageError};
 
 use crate::{
     EpochLookup,
@@ -98,9 +98,11 @@ pub(crate) enum LogDirMoveError {
     /// The future log rejected the batches. Their order in the current log should make this impossible.
     #[error(transparent)]
     Append(AppendError),
-    /// The copy would use the reserved space of the target disk.
-    #[error("{0}")]
-    Full(FullDisk),
+    /// The rest of the copy, which has this many bytes, would use the reserved space of the target disk.
+    #[error(
+        "the remaining {0} bytes do not fit above the target disk's reserve; free space there, or cancel the move"
+    )]
+    Full(u64),
     /// The future log was damaged at this offset, and has been emptied.
     #[error("the copy was damaged at offset {0}, so the move starts again; check the target disk")]
     DamagedCopy(Offset),

@@ -289,6 +289,13 @@ impl ReplicaManager {
         self.shared.slow_disks.store(Arc::new(slow));
     }
 
+    /// Sets the new replicas that must not be copied now, because they would not fit on their disks.
+    pub fn set_held_copies(&self, held: Vec<TopicPartition>) {
+        self.shared
+            .held_copies
+            .store(Arc::new(held.into_iter().collect()));
+    }
+
     /// Stops all leaders and followers, finishes the queued disk work, and saves the high watermarks. The logs stay
     /// open, because the log manager closes them.
     pub async fn shutdown(&self) {

@@ -62,6 +62,8 @@ pub(crate) struct SharedReplicaContext {
     pub(crate) without_controller: AtomicBool,
     /// The slow disks, as the controller last listed them.
     pub(crate) slow_disks: ArcSwap<SlowDisks>,
+    /// The new replicas that would not fit on their disks, as the controller last listed them.
+    pub(crate) held_copies: ArcSwap<HashSet<TopicPartition>>,
     pub(crate) fetcher: OnceLock<Weak<dyn ReplicaFetcher>>,
     /// The channel for reporting log directories to the controller.
     pub(crate) directories: OnceLock<Arc<dyn LogDirAssignmentChannel>>,
@@ -108,6 +110,7 @@ impl SharedReplicaContext {
             leases_ended: AtomicU64::new(0),
             without_controller: AtomicBool::new(false),
             slow_disks: ArcSwap::default(),
+            held_copies: ArcSwap::default(),
             fetcher: OnceLock::new(),
             directories: OnceLock::new(),
             failures: watch::Sender::default(),

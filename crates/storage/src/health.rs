@@ -111,6 +111,18 @@ impl DirectoryHealth {
         self.space.spare_bytes()
     }
 
+    /// Whether a copy may write `bytes` more, and still stay clear of the reserve.
+    pub(crate) fn fits_copy(&self, bytes: u64) -> bool {
+        self.space.fits_copy(bytes)
+    }
+
+    /// Counts copied bytes as used until the next measurement.
+    pub(crate) fn on_copied(&self, bytes: u64) {
+        if self.space.on_copied(bytes) {
+            self.report_space();
+        }
+    }
+
     /// Sets the disk reserve: the free bytes below which produce requests are rejected. `None` derives it from the size
     /// of the disk.
     pub(crate) fn set_reserve(&self, reserve: Option<u64>) {

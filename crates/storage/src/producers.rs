@@ -8,6 +8,7 @@
 mod admission;
 mod expiry;
 mod undecided;
+mod unknown;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -26,6 +27,7 @@ pub use admission::{
 
 pub(crate) use self::expiry::ExpiredPrefix;
 use self::undecided::UnstableTransactions;
+use self::unknown::UnknownProducers;
 use crate::format::TransactionIndexEntry;
 
 /// Batches remembered per producer: Kafka's bound on `max.in.flight.requests.per.connection` for
@@ -58,6 +60,15 @@ pub enum SequenceError {
         producer_id: ProducerId,
         /// The expected sequence.
         expected: i32,
+        /// The batch's base sequence.
+        found: i32,
+    },
+    /// The producer is unknown and does not begin at sequence 0, so an earlier batch may still be on its way. On the
+    /// wire it is a retriable error.
+    #[error("producer {producer_id} is unknown, and must send its batch with sequence {found} again")]
+    Unconfirmed {
+        /// The producer id.
+        producer_id: ProducerId,
         /// The batch's base sequence.
         found: i32,
     },
@@ -237,6 +248,7 @@ pub struct OpenTransaction {
 pub struct ProducerState {
     /// Unlike a hash table, a tree frees memory as producers expire, and can be visited in steps.
     producers: BTreeMap<ProducerId, TrackedProducer>,
+    unknown: UnknownProducers,
     undecided: UnstableTransactions,
     /// The offset after the last batch that was applied.
     end: Offset,
@@ -265,7 +277,8 @@ impl ProducerState {
 
     /// Validates a batch's sequence by Kafka's rules. A duplicate of one of the last five batches returns its offsets,
     /// an older epoch is fenced, a new epoch begins at sequence 0, and within an epoch the sequence must continue. An
-    /// unknown producer (its batches were deleted, or it expired) may continue at any sequence.
+    /// unknown producer (its batches were deleted, or it expired) may continue at any sequence, once it has
+    /// passed [`ProducerState::admit_first_batch`].
     pub fn check(&self, header: &BatchHeader) -> Result<SequenceCheck, SequenceError> {
         let Some(producer_id) = header.producer_id else {
             return Ok(SequenceCheck::New);
@@ -311,6 +324,15 @@ impl ProducerState {
         }
     }
 
+    /// Rejects an unknown producer's batch until it is certain that no earlier batch will follow it. A leader calls this
+    /// for a client's batch that has passed all other checks.
+    pub fn admit_first_batch(&mut self, header: &BatchHeader) -> Result<(), SequenceError> {
+        match header.producer_id {
+            Some(id) if !self.producers.contains_key(&id) => self.unknown.admit(id, header),
+            _ => Ok(()),
+        }
+    }
+
     /// Applies a batch that is in the log, after a leader or follower append or during replay. Batches must come in log
     /// order, and none is rejected. `marker` is a control batch's content ([`EndMarker::of`]). A control batch that
     /// compaction has emptied still ends a transaction.
@@ -335,6 +357,7 @@ impl ProducerState {
     ) -> Option<TransactionIndexEntry> {
         self.end = header.next_offset();
         let producer_id = header.producer_id?;
+        self.unknown.remove(producer_id);
         let producer = self
             .producers
             .entry(producer_id)

@@ -25,6 +25,10 @@ const DEFAULT_SHARE: u64 = 20;
 /// Determines when even internal writes stop: all appends are rejected once free space falls below the disk reserve
 /// (the threshold for rejecting produce requests) divided by this number.
 const LAST_PART: u64 = 8;
+/// What a copy leaves free above the reserve: this many bytes, or this share of a small disk. It covers the writes that
+/// the last measurement has missed. The controller stops a copy earlier than this, and reports why.
+const COPY_MARGIN_BYTES: u64 = 64 << 20;
+const COPY_MARGIN_SHARE: u64 = 40;
 
 /// How full a log directory's disk is, which determines the writes that it accepts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -145,6 +149,26 @@ impl FreeSpaceMonitor {
         has_changed
     }
 
+    /// Subtracts copied bytes from the last measurement, because a copy can use up the reserve before the next one.
+    /// Returns whether that changes which writes are accepted.
+    pub(crate) fn on_copied(&self, bytes: u64) -> bool {
+        let mut state = self.state.lock();
+        if let Some(found) = &mut state.found {
+            found.usable_bytes = found.usable_bytes.saturating_sub(bytes);
+        }
+        let has_changed = state.validate();
+        self.is_short
+            .store(state.room > SpaceLevel::Ample, Ordering::Release);
+        has_changed
+    }
+
+    /// Whether a copy may write `bytes` more, and still leave the reserve and a margin free.
+    pub(crate) fn fits_copy(&self, bytes: u64) -> bool {
+        let total = self.total_bytes().unwrap_or(0);
+        let margin = COPY_MARGIN_BYTES.min(total / COPY_MARGIN_SHARE);
+        self.room() == SpaceLevel::Ample && bytes.saturating_add(margin) <= self.spare_bytes()
+    }
+
     pub(crate) fn room(&self) -> SpaceLevel {
         if self.is_short.load(Ordering::Acquire) {
             self.state.lock().room
@@ -217,6 +241,20 @@ mod tests {
         }
         assert_eq!(space.spare_bytes(), GIB);
         assert_eq!(space.full(Path::new("/d")), None);
+    }
+
+    #[test]
+    fn copies_count_between_measurements_and_stop_above_the_reserve() {
+        let space = FreeSpaceMonitor::default();
+        space.found(free(3 * GIB));
+        assert!(space.fits_copy(GIB - COPY_MARGIN_BYTES) && !space.fits_copy(GIB));
+        assert!(!space.on_copied(GIB - COPY_MARGIN_BYTES));
+        assert!(!space.fits_copy(1));
+        assert_eq!(space.room(), SpaceLevel::Ample);
+        assert!(space.on_copied(GIB));
+        assert_eq!(space.room(), SpaceLevel::Reserved);
+        space.found(free(4 * GIB));
+        assert!(space.fits_copy(GIB));
     }
 
     #[test]

@@ -298,6 +298,7 @@ impl Partition {
             AppendError::Sequence(SequenceError::OutOfOrder { .. }) => {
                 PartitionAppendError::OutOfOrderSequence
             }
+            AppendError::Sequence(SequenceError::Unconfirmed { .. }) => PartitionAppendError::UnknownProducer,
             AppendError::Sequence(SequenceError::InvalidEpoch { .. }) => {
                 PartitionAppendError::InvalidProducerEpoch
             }

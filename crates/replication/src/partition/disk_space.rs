@@ -3,7 +3,7 @@
 use protocol::BrokerId;
 use storage::FullDisk;
 
-use super::Partition;
+use super::{Partition, PartitionMutableState};
 use crate::LeaderState;
 use crate::listeners::ProgressChangeKind;
 
@@ -60,6 +60,18 @@ impl Partition {
             .ok()
             .and_then(LeaderState::member_without_room);
         member.map_or(Ok(()), |member| Err(DiskFullError::At(member)))
+    }
+
+    /// Whether this follower may append `bytes` now. One that is in sync always may, because producers wait for it. Another
+    /// stops at the disk's reserve. A new replica stops before that, or as soon as the controller finds that it does not fit.
+    pub(super) fn has_room_to_copy(&self, core: &PartitionMutableState, bytes: u64) -> bool {
+        if core.state.is_in_sync_follower() {
+            true
+        } else if core.copying.adding.contains(&self.shared.broker) {
+            !self.shared.held_copies.load().contains(&self.tp) && self.log.load().fits_copy(bytes)
+        } else {
+            self.log.load().full_disk().is_none()
+        }
     }
 
     /// Notifies the listeners that the disk has become full or has space again, so that a follower reports it to its

@@ -185,14 +185,21 @@ impl Partition {
         high_watermark: Offset,
         after: &mut ActionsAfterUnlock,
     ) -> Result<(), ReplicationError> {
-        let removed_below = {
+        let (removed_below, is_copy) = {
             let core = self.core.lock();
             core.state.check_follows(epoch)?;
             let log_end = core.offsets.end();
             if log_end != previous {
                 return Err(ReplicationError::NotNext { previous, log_end });
             }
-            core.state.removal_bounds().removed_below
+            // The batches that were in flight when the copy paused could fill the disk.
+            if !batches.is_empty() && !self.has_room_to_copy(&core, batches.len() as u64) {
+                return Err(ReplicationError::Exhausted);
+            }
+            (
+                core.state.removal_bounds().removed_below,
+                !core.state.is_in_sync_follower(),
+            )
         };
         if previous < removed_below && self.log.load().removed_below() < removed_below {
             mode.check_may_block().map_err(|_| ReplicationError::Busy)?;
@@ -204,6 +211,9 @@ impl Partition {
             check_epochs(batches, epoch)?;
             append_following(&self.log.load(), mode, previous, batches).map(|info| {
                 REPLICATION_BYTES_IN.increment(info.bytes);
+                if is_copy {
+                    self.log.load().on_copied(info.bytes);
+                }
                 (after.flush, after.write) = (info.flush_due, info.is_staged);
                 after.moved = true;
             })

@@ -123,9 +123,9 @@ impl Partition {
     }
 
     /// Returns how long this replica must wait before it accepts more records while it is catching up. It also pauses
-    /// when only the reserved disk space is left, because no producer waits for an out-of-sync replica.
+    /// while its copy has no room.
     pub(crate) fn receive_delay(&self) -> Duration {
-        if self.log.load().full_disk().is_some() && !self.core.lock().state.is_in_sync_follower() {
+        if !self.has_room_to_copy(&self.core.lock(), 0) {
             return WAIT_MAX;
         }
         self.throttled_receiving()

@@ -251,7 +251,7 @@ impl Log {
             last_offset,
             timestamp,
         }) = admit(
-            &self.producers.lock(),
+            &mut self.producers.lock(),
             &batches,
             append.origin,
             append.leader_epoch,
@@ -370,7 +370,7 @@ impl Log {
 /// Validates the batches against the producer state. The result is either that a batch is a duplicate, or that all
 /// batches are new.
 fn admit(
-    producers: &ProducerState,
+    producers: &mut ProducerState,
     batches: &[PendingBatch],
     origin: AppendOrigin,
     leader_epoch: LeaderEpoch,
@@ -379,10 +379,13 @@ fn admit(
     // request, so they never cause the copy below.
     let mut ahead = None;
     for (i, PendingBatch { header, marker, .. }) in batches.iter().enumerate() {
-        let state = ahead.as_ref().unwrap_or(producers);
+        let state = ahead.as_ref().unwrap_or(&*producers);
         match state.admit(header, *marker, origin, leader_epoch)? {
             SequenceCheck::New => {}
             duplicate @ SequenceCheck::Duplicate { .. } => return Ok(Some(duplicate)),
+        }
+        if ahead.is_none() && matches!(origin, AppendOrigin::Client(_)) {
+            producers.admit_first_batch(header)?;
         }
         if header.producer_id.is_some() && i + 1 < batches.len() {
             ahead

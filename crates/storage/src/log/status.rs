@@ -42,6 +42,19 @@ impl Log {
         self.status.home.get()?.full()
     }
 
+    /// Whether `bytes` more can be copied into this log from another replica or log directory, without coming close to
+    /// the disk's reserve. Not blocking.
+    pub fn fits_copy(&self, bytes: u64) -> bool {
+        self.status.home.get().is_none_or(|home| home.fits_copy(bytes))
+    }
+
+    /// Counts bytes that are copied into this log as used, until the disk's free space is next measured. Not blocking.
+    pub fn on_copied(&self, bytes: u64) {
+        if let Some(home) = self.status.home.get() {
+            home.on_copied(bytes);
+        }
+    }
+
     /// The bound on the unsynced bytes of the log's directory. `None` for a log without a manager. Not blocking.
     pub fn write_limiter(&self) -> Option<&Arc<WriteLimiter>> {
         Some(&self.status.home.get()?.write_limiter)

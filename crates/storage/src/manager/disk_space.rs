@@ -108,7 +108,7 @@ impl LogManager {
             .filter(|(moving, _)| **moving != partition)
             .map(|(&moving, future)| size(moving).saturating_sub(future.log.size_bytes()))
             .sum();
-        let spare = self.directories[directory].health().spare_bytes();
-        still_to_come.saturating_add(size(partition)) <= spare
+        let needed = still_to_come.saturating_add(size(partition));
+        self.directories[directory].health().fits_copy(needed)
     }
 }

@@ -46,6 +46,52 @@ fn producers_without_an_id_are_not_checked_or_kept() {
     assert!(state.is_empty());
 }
 
+fn unconfirmed(found: i32) -> Result<(), SequenceError> {
+    Err(SequenceError::Unconfirmed {
+        producer_id: ProducerId(1),
+        found,
+    })
+}
+
+#[test]
+fn later_batches_of_a_new_producer_wait_for_its_first() {
+    let mut state = ProducerState::new();
+    assert_eq!(state.admit_first_batch(&batch(1, 0, 2, 2, 0)), unconfirmed(2));
+    for _ in 0..2 {
+        let third = state.admit_first_batch(&batch(1, 0, 4, 2, 0));
+        assert_eq!(third, Err(out_of_order(1, 2, 4)));
+    }
+    for sequence in [0, 2, 4] {
+        let header = batch(1, 0, sequence, 2, sequence.into());
+        assert_eq!(state.check(&header), Ok(SequenceCheck::New));
+        assert_eq!(state.admit_first_batch(&header), Ok(()));
+        state.apply_batch(&header, None);
+    }
+}
+
+#[test]
+fn a_producer_without_state_continues_with_the_earliest_batch_that_it_repeats() {
+    for (earlier, later) in [(7, 9), (i32::MAX, 1)] {
+        let mut state = ProducerState::new();
+        let first = batch(1, 0, earlier, 2, 0);
+        assert_eq!(
+            state.admit_first_batch(&batch(1, 0, later, 2, 0)),
+            unconfirmed(later)
+        );
+        assert_eq!(state.admit_first_batch(&first), unconfirmed(earlier));
+        // An append that would block is validated a second time.
+        for _ in 0..2 {
+            assert_eq!(state.admit_first_batch(&first), Ok(()));
+        }
+        state.apply_batch(&first, None);
+        state.retain_open_transactions();
+        assert_eq!(
+            state.admit_first_batch(&batch(1, 0, later, 2, 2)),
+            unconfirmed(later)
+        );
+    }
+}
+
 #[test]
 fn an_unknown_producer_may_start_at_any_sequence() {
     assert_eq!(

@@ -157,8 +157,13 @@ impl LogDirMoveTask {
     async fn copy_steps(&self) -> Result<(), LogDirMoveError> {
         loop {
             self.sample(false);
-            if let Some(full) = self.future.full_disk() {
-                return Err(LogDirMoveError::Full(full));
+            let remaining = self
+                .replica
+                .log()
+                .size_bytes()
+                .saturating_sub(self.future.size_bytes());
+            if !self.future.fits_copy(remaining) {
+                return Err(LogDirMoveError::Full(remaining));
             }
             self.wait_for_throttle().await;
             let (bytes, _ticket) = self.wait_for_disk().await;
@@ -169,6 +174,7 @@ impl LogDirMoveTask {
             let steps = move || take_synced_steps(&current, &future, bytes);
             match self.manager.shared.reads.run(steps).await?? {
                 FutureLogCopyProgress::Copied { bytes, whole_chunk } => {
+                    self.future.on_copied(bytes);
                     self.manager.moves.copied(bytes);
                     let paces = &self.manager.shared.catch_up_paces;
                     paces.on_copied(PacedCopy::Move(self.replica.tp()), bytes);
