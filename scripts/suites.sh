@@ -369,13 +369,13 @@ suite_images() {
   DEPLOY_BINARY=$binary deploy/test.sh
 }
 
-suite upgrade full "history kcat openssl pgrep strace java javac mvn $python_tools" "rolling upgrades from 0.5.0, 0.4.0, 0.3.0 and 0.2.0, and back; the tests of 0.5.0"
+suite upgrade full "history kcat openssl pgrep strace java javac mvn $python_tools" "rolling upgrades from every release since 0.2.0, and back; the tests of 0.6.0"
 suite_upgrade() {
   local commit
   build_earlier_releases
   for commit in "${tested_releases[@]}"; do tests/upgrade/run.sh --from "$target/releases/ottla-$commit"; done
   OTTLA_LAST_RELEASE_BIN=$target/releases/ottla-$last_release OTTLA_RELEASED_BIN=$target/releases/ottla-$oldest_tested_release \
-    OTTLA_0_4_BIN=$target/releases/ottla-$release_0_4 tests/system/run.sh -m release
+    OTTLA_0_5_BIN=$target/releases/ottla-$release_0_5 OTTLA_0_4_BIN=$target/releases/ottla-$release_0_4 tests/system/run.sh -m release
   tests/upgrade/released-tests.sh
 }
 build_earlier_releases() (

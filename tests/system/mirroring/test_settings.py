@@ -128,11 +128,11 @@ def test_kafka_as_the_source(version: str, expected: dict[str, str]) -> None:
         west.ottla("apply", "-f", file, "--check")
 
 
-@pytest.mark.release("OTTLA_LAST_RELEASE_BIN")
-def test_the_last_release_as_the_source_and_as_the_standby_before_its_upgrade() -> None:
+@pytest.mark.release("OTTLA_0_5_BIN")
+def test_release_0_5_as_the_source_and_as_the_standby_before_its_upgrade() -> None:
     east, west = Site(), Site()
     current = west.binary
-    east.binary = west.binary = os.environ["OTTLA_LAST_RELEASE_BIN"]
+    east.binary = west.binary = os.environ["OTTLA_0_5_BIN"]
     with east, west:
         east.create("jobs")
         configure(east, {ISOLATION: "read_committed"})

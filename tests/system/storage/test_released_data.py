@@ -11,7 +11,7 @@ import subprocess
 
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient
+from confluent_kafka.admin import AdminClient, ConfigResource
 
 from support.cluster import Cluster
 from support.paths import RELEASED_DATA
@@ -28,6 +28,10 @@ ARCHIVES = sorted(RELEASED_DATA.glob("*.tar.gz"))
 WITH_TABLES = [archive for archive in ARCHIVES if not archive.name.startswith(("665a7520", "4a889361"))]
 # 0.5.0 added segment checkpoints, `append-times`, tables of the latest rows and the audit topic.
 WITH_CHECKPOINTS = [archive for archive in WITH_TABLES if not archive.name.startswith("b35c0d34")]
+# 0.6.0 added topic policies, whose defaults it pins in each topic.
+WITH_POLICIES = [archive for archive in WITH_CHECKPOINTS if not archive.name.startswith("c11d793b")]
+POLICY = "policies: [{prefix: team., config: {default.retention.ms: 36500d, partitions.max: 3}}]"
+PINNED_RETENTION = str(36500 * 86_400_000)
 # The first 300 fill enough of a small segment for a checkpoint within seconds, and the others follow it.
 CHECKPOINTED = [(b"%d" % number, bytes(1000)) for number in range(310)]
 LATEST_ROWS = {"ottla.iceberg.mode": "json", "ottla.iceberg.rows": "latest", "ottla.iceberg.target.lag.ms": 100}
@@ -118,6 +122,10 @@ def write(cluster):
         wait_for(pattern, lambda pattern=pattern: all(list(cluster.replica_dir(n, "checkpointed").glob(pattern)) for n in cluster.brokers))
     cluster.produce("checkpointed", CHECKPOINTED[300:])
 
+    (cluster.root / "policies.yaml").write_text(POLICY)
+    cluster.ottla("apply", "-f", cluster.root / "policies.yaml")
+    cluster.create("team.orders", [1, 2])
+
     for number in range(10):
         for topic in ("journaled-a", "journaled-b"):
             cluster.produce(topic, [(None, b"%d" % number)])
@@ -165,6 +173,14 @@ def check_checkpoint_and_audit_topic(cluster):
     wait_for("the audit event", lambda: any(b"audited" in record.value for record in cluster.read("__ottla_audit", end)))
 
 
+def check_policy(cluster):
+    refused = cluster.ottla("topics", "create", "team.large", "--partitions", 3, check=False)
+    assert "partitions.max is 3" in refused.stdout + refused.stderr, refused
+    admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
+    (described,) = admin.describe_configs([ConfigResource("topic", "team.orders")]).values()
+    assert described.result(TIMEOUT)["retention.ms"].value == PINNED_RETENTION
+
+
 @pytest.mark.parametrize("archive", ARCHIVES, ids=lambda archive: archive.name)
 def test_everything_is_read_before_and_after_the_feature_upgrade(archive):
     with contextlib.ExitStack() as cleanup:
@@ -178,6 +194,8 @@ def test_everything_is_read_before_and_after_the_feature_upgrade(archive):
                 check_table_and_delays(cluster)
             if archive in WITH_CHECKPOINTS:
                 check_checkpoint_and_audit_topic(cluster)
+            if archive in WITH_POLICIES:
+                check_policy(cluster)
             cluster.ottla("partitions", "verify")
             cluster.ottla("features", "upgrade")
             cluster.kill(1, 2, 101)
@@ -207,6 +225,7 @@ def main():
         check(cluster)
         check_table_and_delays(cluster)
         check_checkpoint_and_audit_topic(cluster)
+        check_policy(cluster)
         cluster.kill(2)
         cluster.stop(1)
         cluster.stop(101)
