@@ -340,3 +340,40 @@ fn unprocessed_records_are_counted_across_a_restart_until_their_offsets_are_dele
         );
     }
 }
+
+#[test]
+fn given_up_records_survive_a_failover_and_a_reset_until_they_are_redriven() {
+    let mut cluster = start(&[1, 2, 101]);
+    configure_group(&cluster, &["share.auto.offset.reset=earliest"]);
+    produce_ten(&cluster);
+    let mut member = Member::join(&cluster, "a");
+    assert_eq!(member.fetch(10), [(0, 9, 1)]);
+    let verdicts = [
+        (0, 1, ACCEPT),
+        (2, 4, REJECT),
+        (5, 6, ACCEPT),
+        (7, 7, REJECT),
+        (8, 9, ACCEPT),
+    ];
+    assert_eq!(member.acknowledge(&verdicts), ErrorCode::None);
+    heartbeat(&cluster, "a", -1);
+    cluster.run(&format!(
+        "groups reset-offsets {GROUP} --topic {TOPIC} --to-latest --execute"
+    ));
+    let old = leader(&cluster, 0);
+    cluster.kill(&[old]);
+    cluster.start(&[old]);
+    cluster.wait_until_ready(&[old]);
+    wait_until("the records await a redrive", || {
+        cluster.rows(&format!("groups lag {GROUP}"))[0]["awaiting_redrive"] == 4
+    });
+    let redrive = format!("groups redrive {TOPIC} --group {GROUP} --all");
+    for options in ["", " --execute"] {
+        assert_eq!(cluster.rows(&format!("{redrive}{options}"))[0]["records"], 4);
+    }
+    let mut member = Member::join(&cluster, "b");
+    assert_eq!(member.fetch(10), [(2, 4, 1), (7, 7, 1)]);
+    let (succeeded, output) = attempt(&mut cluster.command(&redrive));
+    assert!(succeeded && output.contains("no given-up record"), "{output}");
+    assert_eq!(list_offset(&cluster, -1), 10, "nothing was appended");
+}

@@ -95,13 +95,13 @@ class OneBroker(unittest.TestCase):
 
         for topic in ("default", "profile", "java"):
             self.cluster.ottla("topics", "create", topic, "--partitions=3")
-        self.assertEqual(produce(self.cluster, "default").count("CRC-32"), 1)
-        self.assertEqual(partitions("default"), {key: zlib.crc32(key.encode()) % 3 for key in KEYS})
+        self.assertEqual(produce(self.cluster, "default"), "")
         with mock.patch.dict(os.environ, XDG_CONFIG_HOME=str(self.cluster.root)):
-            self.cluster.ottla("profiles", "set", "java", "-b", self.cluster.bootstrap, "--partitioner=murmur2")
-            self.assertNotIn("CRC-32", produce(self.cluster, "profile --profile=java"))
+            self.cluster.ottla("profiles", "set", "librdkafka", "-b", self.cluster.bootstrap, "--partitioner=crc32")
+            self.assertEqual(produce(self.cluster, "profile --profile=librdkafka"), "")
+        self.assertEqual(partitions("profile"), {key: zlib.crc32(key.encode()) % 3 for key in KEYS})
         self.cluster.tool("kafka-console-producer --topic java --property parse.key=true", text=KEYED_LINES)
-        self.assertEqual(partitions("profile"), partitions("java"))
+        self.assertEqual(partitions("default"), partitions("java"))
 
     def test_a_consumer_gives_up_on_a_group_that_it_cannot_join(self) -> None:
         self.cluster.create("jobs", [1])

@@ -3,6 +3,7 @@
 mod offset_lookup;
 
 use std::{
+    ops::Range,
     process::ExitCode,
     sync::{
         Arc,
@@ -77,8 +78,8 @@ pub struct ConsumeArgs {
     #[arg(long, short, allow_negative_numbers = true, value_name = "POSITION")]
     #[arg(value_parser = |text: &str| StartPosition::parse(text, wall_ms()))]
     pub(crate) offset: Option<StartPosition>,
-    /// Stop before this offset, time or age in each partition, or at its end, and then exit. A time in the future is
-    /// waited for. The default start becomes the beginning.
+    /// Print only the records before this offset, time or age in each partition, or up to its end, and then exit. A time in
+    /// the future is waited for. The default start becomes the beginning.
     #[arg(long, value_name = "POSITION", value_parser = |text: &str| EndPosition::parse(text, wall_ms()))]
     pub(crate) until: Option<EndPosition>,
     /// Print only the records that match this filter, as in the console: 'json.status == "PAID" && json.total > 100'.
@@ -409,8 +410,29 @@ impl ConsumeArgs {
     fn needs_fixed_ends(&self, record: &impl Message) -> bool {
         match self.until {
             None => self.exit && matches!(record.timestamp(), Timestamp::LogAppendTime(_)),
-            Some(until) => !matches!(until, EndPosition::Time(_)),
+            Some(until @ EndPosition::Time(_)) => self.group.is_none() && !until.is_pending(wall_ms()),
+            Some(_) => true,
         }
+    }
+
+    /// The timestamps to print. Producers choose them, so such records can be anywhere up to the end of a partition. A group has
+    /// no window: it stops at the first later record, which it would lose by committing an offset beyond it.
+    fn time_window(&self) -> Option<Range<i64>> {
+        match (self.offset, self.until.filter(|_| self.group.is_none())?) {
+            (Some(StartPosition::Time(start)), EndPosition::Time(end)) => Some(start..end),
+            (_, EndPosition::Time(end)) => Some(i64::MIN..end),
+            _ => None,
+        }
+    }
+
+    /// Whether this record and all later ones of its partition are beyond `end` or the time window.
+    fn ends_partition(&self, end: EndPosition, record: &impl Message) -> bool {
+        let Some(window) = self.time_window() else {
+            return end.is_reached_by(record);
+        };
+        // Append times are in order.
+        matches!(record.timestamp(), Timestamp::LogAppendTime(time) if time >= window.end)
+            || matches!(end, EndPosition::Offset(_)) && end.is_reached_by(record)
     }
 
     /// Stops reading the partition of a record that has reached `--until`.
@@ -463,7 +485,7 @@ impl ConsumeArgs {
         let mut committed = Instant::now();
         let (mut printed, mut skipped, mut highest_offset) = (0_u64, 0_u64, 0);
         let (mut owes_delay_hint, mut fixed_ends) = (self.exit, None);
-        let mut last_record = Instant::now();
+        let (mut last_record, window) = (Instant::now(), self.time_window());
         while self.count.is_none_or(|count| printed < count) && !stop.is_cancelled() {
             if printing
                 .interval()
@@ -508,8 +530,16 @@ impl ConsumeArgs {
                     }
                 }
                 Some(Ok(message)) if end.is_some() && printing.is_finished(message.partition()) => {}
-                Some(Ok(message)) if end.is_some_and(|end| end.is_reached_by(&message)) => {
+                Some(Ok(message)) if end.is_some_and(|end| self.ends_partition(end, &message)) => {
                     highest_offset = highest_offset.max(message.offset());
+                    self.finish_partition(consumer, &message)?;
+                }
+                Some(Ok(message)) if is_outside(window.as_ref(), &message) => {
+                    printing.skip(&message)?;
+                    last_record = Instant::now();
+                    if end != Some(EndPosition::Offset(message.offset() + 1)) {
+                        continue;
+                    }
                     self.finish_partition(consumer, &message)?;
                 }
                 Some(Ok(message)) => {
@@ -568,6 +598,10 @@ impl ConsumeArgs {
         }
         commit_before_exit(consumer).map(|()| printed)
     }
+}
+
+fn is_outside(window: Option<&Range<i64>>, record: &impl Message) -> bool {
+    window.is_some_and(|window| !window.contains(&record.timestamp().to_millis().unwrap_or(-1)))
 }
 
 fn metadata(

@@ -6,6 +6,7 @@ mod consume;
 mod consume_errors;
 mod csv_input;
 mod decoding;
+mod destination;
 mod encoding;
 mod end_position;
 mod filtering;
@@ -87,13 +88,14 @@ fn admin_config(config: &ClientConfig) -> Option<admin::ClientConfig> {
 impl KafkaClientArgs {
     /// The error for a denied operation, which names the user and the ACL.
     fn denial(&self, operation: Operation, resource_type: ResourceType, name: &str) -> anyhow::Error {
-        let target = self.target();
-        let config = self
-            .config()
-            .ok()
-            .and_then(|config| admin_config(&config))
-            .or_else(|| target.client_config().ok());
+        let (target, config) = (self.target(), self.grpc_config());
         anyhow::Error::msg(admin::denial(&target, config, operation, resource_type, name))
+    }
+
+    /// The settings for a gRPC request by the same user.
+    fn grpc_config(&self) -> Option<admin::ClientConfig> {
+        let config = self.config().ok().and_then(|config| admin_config(&config));
+        config.or_else(|| self.target().client_config().ok())
     }
 
     fn config(&self) -> anyhow::Result<ClientConfig> {

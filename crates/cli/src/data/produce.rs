@@ -14,7 +14,7 @@ use std::{
 use anyhow::{Context, bail, ensure};
 use indicatif::{ProgressBar, ProgressStyle};
 use rdkafka::{
-    ClientContext, Message,
+    ClientConfig, ClientContext, Message,
     client::OAuthToken,
     error::{KafkaError, RDKafkaErrorCode},
     producer::{BaseRecord, DeliveryResult, Producer as _, ProducerContext, ThreadedProducer},
@@ -23,6 +23,7 @@ use schemas::payload::RecordPart;
 use security::acl::{Operation, ResourceType};
 
 use super::csv_input::{CsvOptions, CsvRecords};
+use super::destination::Destination;
 use super::encoding::{InputRecordEncoder, SchemaOptions};
 use super::input_lines::InputLines;
 use super::lines::{InputRecord, LineFormat, RecordEncoding};
@@ -36,6 +37,9 @@ use crate::profiles::PARTITIONERS;
 const DEFAULT_MAX_RECORD_BYTES: u64 = 1_000_000;
 /// How much longer than its record a line may be. JSON can need six characters for one byte.
 const MAX_LINE_BYTES_PER_RECORD_BYTE: u64 = 8;
+/// librdkafka's name for its default partitioner.
+const CRC32_PARTITIONER: &str = "consistent_random";
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The format of standard input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -74,7 +78,7 @@ pub struct ProduceArgs {
     #[arg(long, short)]
     pub(crate) partition: Option<i32>,
     /// How keys are hashed: with crc32 like librdkafka, or with murmur2 like the Java client, the console and gRPC.
-    /// [default: crc32]
+    /// [default: the hash of the topic's latest keys, or else murmur2]
     #[arg(long, value_parser = PARTITIONERS)]
     pub(crate) partitioner: Option<String>,
     /// The input format. JSON is what `ottla consume --output json` prints; its records keep their partitions and
@@ -84,6 +88,9 @@ pub struct ProduceArgs {
     /// With --input json, partition by key instead of keeping each record's partition.
     #[arg(long, conflicts_with = "partition")]
     pub(crate) repartition: bool,
+    /// With --input json, write a record even if the topic's retention has already passed its timestamp.
+    #[arg(long)]
+    pub(crate) allow_expired: bool,
     /// With json, print the numbers of acknowledged and failed records at the end.
     #[arg(long, value_enum, default_value_t)]
     pub(crate) output: RecordEncoding,
@@ -184,8 +191,13 @@ impl ProduceArgs {
             "--repartition needs --input json"
         );
         ensure!(
+            !self.allow_expired || self.input == InputFormat::Json,
+            "--allow-expired needs --input json"
+        );
+        ensure!(
             self.input == InputFormat::Csv || self.csv == CsvOptions::default(),
-            "--key-column, --json-columns, --separator, --decimal-mark and --encoding need --input csv"
+            "--columns, --has-header, --totals-row, --key-column, --json-columns, --separator, --decimal-mark and --encoding \
+             need --input csv"
         );
         match self.input {
             InputFormat::Text => {}
@@ -201,10 +213,10 @@ impl ProduceArgs {
         let mut config = self.client.config()?;
         let mut encoder =
             InputRecordEncoder::new(SchemaCodec::new(self.client.target()), &self.topic, &self.schemas)?;
-        let mut owes_notice = self.partitioner.is_none() && config.get("partitioner").is_none();
+        let mut is_hash_open = self.partitioner.is_none() && config.get("partitioner").is_none();
         let partitioner = match self.partitioner.as_deref() {
-            Some("murmur2") => "murmur2_random",
-            _ => "consistent_random",
+            Some("crc32") => CRC32_PARTITIONER,
+            _ => "murmur2_random",
         };
         // These are defaults. Properties from the command line take precedence.
         for (key, value) in [
@@ -222,9 +234,8 @@ impl ProduceArgs {
         }
         let mut has_plain_json = false;
         let counts = Arc::new(DeliveryCounts::default());
-        let producer: ThreadedProducer<DeliveryReportContext> = config
-            .create_with_context(DeliveryReportContext(Arc::clone(&counts)))
-            .context("cannot create a producer")?;
+        let mut producer = create_producer(&config, &counts)?;
+        let mut destination = Destination::new(&self.client, &self.topic);
         let target = self.client.target();
         stall::watch(Arc::clone(&counts), target, self.topic.clone(), self.partition);
         let watched = Arc::clone(&counts);
@@ -247,12 +258,19 @@ impl ProduceArgs {
         let progress = progress();
         let mut send_all = || {
             while let Some(record) = self.read(&mut input, &mut encoder)? {
-                if owes_notice && record.key.is_some() && self.partition_of(&record).is_none() {
-                    owes_notice = false;
-                    eprint_line!(
-                        "ottla: keys are hashed with CRC-32, but the Java client and the console use murmur2; choose with \
-                             --partitioner crc32 or --partitioner murmur2"
-                    );
+                if is_hash_open && record.key.is_some() && self.partition_of(&record).is_none() {
+                    is_hash_open = false;
+                    if destination.uses_crc32(producer.client())? {
+                        // A producer's partitioner is fixed. The flush keeps the records in order.
+                        producer.flush(FLUSH_TIMEOUT)?;
+                        producer = create_producer(config.set("partitioner", CRC32_PARTITIONER), &counts)?;
+                    }
+                }
+                // librdkafka replaces 0 with the current time.
+                if let Some(timestamp_ms @ 1..) = record.timestamp
+                    && !self.allow_expired
+                {
+                    destination.check_timestamp(producer.client(), timestamp_ms)?;
                 }
                 if !has_plain_json && record.value.as_ref().is_some_and(|value| value.starts_with(b"{")) {
                     has_plain_json = true;
@@ -270,7 +288,7 @@ impl ProduceArgs {
         };
         let input_result = send_all();
         // The records before a bad line are delivered too, so that the user knows where to resume.
-        let flushed = producer.flush(Duration::from_secs(300));
+        let flushed = producer.flush(FLUSH_TIMEOUT);
         progress.finish_and_clear();
         let (sent, acknowledged) = (counts.sent(), counts.acknowledged());
         let failed = sent.saturating_sub(acknowledged);
@@ -280,7 +298,7 @@ impl ProduceArgs {
             rows.print(OutputFormat::Json);
         }
         if input_result.is_err() && sent > 0 {
-            let advice = if self.input == InputFormat::Csv {
+            let advice = if self.input == InputFormat::Csv && self.csv.has_header_row() {
                 "; to resume, remove their rows but keep the header"
             } else {
                 ""
@@ -396,6 +414,14 @@ impl ProduceArgs {
             }
         }
     }
+}
+
+fn create_producer(
+    config: &ClientConfig,
+    counts: &Arc<DeliveryCounts>,
+) -> anyhow::Result<ThreadedProducer<DeliveryReportContext>> {
+    let producer = config.create_with_context(DeliveryReportContext(Arc::clone(counts)));
+    producer.context("cannot create a producer")
 }
 
 /// A user who may write to no topic is already denied a producer id, with the cluster's error code.

@@ -83,6 +83,7 @@ impl ConsoleProducer {
             input: crate::data::InputFormat::Text,
             csv: crate::data::CsvOptions::default(),
             repartition: false,
+            allow_expired: false,
             schemas: crate::data::SchemaOptions::default(),
             output: RecordEncoding::Text,
             format,

@@ -6,6 +6,7 @@ mod csv_input;
 mod everyday_commands;
 mod handover;
 mod kafka_tools;
+mod record_placement;
 mod redrive;
 
 use std::{

@@ -150,3 +150,44 @@ fn a_letter_whose_fields_cannot_be_decoded_is_named_and_remains() {
     let keys = run("consume refunds --from-beginning --exit --format %k");
     assert_eq!(keys, "b\na\n");
 }
+
+#[test]
+fn a_compacted_topic_keeps_its_newer_values_and_its_deletions() {
+    let node = DevNode::shared();
+    let run = |words: &str| succeed(command(&node, words), "");
+    run("topics create members -p 1 --config cleanup.policy=compact");
+    run("topics create members-copy -p 1 --config cleanup.policy=compact");
+    run("topics create members-dlt -p 1");
+    let record = |key: &str, value: Option<&str>| json!({"key": key, "value": value});
+    let failed = ["changed", "deleted", "current", "compacted"].map(|key| record(key, Some("old")));
+    let later = [record("changed", Some("new")), record("deleted", None)];
+    produce(&node, "members", failed[..3].iter().cloned().chain(later));
+    let letters = failed.into_iter().enumerate().map(|(offset, mut letter)| {
+        letter["headers"] = json!([
+            {"key": "__connect.errors.topic", "value": "members"},
+            {"key": "__connect.errors.partition", "value": "0"},
+            {"key": "__connect.errors.offset", "value": offset.to_string()},
+        ]);
+        letter
+    });
+    produce(&node, "members-dlt", letters);
+    let redrive = "groups redrive members-dlt --all";
+    for options in ["", " --execute"] {
+        let error = fail(command(&node, &format!("{redrive}{options}")), "");
+        for reason in [
+            "another value at offset 3",
+            "deleted at offset 4",
+            "no longer exists",
+        ] {
+            assert!(error.contains(reason), "{error}");
+        }
+    }
+    let keys = |words: &str| run(&format!("consume {words} --exit --format %k")).replace('\n', " ");
+    run(&format!("{redrive} --execute"));
+    assert_eq!(keys("members -o 5"), "current ");
+    run(&format!("{redrive} --again --to members-copy --execute"));
+    run(&format!("{redrive} --again --overwrite --execute"));
+    for words in ["members -o 6", "members-copy -o 0"] {
+        assert_eq!(keys(words), "changed deleted current compacted ");
+    }
+}

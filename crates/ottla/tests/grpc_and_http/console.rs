@@ -318,3 +318,24 @@ fn overview_calls_report_health_and_topic_sizes() {
     .json();
     assert_eq!(lag["error"]["code"], 69, "{lag}");
 }
+
+#[test]
+fn a_search_by_time_finds_the_records_behind_a_later_timestamp() {
+    let cluster = Cluster::shared();
+    run(async {
+        cluster
+            .topic("late-clock", &[&[1]], &[("retention.ms", "-1")])
+            .await;
+        let records = [1000, 2000, 9000, 3000, 1000].map(|time| NewRecord {
+            timestamp_ms: Some(time),
+            ..value("v")
+        });
+        let written = cluster.records(1).produce(to("late-clock", records.into())).await;
+        assert_eq!(written.unwrap().into_inner().failed, 0);
+    });
+    let request = json!({"topic": "late-clock", "order": "OLDEST_FIRST", "fromTimestampMs": "2000", "untilTimestampMs": "5000"});
+    let lines = call(&cluster, 1, "Records/Search", &request).lines();
+    let found = lines.iter().flat_map(|line| line["records"].as_array().unwrap());
+    let offsets: Vec<_> = found.map(|found| &found["record"]["offset"]).collect();
+    assert_eq!(offsets, ["1", "3"]);
+}

@@ -70,6 +70,7 @@ pub(super) async fn print(
             .unprocessed
             .iter()
             .find(|records| records.reason == "awaiting_redrive");
+        let given_up: u64 = group.offsets.iter().map(|offset| offset.awaiting_redrive).sum();
         for offset in &group.offsets {
             let partition = partitions.get(&(&offset.topic, offset.partition));
             let delivery = offset.delivery.as_ref();
@@ -106,7 +107,7 @@ pub(super) async fn print(
                 partition.map(|found| found.expired).into(),
                 partition.map(|found| found.given_up).into(),
                 partition
-                    .map(|_| dead_letters.map_or(0, |found| found.records))
+                    .map(|_| given_up + dead_letters.map_or(0, |found| found.records))
                     .into(),
                 partition.map(|found| found.left_over).into(),
             ]);

@@ -1,5 +1,6 @@
 //! `ottla groups`: list, describe, lag, records in flight, tasks, reset offsets, delete.
 
+mod given_up;
 mod lag;
 mod redrive;
 mod reset;
@@ -84,8 +85,11 @@ enum GroupsCommand {
         after_help = "Example:\n  ottla groups skip billing --topic orders --partition 0 --offset 42 --execute"
     )]
     Skip(skip::SkipArgs),
-    /// Send the dead letters of a share group, Spring Kafka or Kafka Connect back to their topic. Without --execute, this is a dry run.
-    #[command(after_help = "Example:\n  ottla groups redrive dlq.jobs --all --execute")]
+    /// Send the dead letters of a share group, Spring Kafka or Kafka Connect back to their topic, or deliver a share group's
+    /// given-up records again. Without --execute, this is a dry run.
+    #[command(
+        after_help = "Example:\n  ottla groups redrive dlq.jobs --all --execute\n  ottla groups redrive jobs --group workers --all --execute"
+    )]
     Redrive(redrive::RedriveArgs),
     /// Delete a group's offsets in a topic that it no longer reads. A share group must have no members.
     #[command(after_help = "Example:\n  ottla groups delete-offsets billing --topic legacy")]

@@ -6,7 +6,9 @@ use std::process::ExitCode;
 use anyhow::{bail, ensure};
 use clap::builder::NonEmptyStringValueParser;
 use protocol::grpc::v1::records_client::RecordsClient;
-use protocol::grpc::v1::{RedriveRequest, RedriveResponse, RedriveWithOptionsRequest, SearchRange};
+use protocol::grpc::v1::{
+    RedriveGivenUpRequest, RedriveRequest, RedriveResponse, RedriveWithOptionsRequest, SearchRange,
+};
 use record_filter::RecordFilter;
 
 use crate::admin::{ConnectionArgs, OutputFormat, OutputTable, response_of};
@@ -15,8 +17,12 @@ use crate::printable::eprint_line;
 /// Arguments of `ottla groups redrive`.
 #[derive(Debug, clap::Args)]
 pub(super) struct RedriveArgs {
-    /// The dead-letter topic.
+    /// The dead-letter topic. With --group, the topic that the group reads.
     topic: String,
+    /// Deliver the records that this share group has given up without a dead letter again, and only to it. --all,
+    /// --partition and --offset then select among those records.
+    #[arg(long, short, value_name = "ID", conflicts_with_all = ["filter", "to", "overwrite"])]
+    group: Option<String>,
     /// All dead letters that no earlier redrive has handled.
     #[arg(long, required_unless_present_any = ["offset", "filter"], conflicts_with = "offset")]
     all: bool,
@@ -32,7 +38,8 @@ pub(super) struct RedriveArgs {
     /// Send the records to this existing topic. Default: the topic that each dead letter's headers name.
     #[arg(long, value_name = "TOPIC", value_parser = NonEmptyStringValueParser::new())]
     to: Option<String>,
-    /// Include dead letters that an earlier redrive has handled.
+    /// Include dead letters that an earlier redrive has handled. With --group, include the ranges that may also hold
+    /// accepted records.
     #[arg(long)]
     again: bool,
     /// Send a record to a compacted topic even if its key has another value there, or was deleted.
@@ -163,6 +170,17 @@ impl RedriveArgs {
     }
 
     pub(super) async fn run(self, target: &ConnectionArgs) -> anyhow::Result<ExitCode> {
+        if let Some(group_id) = self.group {
+            let request = RedriveGivenUpRequest {
+                group_id,
+                topic: self.topic,
+                partition: 0,
+                offset: self.offset,
+                execute: self.execute,
+                again: self.again,
+            };
+            return super::given_up::redrive(target, request, self.partition).await;
+        }
         let filter = RecordFilter::parse(self.filter.as_deref().unwrap_or_default(), protocol::wall_ms())?;
         for hint in filter.hints() {
             eprint_line!("ottla: hint: {hint}");
@@ -201,10 +219,10 @@ impl RedriveArgs {
         if is_empty {
             eprint_line!("ottla: there is nothing to send back");
         } else if !self.execute {
-            eprint_line!(
-                "warning: every group that reads these topics gets the records again. In a compacted topic, they \
-                 replace newer values of their keys"
-            );
+            eprint_line!("warning: every group that reads these topics gets the records again");
+            if self.overwrite {
+                eprint_line!("warning: in a compacted topic, they replace newer values of their keys");
+            }
             eprint_line!("ottla: nothing was changed; add --execute to send the records back");
         }
         Ok(if summary.problems == 0 {

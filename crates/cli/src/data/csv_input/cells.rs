@@ -59,7 +59,7 @@ impl NumberFormat {
 }
 
 /// The JSON of a number with this decimal mark, and with optional groups of three digits.
-fn number(text: &str, mark: char) -> Option<String> {
+pub(super) fn number(text: &str, mark: char) -> Option<String> {
     let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     let sign = if text.starts_with(['-', '−']) { "-" } else { "" };
     let text = text.strip_prefix(['-', '−', '+']).unwrap_or(text);

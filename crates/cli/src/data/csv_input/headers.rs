@@ -1,13 +1,32 @@
-//! Recognizes the headers of later files in joined CSV, such as `cat *.csv`. This module does no I/O.
+//! Tells headers from records: a first row that is none, and those of later files in `cat *.csv`. This module does no I/O.
 
 use std::collections::HashMap;
+use std::sync::LazyLock;
 
 use anyhow::{bail, ensure};
+use regex::Regex;
 
 use super::rows::Row;
 
 /// A record may have this many names in their own columns by chance, as `name,type,text` has under `name,type,size`.
 const NAMES_BY_CHANCE: usize = 2;
+
+/// Whether a cell is unlikely to be a column's name: a number, a date, a time, a UUID, an email address, a URL or a boolean.
+pub(super) fn is_value(cell: &str) -> bool {
+    static VALUE: LazyLock<Regex> = LazyLock::new(|| {
+        let forms = [
+            r"[0-9]{4}-[0-9][0-9]-[0-9][0-9][T ][0-9][0-9]:.*",
+            r"[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}",
+            r"[^ @]+@[^ @]+\.[^ @]+",
+            r"https?://.+",
+            "true|false|TRUE|FALSE|True|False",
+        ];
+        Regex::new(&format!("^({})$", forms.join("|"))).expect("the pattern is valid")
+    });
+    let is_number =
+        cell.contains(|character: char| character.is_ascii_digit()) && !cell.contains(char::is_alphabetic);
+    is_number || VALUE.is_match(cell)
+}
 
 /// What a row after the first is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,6 +7,7 @@ mod postgres;
 mod rows;
 #[cfg(test)]
 mod tests;
+mod totals;
 
 use std::collections::HashSet;
 use std::io::Read;
@@ -20,10 +21,20 @@ use crate::printable::eprint_line;
 use cells::{NumberFormat, quoted};
 use headers::{Headers, RowKind};
 use rows::Rows;
+use totals::{ColumnTotals, TotalsRow};
 
 /// The options for CSV input.
 #[derive(Debug, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct CsvOptions {
+    /// The names of the columns, for CSV without a header.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    columns: Vec<String>,
+    /// Take the first CSV row for the header even if it looks like a record, as a name such as 2026 does.
+    #[arg(long, conflicts_with = "columns")]
+    has_header: bool,
+    /// What to do with a CSV row that looks like the totals of the rows above it. Default: stop there.
+    #[arg(long, value_enum, value_name = "ACTION")]
+    totals_row: Option<TotalsRow>,
     /// The CSV column that has each record's key.
     #[arg(long, value_name = "NAME")]
     key_column: Option<String>,
@@ -39,6 +50,28 @@ pub(crate) struct CsvOptions {
     /// The encoding of CSV without a byte order mark, such as windows-1251. Default: UTF-8, UTF-16 or Windows-1252.
     #[arg(long, value_name = "NAME", value_parser = charset::parse_encoding)]
     encoding: Option<&'static Encoding>,
+}
+
+impl CsvOptions {
+    /// Whether the input begins with the names of its columns.
+    pub(super) fn has_header_row(&self) -> bool {
+        self.columns.is_empty()
+    }
+
+    /// Fails if the first row looks like a record, unless the options show that it is the header.
+    fn check_header(&self, names: &[String]) -> anyhow::Result<()> {
+        let mut named = self.key_column.iter().chain(&self.json_columns);
+        let is_confirmed = self.has_header
+            || !self.has_header_row()
+            || named.any(|wanted| names.iter().any(|name| name == wanted.trim()));
+        match names.iter().find(|name| headers::is_value(name)) {
+            Some(value) if !is_confirmed => bail!(
+                "the CSV input seems to have no header, because its first row has the value \"{value:.60}\": name the \
+                 columns with --columns, or pass --has-header if that row has their names"
+            ),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// The schema of keys or of values, with its Protobuf message.
@@ -79,6 +112,8 @@ pub(super) struct CsvRecords<'a> {
     columns: Vec<Column>,
     key: Option<(usize, KeyFormat)>,
     numbers: NumberFormat,
+    totals: ColumnTotals,
+    totals_row: Option<TotalsRow>,
     /// Whether a record that resembles a header has been reported. Some files have many.
     has_warned: bool,
 }
@@ -93,10 +128,11 @@ impl<'a> CsvRecords<'a> {
     ) -> anyhow::Result<Self> {
         let (rows, header) = Rows::open(input, options, max_row_bytes).context("the CSV header")?;
         let names = header.names();
+        options.check_header(&names)?;
         let mut seen = HashSet::new();
         if let Some(name) = names.iter().find(|name| !name.is_empty() && !seen.insert(*name)) {
             bail!(
-                "the CSV header has two columns named {name:?}: rename one, or add a header if there is none"
+                "the CSV header has two columns named {name:?}: rename one, or name the columns with --columns if there is no header"
             );
         }
         let position = |wanted: &str| {
@@ -149,6 +185,8 @@ impl<'a> CsvRecords<'a> {
             columns,
             key,
             numbers,
+            totals: ColumnTotals::default(),
+            totals_row: options.totals_row,
             has_warned: false,
         })
     }
@@ -158,7 +196,25 @@ impl<'a> CsvRecords<'a> {
         self.rows.line()
     }
 
-    /// Reads the next row that is not the header of a later file.
+    /// Whether a row has the totals of the earlier ones, and is to be skipped.
+    fn skips_as_totals(&mut self, cells: &[String]) -> anyhow::Result<bool> {
+        if self.totals_row == Some(TotalsRow::Record) || !self.totals.is_totals_row(cells) {
+            return Ok(false);
+        }
+        let row = cells.join(", ");
+        ensure!(
+            self.totals_row == Some(TotalsRow::Skip),
+            "the row \"{row:.300}\" looks like the totals of the rows above it, and was not written. If it is the last row, \
+             the topic has all records. --totals-row skip leaves such rows out, and --totals-row record writes them"
+        );
+        eprint_line!(
+            "ottla: line {} has totals, so it is no record: {row:.300}",
+            self.line()
+        );
+        Ok(true)
+    }
+
+    /// Reads the next row that is neither the header of a later file nor skipped as totals.
     fn read_cells(&mut self) -> anyhow::Result<Option<Vec<String>>> {
         while let Some(mut row) = self.rows.read()? {
             let kind = self.headers.switch_to(&row)?;
@@ -172,8 +228,12 @@ impl<'a> CsvRecords<'a> {
             }
             if kind != RowKind::Header {
                 self.rows.remove_spaces(&mut row.cells)?;
+                if self.skips_as_totals(&row.cells)? {
+                    continue;
+                }
                 return Ok(Some(row.cells));
             }
+            self.totals = ColumnTotals::default();
             self.rows.follow_header(&mut row)?;
             // Each one is named, because a record that consists of the columns' names cannot be told from a header.
             eprint_line!(

@@ -96,10 +96,12 @@ pub(super) struct Rows<'a> {
     is_spaced: bool,
     lines: LineCounter,
     line: u64,
+    /// The first row of a file without a header, until it is read.
+    unread: Option<Row>,
 }
 
 impl<'a> Rows<'a> {
-    /// Returns the rows below the header, and the header.
+    /// Returns the rows below the header, and the header. `--columns` takes the place of that row.
     pub(super) fn open(
         input: impl Read + 'a,
         options: &CsvOptions,
@@ -128,13 +130,23 @@ impl<'a> Rows<'a> {
             is_spaced: false,
             lines: LineCounter::default(),
             line: 1,
+            unread: None,
         };
         let mut header = rows.read()?.context("the input is empty")?;
         ensure!(
             !header.cells.iter().any(|name| name.contains('\0')),
             "it is not text: save the file as CSV in UTF-8"
         );
-        rows.follow_header(&mut header)?;
+        if options.has_header_row() {
+            rows.follow_header(&mut header)?;
+        } else {
+            let named = Row {
+                cells: options.columns.clone(),
+                begins_file: false,
+                is_quoted: false,
+            };
+            rows.unread = Some(std::mem::replace(&mut header, named));
+        }
         Ok((rows, header))
     }
 
@@ -155,6 +167,9 @@ impl<'a> Rows<'a> {
 
     /// Reads the next row that is not blank.
     pub(super) fn read(&mut self) -> anyhow::Result<Option<Row>> {
+        if let Some(row) = self.unread.take() {
+            return Ok(Some(row));
+        }
         let (mut row, mut begins_file) = (ByteRecord::new(), false);
         loop {
             let start = self.reader.position().byte();

@@ -155,7 +155,7 @@ fn a_record_may_name_some_columns() {
             format!(r#"{{"name":"name","type":"type","size":"{value}"}}"#)
         );
     }
-    assert!(read("a,b,2023\n1,2,3\nb,a,2024\n", "").contains("looks like the header"));
+    assert!(read("a,b,2023\n1,2,3\nb,a,2024\n", "--has-header").contains("looks like the header"));
     // The names are in their own columns according to the current header, and not to the first one.
     assert_eq!(read("a,b,c\nc,b,a\nc,b,x\n", ""), r#"{"a":"x","b":"b","c":"c"}"#);
 }
@@ -389,4 +389,60 @@ fn a_schema_gives_each_column_its_type() {
     };
     assert_eq!(read("--key-column key"), r#""7" {"zip":null}"#);
     assert!(read("").contains("no such field"));
+}
+
+#[test]
+fn a_first_row_with_values_is_no_header_unless_an_option_says_so() {
+    for value in [
+        "1",
+        "$4.50",
+        "01/03/2026",
+        "2026-03-01T08:30:00Z",
+        "ada@example.com",
+        "123e4567-e89b-12d3-a456-426614174000",
+    ] {
+        let input = format!("tea,{value}\nrice,x\n");
+        let error = read(&input, "");
+        assert!(error.contains("no header") && error.contains(value), "{error}");
+        assert_eq!(
+            read(&input, "--columns a,b"),
+            format!("{{\"a\":\"tea\",\"b\":\"{value}\"}}\n{{\"a\":\"rice\",\"b\":\"x\"}}")
+        );
+    }
+    let expected = r#"{"city":"Oslo","2026":"7"}"#;
+    assert_eq!(read("city,2026\nOslo,7", "--has-header"), expected);
+    assert!(read("city,2026\nOslo,7", "--key-column city").ends_with(expected));
+    assert_eq!(read("Q1,#,@id\n1,2,3", ""), r##"{"Q1":"1","#":"2","@id":"3"}"##);
+}
+
+#[test]
+fn totals_stop_the_input_unless_an_option_decides() {
+    for (input, records, totals) in [
+        ("id,item,amount\n1,tea,4.5\n2,milk,1.5\nTotal,,6\n", 2, 1),
+        ("id,amount\n1,4\n2,2\nTOTAL:,3\n", 2, 1),
+        ("id;amount\n1;1.000,50 €\n2;2,00 €\nYhteensä;1.002,50 €\n", 2, 1),
+        ("item,amount\ntea,0.1\nmilk,0.2\n,0.3\n", 2, 1),
+        (
+            "item,n\na,1\nb,2\nNorth Total,3\nc,5\nSouth Total,5\nGrand Total,8\n",
+            3,
+            3,
+        ),
+        ("item,n\na,1\nTotal,1\nitem,n\nb,2\nTotal,2\n", 2, 2),
+    ] {
+        let output = read(input, "");
+        assert!(output.contains("--totals-row skip"), "{input:?}: {output}");
+        assert_eq!(read(input, "--totals-row skip").lines().count(), records);
+        assert_eq!(
+            read(input, "--totals-row record").lines().count(),
+            records + totals
+        );
+    }
+    for input in [
+        "company,stations\nShell,40\nBP,18\nTotal,16\n",
+        "id,title,n\n1,a,1\n2,b,2\n3,Total,3\n",
+        "name,n\na,1\nb,2\nc,3\n",
+        "name,n\na,0\nb,0\n,0\n",
+    ] {
+        assert_eq!(read(input, "").matches('{').count(), 3, "{input:?}");
+    }
 }
