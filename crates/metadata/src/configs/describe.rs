@@ -6,11 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     CLIENT_METRICS_CONFIGS, GROUP_CONFIGS, IGNORED_CONFIGS, NODE_CONFIGS, PinnedDefaults, TOPIC_CONFIGS,
     def::{BrokerSynonym, ConfigDef, ConfigType, UpdateMode},
+    default_replication::configured_factor,
     listener_keys::listener_def,
     node_keys,
-    resolve::{
-        ConfigSource, NodeDefaults, SourcedValue, node_setting, node_values, resource_values, topic_values,
-    },
+    resolve::{ConfigSource, NodeDefaults, SourcedValue, node_values, resource_values, topic_values},
     tier_url,
     topic_settings::default_min_insync_replicas,
 };
@@ -181,7 +180,7 @@ fn describe_policy_key(key: &str, value: &str) -> DescribedConfig {
 
 fn describe_node_key(image: &ClusterImage, def: &'static ConfigDef, node: &NodeDefaults) -> DescribedConfig {
     let set = node_values(image, BrokerSynonym::of(def.name), node);
-    let default = def.default.or_else(|| default_in_effect(image, def.name, node));
+    let default = default_in_effect(image, def.name, node).or(def.default);
     let built_in = default.map(|value| SourcedValue {
         source: ConfigSource::Default,
         key: def.name,
@@ -193,8 +192,11 @@ fn describe_node_key(image: &ClusterImage, def: &'static ConfigDef, node: &NodeD
 /// What applies when a key is not set, for the keys that have a fixed default in Kafka and none here.
 fn default_in_effect<'a>(image: &ClusterImage, key: &str, node: &'a NodeDefaults) -> Option<&'a str> {
     if key == node_keys::MIN_INSYNC_REPLICAS.name {
-        let replicas = node_setting(image, node, node_keys::DEFAULT_REPLICATION_FACTOR);
+        let replicas = configured_factor(image, node).unwrap_or_else(|| image.brokers_for_replicas());
         Some(if replicas >= 3 { "2" } else { "1" })
+    } else if key == node_keys::DEFAULT_REPLICATION_FACTOR.name {
+        // Some clients read this value, and then request it for their topics.
+        ["1", "1", "2"].get(image.brokers_for_replicas()).copied()
     } else if key == node_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name {
         Some(if tier_url(node).is_some() { "true" } else { "false" })
     } else if key == node_keys::LISTENER_SECURITY_PROTOCOL_MAP.name {

@@ -6,7 +6,7 @@ use super::{
 
 /// The Kafka keys whose default differs in Ottla. `docs/coming-from-kafka.md` and the key descriptions give the
 /// reasons.
-const OUR_DEFAULTS: [&str; 15] = [
+const OUR_DEFAULTS: [&str; 16] = [
     "broker.heartbeat.interval.ms",
     "broker.session.timeout.ms",
     "controller.listener.names",

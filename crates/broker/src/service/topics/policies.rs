@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use metadata::configs::default_replication::{configured_factor, default_factor};
 use metadata::configs::policies::{PolicyCheck, TopicPolicy, TopicShape, TopicState, Violation};
 use metadata::configs::{
     ConfigScope, NodeDefaults, PinnedDefaults, node_keys, node_setting, stored_topic_key, stored_value,
@@ -224,6 +225,14 @@ impl PlannedCluster<'_> {
             .map(|(key, value)| records::config_record(&resource, key, value.as_deref()))
             .collect();
         let image = self.image.speculate(&settings).ok()?;
+        if old_shape.is_none()
+            && wanted.replication_factor == -1
+            && configured_factor(&image, self.node).is_none()
+        {
+            // The dry run knew neither this topic's settings nor its policy.
+            let brokers = image.brokers_for_replicas();
+            shape.replication_factors = [default_factor(&image, self.node, &name, brokers, brokers)].into();
+        }
         let before = TopicState {
             image: &self.image,
             shape: old_shape,
