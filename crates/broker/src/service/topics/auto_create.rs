@@ -28,6 +28,10 @@ pub(crate) async fn create_missing<'a>(
         let value = broker.config.node_defaults.value(key);
         value.and_then(|value| value.trim().parse().ok()).unwrap_or(-1)
     };
+    // One broker's file may ask for more replicas than the cluster's setting, but not for fewer.
+    let of_cluster =
+        configured_factor(&image, &broker.config.node_defaults).map_or(-1, |factor| factor as i32);
+    let replication_factor = of_cluster.max(own_default(node_keys::DEFAULT_REPLICATION_FACTOR.name));
     let missing: Vec<NewTopic> = names
         .filter(|name| image.topic(name).is_none() && TopicName::new(name).is_ok())
         // With default settings it would count as another registry's topic, and make this registry read-only.
@@ -35,8 +39,7 @@ pub(crate) async fn create_missing<'a>(
         .map(|name| NewTopic {
             name: name.to_owned(),
             partitions: own_default(node_keys::NUM_PARTITIONS.name),
-            replication_factor: configured_factor(&image, &broker.config.node_defaults)
-                .map_or(-1, |factor| factor as i32),
+            replication_factor,
             ..NewTopic::default()
         })
         .collect();
