@@ -302,6 +302,7 @@ impl CoreBrokerComponents {
                 .node_defaults
                 .value(node_keys::LOG_FLUSH_INTERVAL_MESSAGES.name)
                 .and_then(|value| value.trim().parse().ok()),
+            file_settings: metadata::configs::stored::file_settings(&config.node_defaults),
             internal_topic_factors: InternalTopicFactors::of_broker(&config.node_defaults),
             damaged: report.damaged.clone(),
         }

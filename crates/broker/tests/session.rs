@@ -116,6 +116,7 @@ impl Broker {
             is_unclean_start: true,
             has_copied_log_dir: false,
             static_flush_messages: None,
+            file_settings: protocol::grpc::v1::FileSettings::default(),
             internal_topic_factors: metadata::InternalTopicFactors::default(),
             damaged: Vec::new(),
             may_not_record_epoch: false,

@@ -190,6 +190,7 @@ impl Controller {
         );
         let rack = config.defaults.value(node_keys::BROKER_RACK.name);
         let rack = rack.unwrap_or_default().trim().to_owned();
+        let file_settings = metadata::configs::stored::file_settings(&config.defaults);
         let settings = EventLoopSettings {
             identity: Arc::clone(&identity),
             defaults: config.defaults,
@@ -249,6 +250,7 @@ impl Controller {
                 watches.active.clone(),
                 node.voter_discovery().clone(),
                 rack,
+                file_settings,
             ),
             waits: node.voter_discovery().waits(),
             awaits_brokers: node.voter_discovery().awaits_brokers(),

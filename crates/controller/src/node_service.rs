@@ -1,10 +1,10 @@
-//! Responds to probes with this controller's identity, its rack, its quorum status and the active controller.
+//! Responds to probes with this controller's identity, its rack, its file's settings, its quorum status and the active controller.
 
 use std::sync::Arc;
 
 use protocol::BrokerId;
 use protocol::grpc::v1::node_server::Node;
-use protocol::grpc::v1::{NodeProcess, ProbeReply, ProbeRequest};
+use protocol::grpc::v1::{FileSettings, NodeProcess, ProbeReply, ProbeRequest};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
@@ -20,6 +20,7 @@ pub(crate) struct NodeProbeService {
     voter_discovery: VoterDiscovery,
     /// `broker.rack`, or empty.
     rack: String,
+    file_settings: FileSettings,
 }
 
 impl NodeProbeService {
@@ -28,12 +29,14 @@ impl NodeProbeService {
         active: watch::Receiver<ActiveControllerView>,
         voter_discovery: VoterDiscovery,
         rack: String,
+        file_settings: FileSettings,
     ) -> Self {
         Self {
             identity,
             active,
             voter_discovery,
             rack,
+            file_settings,
         }
     }
 }
@@ -58,7 +61,7 @@ impl Node for NodeProbeService {
                 .map(ActiveController::to_wire),
             quorum: Some(self.voter_discovery.status()),
             rack: self.rack.clone(),
-            file_settings: None,
+            file_settings: Some(self.file_settings.clone()),
         }))
     }
 

@@ -3,7 +3,7 @@
 use std::mem::{Discriminant, discriminant};
 
 use metadata::ClusterImage;
-use metadata::configs::NodeDefaults;
+use metadata::configs::{NodeDefaults, node_keys, node_setting};
 use metadata::delta::ImageDelta;
 use protocol::batch::TransactionOutcome;
 use protocol::features::TRANSACTION_VERSION;
@@ -22,7 +22,7 @@ use crate::transaction::{
 };
 
 /// Keeps the transaction configuration up to date with the finalized level of [`TRANSACTION_VERSION`], with
-/// `ottla.clients.turned.away`, and with the size limit of the records.
+/// `ottla.clients.turned.away`, with the stored expiration of ids, and with the size limit of the records.
 #[derive(Debug)]
 pub struct TransactionConfigPublisher {
     config: watch::Sender<TransactionConfig>,
@@ -51,6 +51,8 @@ impl ShardConfigPublisher for TransactionConfigPublisher {
             config.level = TransactionFeatureLevel::new(finalized);
             config.holds_new_transactions = newer.turned_away().holds_new_transactions();
             config.max_record_bytes = record_limit::resolve(newer, TRANSACTION_STATE, &self.node);
+            config.id_expiration_ms =
+                node_setting(newer, &self.node, node_keys::TRANSACTIONAL_ID_EXPIRATION_MS) as i64;
             *config != before
         });
     }

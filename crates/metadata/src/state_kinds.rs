@@ -6,7 +6,7 @@
 
 use protocol::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 
-use crate::configs::SCHEMAS_TOPIC;
+use crate::configs::{SCHEMAS_TOPIC, stored::is_stored_key};
 use crate::{ClusterImage, ConfigResource};
 
 macro_rules! state_kinds {
@@ -178,7 +178,12 @@ impl StateKind {
         let present = present
             .into_iter()
             .filter_map(|(kind, exists)| exists.then_some(kind));
-        let mut kinds: Vec<_> = present.chain(configs.keys().map(Self::of_settings)).collect();
+        // Another cluster stores the settings from its own nodes' files.
+        let configured = configs
+            .iter()
+            .filter(|(_, values)| !values.keys().all(|key| is_stored_key(key)));
+        let settings = configured.map(|(resource, _)| Self::of_settings(resource));
+        let mut kinds: Vec<_> = present.chain(settings).collect();
         kinds.sort_unstable();
         kinds.dedup();
         kinds

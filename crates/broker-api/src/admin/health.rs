@@ -14,6 +14,7 @@ mod rack_loss;
 #[cfg(test)]
 mod rack_tests;
 mod single_replicas;
+mod stored_settings;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -263,6 +264,7 @@ impl HealthReportInputs<'_> {
             .chain(self.links.iter().filter_map(mirrors::of_link))
             .chain(tiering::problems(&self.tiering))
             .chain(tables::problems(&self.tables, &self.tiering, wall_ms()))
+            .chain(stored_settings::problems(image))
             .chain(mirrors::read_only_topics(image))
             .chain(turned_away::of_setting(image.turned_away()))
             .partition(|found| found.level() == HealthLevel::Ok);

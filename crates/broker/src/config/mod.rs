@@ -132,8 +132,6 @@ pub struct GroupSettings {
     pub offset_metadata_max_bytes: usize,
     /// `offsets.commit.timeout.ms`: the timeout for committing a coordinator's write.
     pub commit_timeout: Duration,
-    /// `offsets.retention.minutes`.
-    pub offsets_retention: Duration,
     /// `offsets.retention.check.interval.ms`.
     pub offsets_retention_check: Duration,
     /// `group.min.session.timeout.ms`.
@@ -190,7 +188,6 @@ impl Default for GroupSettings {
             topic_segment_bytes: 100 << 20,
             offset_metadata_max_bytes: 4096,
             commit_timeout: Duration::from_secs(5),
-            offsets_retention: Duration::from_secs(7 * 24 * 3600),
             offsets_retention_check: Duration::from_secs(600),
             session_timeout_min: Duration::from_secs(6),
             session_timeout_max: Duration::from_secs(1800),
@@ -216,8 +213,6 @@ pub struct TransactionSettings {
     pub topic_segment_bytes: u32,
     /// `transaction.max.timeout.ms`.
     pub max_timeout: Duration,
-    /// `transactional.id.expiration.ms`.
-    pub id_expiration: Duration,
     /// `transaction.abort.timed.out.transaction.cleanup.interval.ms`.
     pub timeout_check: Duration,
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`.
@@ -244,7 +239,6 @@ impl Default for TransactionSettings {
             topic_min_isr: 2,
             topic_segment_bytes: 100 << 20,
             max_timeout: Duration::from_secs(900),
-            id_expiration: Duration::from_secs(7 * 24 * 3600),
             timeout_check: Duration::from_secs(10),
             expiration_check: Duration::from_secs(3600),
             join_backoff: AddPartitionsBackoff {

@@ -247,7 +247,6 @@ fn group_config(settings: &GroupSettings) -> GroupConfig {
         streams: settings.streams.clone(),
         streams_groups: PerGroupSettings::all(settings.streams.defaults.clone()),
         offset_metadata_max_bytes: settings.offset_metadata_max_bytes,
-        offsets_retention_ms: i64::try_from(settings.offsets_retention.as_millis()).unwrap_or(i64::MAX),
         offsets_retention_check_interval_ms: u64::try_from(settings.offsets_retention_check.as_millis())
             .unwrap_or(u64::MAX),
         ..GroupConfig::default()

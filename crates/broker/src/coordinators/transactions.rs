@@ -201,7 +201,6 @@ fn transaction_config(settings: &TransactionSettings) -> TransactionConfig {
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     TransactionConfig {
         max_timeout_ms: i32::try_from(millis(settings.max_timeout)).unwrap_or(i32::MAX),
-        id_expiration_ms: i64::try_from(millis(settings.id_expiration)).unwrap_or(i64::MAX),
         timeout_check_interval_ms: millis(settings.timeout_check),
         expiration_check_interval_ms: millis(settings.expiration_check),
         ..TransactionConfig::default()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use metadata::{
     BrokerRegistration, ClusterImage, PartitionRegistration,
-    configs::{NodeDefaults, flush_messages, node_keys},
+    configs::{NodeDefaults, flush_messages, node_keys, stored},
     records,
 };
 use protocol::{
@@ -73,13 +73,23 @@ pub fn register(
     let levels = request.hello.as_ref().map_or(&[][..], |hello| &hello.features);
     check_levels(view.image, levels).map_err(|why| RegisterError::FeatureLevel { broker: id, why })?;
     let known = view.image.brokers.get(&id);
+    let file_records = |epoch| {
+        let file = request.file_settings.as_ref();
+        file.map_or_else(Vec::new, |file| {
+            stored::records_for_broker_file(view.image, id, epoch, file)
+        })
+    };
     if let Some(known) = known {
         if known.incarnation == registration.incarnation {
-            return Ok(ControllerResult::unchanged(RegistrationResult {
-                broker: id,
-                epoch: known.epoch,
-                new_incarnation: false,
-            }));
+            return Ok(ControllerResult {
+                // There are none, unless a controller of 0.6.0 has registered this process.
+                records: file_records(known.epoch),
+                reply: RegistrationResult {
+                    broker: id,
+                    epoch: known.epoch,
+                    new_incarnation: false,
+                },
+            });
         }
         registration.epoch = registration.epoch.max(BrokerEpoch(known.epoch.get() + 1));
     }
@@ -95,6 +105,7 @@ pub fn register(
     let mut filling = DirectoryReplicaCounts::of(view, &registration);
     let mut new_records = vec![records::register_broker_record(&registration)];
     new_records.extend(marker_after_registration(view.image, &registration));
+    new_records.extend(file_records(registration.epoch));
     for tp in partitions_of(view, id) {
         let Some(change) = PartitionChange::of(view, tp) else {
             continue;
@@ -189,8 +200,8 @@ fn registration(request: &Register, epoch: BrokerEpoch) -> Result<BrokerRegistra
     .map_err(RegisterError::Malformed)
 }
 
-/// The flush settings from the broker's configuration file, as sent in its registration request. The metadata does not
-/// otherwise contain them.
+/// The flush settings from the broker's configuration file, as sent in its registration request. They apply if its last
+/// process did not use the stored ones.
 fn static_flush(request: &Register) -> BTreeMap<String, String> {
     let set = (request.static_flush_messages != 0).then(|| request.static_flush_messages.to_string());
     set.map(|value| (node_keys::LOG_FLUSH_INTERVAL_MESSAGES.name.to_owned(), value))
@@ -324,6 +335,7 @@ pub fn unregister(view: DecisionContext<'_>, broker: BrokerId) -> Result<Control
     };
     let mut new_records: Vec<_> = partitions_of(view, broker).filter_map(leaves).collect();
     new_records.extend(marker_after_unregistration(view.image, registration));
+    new_records.extend(stored::unregistered_file_record(view.image, broker));
     new_records.push(records::record(Record::UnregisterBroker(
         UnregisterBrokerRecord {
             broker_id: broker.get(),

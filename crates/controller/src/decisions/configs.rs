@@ -8,13 +8,16 @@ use metadata::{
         CleanerSettings, ConfigError, ConfigScope, ConfigType, DEAD_LETTER_COPY_KEY, DEAD_LETTER_TOPIC_KEY,
         MAX_SUBSCRIPTIONS, NodeDefaults, PinnedDefaults, SCHEMA_REGISTRY_KEY, TopicSettings, audit_topic,
         check_group_overrides, config_kind, effective_value, is_own_mark, list_items, node_keys,
+        node_setting,
         policies::{PolicyCheck, TopicPolicy, TopicState},
-        previous_delay_records, stored_value, subscription_names, topic_keys, validate,
+        previous_delay_records,
+        stored::{self, ProbedFile},
+        stored_value, subscription_names, topic_keys, validate,
     },
     records,
 };
 use protocol::{
-    TopicPartition, features,
+    BrokerId, TopicPartition, features,
     grpc::v1::{
         AlterConfig, AlterConfigsRequest, AlterConfigsResource, AlterConfigsResult, ConfigOp, MetadataRecord,
     },
@@ -29,9 +32,7 @@ use super::{
 /// agree on their values.
 const ELECTION_KEYS: [&str; 2] = [MIN_ISR, topic_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name];
 const MIN_ISR: &str = topic_keys::MIN_INSYNC_REPLICAS.name;
-/// The internal configuration key that stores the cluster-wide default of [`MIN_ISR`] as last read from a controller's
-/// configuration file. Clients can neither set nor see this key.
-const FROM_FILE: &str = "ottla.min.insync.replicas.from.file";
+const FROM_FILE: &str = stored::MIN_ISR_FROM_FILE;
 
 /// Changes configurations, each resource separately. The change is incremental unless `replace_all` is set, which
 /// removes the keys that the request does not name. A topic's removed key returns to its pinned default, if it has one.
@@ -105,8 +106,21 @@ fn alter_each(
     }
 }
 
-/// Publishes `min.insync.replicas` from the controller's configuration file as the cluster-wide default, so that every
-/// node resolves the same value. This must be decided first in a controller's term.
+/// Records the files of all `voters`, and the stored settings and elections that follow from them.
+pub fn follow_controller_files(
+    view: DecisionContext<'_>,
+    voters: &BTreeMap<BrokerId, ProbedFile>,
+) -> ControllerResult<()> {
+    let made = stored::records_for_controller_files(view.image, voters);
+    let decided = with_consequences(view, &ConfigResource::ClusterDefault, made).ok();
+    ControllerResult {
+        records: decided.map(|(_, records)| records).unwrap_or_default(),
+        reply: (),
+    }
+}
+
+/// Publishes `min.insync.replicas` from the controllers' configuration files as the cluster-wide default, so that every
+/// node resolves the same value. This must be decided first in a controller's term, and after [`follow_controller_files`].
 ///
 /// The file's value is published unless a value was set dynamically, and is also recorded under `FROM_FILE`. Only a
 /// value that came from a file is changed or removed with the file. A value that equals the file's and has no marker
@@ -137,7 +151,7 @@ pub fn publish_agreed_defaults(view: DecisionContext<'_>) -> ControllerResult<()
 }
 
 fn min_isr_in_file(view: DecisionContext<'_>) -> Option<&str> {
-    let value = view.defaults.value(MIN_ISR);
+    let value = stored::file_value(view.image, view.defaults, MIN_ISR);
     value.filter(|value| validate(ConfigScope::ClusterDefault, MIN_ISR, value).is_ok())
 }
 
@@ -200,7 +214,7 @@ fn alter(
         ];
         for key in old
             .keys()
-            .filter(|key| !is_own_mark(key) && !kept.contains(&key.as_str()))
+            .filter(|key| !is_own_mark(key) && !stored::is_stored_key(key) && !kept.contains(&key.as_str()))
         {
             new.entry(key.clone()).or_insert(None);
         }
@@ -217,7 +231,7 @@ fn alter(
         .filter(|(key, value)| old.get(*key) != value.as_ref())
         .map(|(key, value)| records::config_record(&resource, key, value.as_deref()))
         .collect();
-    let mut changed = with_consequences(view, &resource, made)?;
+    let mut changed = with_consequences(view, &resource, with_stored_values(view.image, &resource, made)?)?;
     check_cleaner(view.image, &changed.0, &resource)?;
     metadata::configs::check_groups_claim(&changed.0)?;
     metadata::configs::check_turned_away(&changed.0)?;
@@ -287,6 +301,18 @@ fn keep_pinned_defaults(
         }
     }
     Ok(())
+}
+
+/// Adds the records that replace each stored value that `made` deletes with the value of the nodes' files.
+fn with_stored_values(
+    image: &ClusterImage,
+    resource: &ConfigResource,
+    mut made: Vec<MetadataRecord>,
+) -> Result<Vec<MetadataRecord>, metadata::ApplyError> {
+    if *resource == ConfigResource::ClusterDefault {
+        made.extend(stored::missing_value_records(&image.speculate(&made)?));
+    }
+    Ok(made)
 }
 
 /// Validates that the log cleaner's configured memory is enough for its thread count. Only dynamic settings are
@@ -451,7 +477,9 @@ fn with_consequences(
     let changed = ELECTION_KEYS
         .iter()
         .any(|key| image.config(resource, key) != view.image.config(resource, key));
-    if changed {
+    let allows_unclean =
+        |image| node_setting(image, view.defaults, node_keys::UNCLEAN_LEADER_ELECTION_ENABLE);
+    if changed || allows_unclean(&image) != allows_unclean(view.image) {
         let after = DecisionContext {
             image: &image,
             ..view

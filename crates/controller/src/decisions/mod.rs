@@ -68,7 +68,7 @@ pub use brokers::{
 };
 pub use cluster_clock::ClusterClock;
 use configs::alter_configs_without_policies;
-pub use configs::{alter_configs, publish_agreed_defaults};
+pub use configs::{alter_configs, follow_controller_files, publish_agreed_defaults};
 pub use delegation_tokens::{alter_delegation_token, remove_expired_tokens};
 pub use directories::{assign_directories, fail_directories};
 pub use disk_speeds::DiskSpeeds;

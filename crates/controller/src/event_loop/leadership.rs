@@ -208,6 +208,7 @@ impl EventLoop {
                     .rebalance_interval
                     .map(|interval| Instant::now() + interval);
                 self.leadership = LeadershipState::Active(active);
+                self.follow_controller_files();
             }
             // The next role check claims the log again, or waits for another leader.
             Ok(_) | Err(_) => {

@@ -35,6 +35,7 @@ use std::time::Duration;
 
 use metadata::ClusterImage;
 use metadata::configs::NodeDefaults;
+use metadata::configs::stored::{ProbedFile, file_settings};
 use protocol::{BrokerId, Offset, wall_ms};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -406,6 +407,9 @@ impl EventLoop {
             active.rebalance();
             self.rebalance_at = Some(Instant::now() + interval);
         }
+        if can_decide && self.balance_at <= Instant::now() {
+            self.follow_controller_files();
+        }
         if let Some(active) = self.leadership.deciding().filter(|_| can_decide)
             && self.balance_at <= Instant::now()
         {
@@ -418,6 +422,16 @@ impl EventLoop {
             self.gauges_at = Instant::now() + GAUGE_INTERVAL;
             let view = self.view.borrow();
             metric::gauges(&self.images.borrow(), &view);
+        }
+    }
+
+    /// Gives the active controller's state its own file, and those that the other voters have last reported.
+    fn follow_controller_files(&mut self) {
+        let mut voters = self.node.voter_discovery().probed_files();
+        let own = ProbedFile::Reported(file_settings(&self.settings.defaults));
+        voters.insert(self.settings.identity.node_id, own);
+        if let Some(active) = self.leadership.deciding() {
+            active.follow_controller_files(&voters);
         }
     }
 

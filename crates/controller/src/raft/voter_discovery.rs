@@ -1,6 +1,6 @@
 //! Periodically probes the other voters for their identity. The responses are used to bootstrap the quorum of a new
 //! cluster, to report why a controller that is removed or has an empty log is waiting, and to learn each voter's
-//! directory id.
+//! directory id and the settings in its file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -8,10 +8,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use metadata::configs::stored::ProbedFile;
 use metadata::{ClusterImage, MetadataLogPosition};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
+use parking_lot::Mutex;
 use protocol::grpc::v1::{MetadataStatus, QuorumStanding, QuorumVoter};
 use protocol::{Backoff, BrokerId, DirectoryId};
 use tokio::sync::watch;
@@ -67,6 +69,8 @@ pub(crate) struct VoterDiscovery {
     waits: watch::Sender<Option<String>>,
     /// The voter list that is sent to brokers.
     advertised_voters: watch::Sender<Vec<QuorumVoter>>,
+    /// The files of the voters that have answered their last probe.
+    files: Arc<Mutex<BTreeMap<BrokerId, ProbedFile>>>,
     activator: Arc<QuorumRecoveryActivator>,
     supersession: Arc<QuorumReplacementWatcher>,
     /// Whether a pending quorum recovery is blocked only by brokers that have not responded yet.
@@ -102,7 +106,17 @@ impl VoterDiscovery {
             voters,
             images,
             advertised_voters: watch::Sender::default(),
+            files: Arc::default(),
         }
+    }
+
+    /// Every voter, with what it has said about its file in answer to the last probe.
+    pub(crate) fn probed_files(&self) -> BTreeMap<BrokerId, ProbedFile> {
+        let voters = self.known_voters().into_iter();
+        let files = self.files.lock();
+        voters
+            .map(|id| (id, files.get(&id).cloned().unwrap_or(ProbedFile::NoAnswer)))
+            .collect()
     }
 
     /// Watches the message that explains why this controller is waiting, either because its metadata log is empty or
@@ -645,7 +659,9 @@ impl VoterDiscovery {
         let mut hello = self.voters.hello(&self.identity, voter, None);
         // Clear the expected directory, so that a node on any directory identifies itself.
         hello.expected_directory_id.clear();
-        let reply = match prober::identify_node(&self.identity.dialer, &address, hello).await {
+        let reply = prober::identify_node(&self.identity.dialer, &address, hello).await;
+        self.files.lock().remove(&voter);
+        let reply = match reply {
             Ok(reply) => reply,
             Err(status) => {
                 let silence = status.code() == Code::DeadlineExceeded;
@@ -659,6 +675,10 @@ impl VoterDiscovery {
         match self.identity.check_responder(reply.hello.as_ref()) {
             Ok(peer) if peer.node_id == voter => {
                 self.voters.on_probe_reply(voter, &address, peer.directory_id);
+                let file = reply
+                    .file_settings
+                    .map_or(ProbedFile::NotReported, ProbedFile::Reported);
+                self.files.lock().insert(voter, file);
                 observe_metadata_version(reply.quorum.as_ref());
                 if !self.store.is_blank() {
                     let image = self.images.borrow().clone();

@@ -8,7 +8,7 @@ use std::mem::{Discriminant, discriminant};
 use std::sync::Arc;
 
 use metadata::ClusterImage;
-use metadata::configs::NodeDefaults;
+use metadata::configs::{NodeDefaults, node_keys, node_setting};
 use metadata::delta::ImageDelta;
 use protocol::batch::TransactionOutcome;
 use protocol::{CONSUMER_OFFSETS, Offset, ProducerId};
@@ -69,9 +69,14 @@ impl ShardConfigPublisher for GroupConfigAndTopicsPublisher {
 
     fn follow(&mut self, older: &ClusterImage, newer: &ClusterImage, delta: &ImageDelta) {
         let limit = record_limit::resolve(newer, CONSUMER_OFFSETS, &self.node);
+        let retention_ms =
+            node_setting(newer, &self.node, node_keys::OFFSETS_RETENTION_MINUTES) as i64 * 60_000;
         self.context.send_if_modified(|context| {
+            let has_new_retention =
+                std::mem::replace(&mut context.config.offsets_retention_ms, retention_ms) != retention_ms;
             let has_new_limit = std::mem::replace(&mut context.config.max_records_bytes, limit) != limit;
-            let differs = settings::follow(&mut context.config, newer, delta) || has_new_limit;
+            let differs =
+                settings::follow(&mut context.config, newer, delta) || has_new_limit || has_new_retention;
             match topics::follow(&context.topics, older, newer, delta) {
                 Some(view) => {
                     context.topics = Arc::new(view);

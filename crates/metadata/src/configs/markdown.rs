@@ -34,15 +34,22 @@ pub fn to_markdown() -> String {
     );
     page.push_str("| Key | Type | Default | Valid values | Changed | Meaning |\n|---|---|---|---|---|---|\n");
     for def in NODE_CONFIGS.as_slice() {
+        let changed = match def.update {
+            UpdateMode::ReadOnly => "at start",
+            UpdateMode::PerBroker => "at runtime",
+            UpdateMode::Ignored => "at start; a runtime change is accepted and shown, but has no effect",
+            UpdateMode::ClusterWide => "at runtime, cluster-wide",
+        };
+        let stored = super::stored::read_by(def.name).map(|nodes| {
+            format!(
+                "; [stored](node-reference.md#stored-settings) from the {}s' files",
+                nodes.noun()
+            )
+        });
         row(
             &mut page,
             def,
-            match def.update {
-                UpdateMode::ReadOnly => "at start",
-                UpdateMode::PerBroker => "at runtime",
-                UpdateMode::Ignored => "at start; a runtime change is accepted and shown, but has no effect",
-                UpdateMode::ClusterWide => "at runtime, cluster-wide",
-            },
+            &format!("{changed}{}", stored.unwrap_or_default()),
         );
     }
     page.push_str(

@@ -6,9 +6,10 @@
 //!
 //! Where a topic's key is set in several places, the nearest wins: the topic itself, then this
 //! broker's dynamic value, then the cluster-wide dynamic default, then the node's file, then the
-//! built-in default. `min.insync.replicas` alone is the same on every node at every offset, because
+//! built-in default. For the keys that delete or protect data, a [`stored`] value takes the place of the
+//! node's file. `min.insync.replicas` alone is the same on every node at every offset, because
 //! controllers and leaders must agree on it (KIP-966): it is never set for a single broker, and the
-//! value in a controller's file reaches the others as the cluster-wide default.
+//! value in the controllers' files reaches the others as the cluster-wide default.
 
 mod absent;
 pub mod audit_topic;
@@ -49,6 +50,7 @@ mod schema_settings;
 mod scrub;
 mod share_settings;
 mod spelling;
+pub mod stored;
 mod streams_settings;
 mod table_settings;
 mod tier_settings;

@@ -9,6 +9,7 @@ use super::{
     delays::{APPEND_TIME, delivery_delay},
     key::NodeKey,
     node_keys::{self, node_default},
+    stored,
     topic_keys::MESSAGE_TIMESTAMP_TYPE,
 };
 use crate::{ClusterImage, ConfigResource};
@@ -61,6 +62,10 @@ impl NodeDefaults {
         }
     }
 
+    pub(super) fn broker(&self) -> Option<BrokerId> {
+        self.broker
+    }
+
     /// The static value of a key, exactly as it was given.
     pub fn value(&self, key: &str) -> Option<&str> {
         self.values.get(key).map(String::as_str)
@@ -86,7 +91,7 @@ pub enum ConfigSource {
     DynamicBroker = 2,
     /// Set at runtime for all brokers.
     DynamicDefaultBroker = 3,
-    /// The value comes from the node's file, environment or command line.
+    /// The value comes from the node's file, environment or command line, or is stored in their place.
     StaticBroker = 4,
     /// Built in.
     Default = 5,
@@ -172,7 +177,9 @@ pub(crate) fn node_values<'a>(
         .filter(|_| !agreed)
         .and_then(|id| image.config(&ConfigResource::Broker(id), synonym.key));
     let cluster = image.config(&ConfigResource::ClusterDefault, synonym.key);
-    let file = node.value(synonym.key).filter(|_| !agreed);
+    let file = (!agreed)
+        .then(|| stored::file_value(image, node, synonym.key))
+        .flatten();
     [
         (ConfigSource::DynamicBroker, broker),
         (ConfigSource::DynamicDefaultBroker, cluster),

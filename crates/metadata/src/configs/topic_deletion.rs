@@ -8,7 +8,7 @@ use super::{ConfigError, node_keys, topic_keys};
 use crate::{ClusterImage, ConfigResource};
 
 const PROTECTION_KEY: &str = topic_keys::OTTLA_DELETION_PROTECTION.name;
-const NEW_CLUSTER_PERIOD_MS: i64 = 3_600_000;
+pub(super) const NEW_CLUSTER_PERIOD_MS: i64 = 3_600_000;
 
 /// For how long a deleted topic can be restored. 0 means that deletions are permanent.
 pub fn undelete_period_ms(image: &ClusterImage, node: &NodeDefaults) -> i64 {

@@ -1,6 +1,6 @@
 //! A node's typed configuration, made from its validated properties.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc};
 
 use anyhow::{Context, bail, ensure};
 use broker::config::{
@@ -441,7 +441,6 @@ fn groups(reader: &ConfigReader<'_>) -> anyhow::Result<GroupSettings> {
         topic_segment_bytes: reader.number(node_keys::OFFSETS_TOPIC_SEGMENT_BYTES)?,
         offset_metadata_max_bytes: reader.number(node_keys::OFFSET_METADATA_MAX_BYTES)?,
         commit_timeout: reader.millis(node_keys::OFFSETS_COMMIT_TIMEOUT_MS)?,
-        offsets_retention: Duration::from_secs(60 * reader.number(node_keys::OFFSETS_RETENTION_MINUTES)?),
         offsets_retention_check: reader.millis(node_keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS)?,
         session_timeout_min: reader.millis(node_keys::GROUP_MIN_SESSION_TIMEOUT_MS)?,
         session_timeout_max: reader.millis(node_keys::GROUP_MAX_SESSION_TIMEOUT_MS)?,
@@ -493,7 +492,6 @@ fn transactions(reader: &ConfigReader<'_>) -> anyhow::Result<TransactionSettings
         topic_min_isr: reader.number(node_keys::TRANSACTION_STATE_LOG_MIN_ISR)?,
         topic_segment_bytes: reader.number(node_keys::TRANSACTION_STATE_LOG_SEGMENT_BYTES)?,
         max_timeout: reader.millis(node_keys::TRANSACTION_MAX_TIMEOUT_MS)?,
-        id_expiration: reader.millis(node_keys::TRANSACTIONAL_ID_EXPIRATION_MS)?,
         timeout_check: reader
             .millis(node_keys::TRANSACTION_ABORT_TIMED_OUT_TRANSACTION_CLEANUP_INTERVAL_MS)?,
         expiration_check: reader

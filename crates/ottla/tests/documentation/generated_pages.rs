@@ -23,8 +23,9 @@ each value comes from.
 
 Change dynamic keys with `kafka-configs`, `ottla configs` or any Kafka admin client. If a topic key is set in several
 places, the order of precedence is: the topic, this broker's dynamic value, the cluster-wide dynamic default, the
-node's file, the built-in default. Removing a value uncovers the next one at once.
-`min.insync.replicas` comes from the active controller's file, and is never set for a single
+node's file, the built-in default. Removing a value uncovers the next one at once. For the keys that delete or protect
+data, a [stored value](node-reference.md#stored-settings) takes the place of the node's file.
+`min.insync.replicas` comes from the controllers' files, and is never set for a single
 broker ([why](internals/design.md#mininsyncreplicas-resolves-the-same-on-every-node)). Some defaults [differ from
 Kafka's](coming-from-kafka.md#defaults).
 

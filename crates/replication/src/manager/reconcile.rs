@@ -19,6 +19,7 @@ use metadata::{
         CleanerSettings, ReplicationThrottleRates, ScrubSettings, ThrottleSide, TopicSettings, disk_reserve,
         follower_cache_bytes, followers_skip_tiered_records, is_throttled, journal_bytes,
         min_insync_replicas, move_bytes_per_second, node_keys, remote_fetch_wait_ms,
+        stored::{awaits_preferred_leader, has_unknown_file},
     },
     delta::ImageDelta,
 };
@@ -121,7 +122,7 @@ impl ReplicaManager {
         self.shared.throttles.set(rates, &newer);
         let first = applied.epoch.is_none();
         let affected = if (applied.epoch, applied.lease) == (Some(my_epoch), Some(lease)) {
-            self.affected(&ImageDelta::between(older, &newer), &newer)
+            self.affected(older, &newer)
         } else {
             // The registration or the lease is new, so reconcile every partition.
             let wanted = newer.partitions_by_broker.get(&me);
@@ -229,12 +230,14 @@ impl ReplicaManager {
             .then_some((topic, record))
     }
 
-    /// Returns the partitions on this broker that a metadata delta affects.
-    fn affected(&self, delta: &ImageDelta, newer: &ClusterImage) -> BTreeSet<TopicPartition> {
+    /// Returns the partitions on this broker that the change from `older` to `newer` affects.
+    fn affected(&self, older: &ClusterImage, newer: &ClusterImage) -> BTreeSet<TopicPartition> {
+        let delta = ImageDelta::between(older, newer);
         let me = self.shared.broker;
         let settings_of_all = delta.changed_configs.iter().any(|resource| match resource {
             ConfigResource::ClusterDefault => true,
-            ConfigResource::Broker(id) => *id == me,
+            // Retention may have been waiting for that broker's file.
+            ConfigResource::Broker(id) => *id == me || has_unknown_file(older, *id),
             _ => false,
         });
         let hosted = self.partitions.read();
@@ -272,6 +275,13 @@ impl ReplicaManager {
         let Some((topic, record)) = self.wanted(image, tp) else {
             return;
         };
+        let awaits = awaits_preferred_leader(image, tp, self.shared.broker);
+        let without_retention = awaits.then(|| LogConfig {
+            retention_ms: None,
+            retention_bytes: None,
+            ..log_config.clone()
+        });
+        let log_config = without_retention.as_ref().unwrap_or(log_config);
         let assigned = record
             .directory_of(self.shared.broker)
             .unwrap_or(DirectoryId::ZERO);

@@ -230,7 +230,11 @@ impl PartitionArchiver {
             }
             let mut settings = TopicTierSettings::resolve(&image, &known.name, &tier.node)
                 .after_delivery_delay(tier.clock.now_ms());
-            if image.mirrors.follows_source_retention(known.id) {
+            let leader = image.partition(self.tp).and_then(|partition| partition.leader);
+            if image.mirrors.follows_source_retention(known.id)
+                || leader
+                    .is_some_and(|id| metadata::configs::stored::awaits_preferred_leader(&image, self.tp, id))
+            {
                 settings.total = RetentionLimits::default();
             }
             let step = StepContext {

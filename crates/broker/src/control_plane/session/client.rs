@@ -454,7 +454,7 @@ impl ControllerSessionClient {
             static_flush_messages: registration_info.static_flush_messages.unwrap_or(0),
             offsets_topic_replication_factor: registration_info.internal_topic_factors.offsets,
             transaction_state_replication_factor: registration_info.internal_topic_factors.transactions,
-            file_settings: None,
+            file_settings: Some(registration_info.file_settings.clone()),
             log_dir_epochs: registration_info
                 .log_dir_epochs
                 .iter()

@@ -207,6 +207,8 @@ pub struct BrokerRegistrationInfo {
     /// `log.flush.interval.messages`, if this node's configuration file sets it. The controller must know which
     /// partitions were acknowledged from the page cache.
     pub static_flush_messages: Option<i64>,
+    /// What this node's configuration file says about the stored settings.
+    pub file_settings: protocol::grpc::v1::FileSettings,
     /// The replication factors to which the controller raises the internal topics.
     pub internal_topic_factors: InternalTopicFactors,
     /// Partitions that were truncated or lost data during log recovery.

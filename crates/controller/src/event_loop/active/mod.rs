@@ -13,6 +13,7 @@ pub(super) use self::proposals::Next;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use metadata::configs::node_keys;
+use metadata::configs::stored::ProbedFile;
 use metadata::{ClusterImage, configs::NodeDefaults};
 use protocol::grpc::v1::{ControllerAddress, MetadataRecord};
 use protocol::{BrokerId, ClaimId, ClusterId, DirectoryId, IncarnationId, LeaderEpoch, LineageId, Offset};
@@ -150,8 +151,19 @@ impl ActiveControllerState {
     /// cluster-wide default of `min.insync.replicas`.
     fn begin(&mut self) {
         self.complete_bootstrap();
+        self.publish_agreed_defaults();
+    }
+
+    fn publish_agreed_defaults(&mut self) {
         let ControllerResult { records, .. } = decisions::publish_agreed_defaults(self.view());
         self.take(records, CommitWaiter::Nobody);
+    }
+
+    /// Updates the stored settings from the files of all `voters`, including this controller.
+    pub(super) fn follow_controller_files(&mut self, voters: &BTreeMap<BrokerId, ProbedFile>) {
+        let ControllerResult { records, .. } = decisions::follow_controller_files(self.view(), voters);
+        self.take(records, CommitWaiter::Nobody);
+        self.publish_agreed_defaults();
     }
 
     /// Takes the actions for the event loop that have accumulated since the last call.

@@ -25,7 +25,7 @@ config_keys! {
         long("leader.replication.throttled.rate").default(NEVER).valid(AtLeast(0)).update(PerBroker);
 
     /// Default of the topic key `min.insync.replicas`. It is read from the controllers' configuration files, not the
-    /// brokers': the first active controller that has it set records it as the cluster-wide default. If it is not set,
+    /// brokers', and is shown as the cluster-wide default. If it is not set,
     /// the default is 2 for a replication factor of 3 or more, and otherwise 1.
     MIN_INSYNC_REPLICAS: NoDefault = int("min.insync.replicas").valid(AtLeast(1)).update(ClusterWide);
 

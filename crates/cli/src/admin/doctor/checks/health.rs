@@ -37,6 +37,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
             "mirror-link" => report.add(finding(CheckKind::Mirror, problem)),
             "tiered-storage" => report.add(finding(CheckKind::Tier, problem)),
             "iceberg-table" => report.add(finding(CheckKind::Table, problem)),
+            "stored-setting" => report.add(finding(CheckKind::Configuration, problem)),
             "under-replicated" => report.add(under_replicated(cluster, problem)),
             "offline-partitions" | "single-replica" => report.add(finding(CheckKind::Partition, problem)),
             _ if problem.topic.is_empty() => report.add(finding(CheckKind::Broker, problem)),
