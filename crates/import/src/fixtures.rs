@@ -128,6 +128,8 @@ pub(crate) fn batch_of(offset: i64, epoch: i32, key: &[u8], value: &[u8]) -> Vec
     let builder = BatchBuilder {
         base_offset: Offset(offset),
         leader_epoch: LeaderEpoch(epoch),
+        base_timestamp: 0,
+        max_timestamp: 0,
         ..BatchBuilder::default()
     };
     builder.build_records(&[(Some(key), Some(value))])

@@ -56,6 +56,19 @@ pub(crate) fn end_offset(dir: &Path, advice: &'static str) -> Result<Offset> {
     Ok(end)
 }
 
+/// Whether a segment has timestamps, and all of them are before `time_ms`. It reads the batch headers up to the first later one.
+pub(crate) fn is_older_than(segment: &SegmentFile, time_ms: i64, advice: &'static str) -> Result<bool> {
+    let mut reader = BatchReader::open(&segment.path, advice)?;
+    let mut has_timestamps = false;
+    while let Some(header) = reader.skip_batch()? {
+        if header.max_timestamp >= time_ms {
+            return Ok(false);
+        }
+        has_timestamps |= header.max_timestamp >= 0;
+    }
+    Ok(has_timestamps)
+}
+
 /// Reads the batches of one file. It holds one batch in memory.
 #[derive(Debug)]
 pub(crate) struct BatchReader {

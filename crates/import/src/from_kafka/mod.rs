@@ -5,6 +5,7 @@
 //! id. The metadata log then looks like any other, so the import needs no feature level.
 
 mod replica;
+mod retention;
 mod target;
 pub(crate) mod translate;
 

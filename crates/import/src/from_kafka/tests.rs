@@ -85,6 +85,49 @@ fn partitions_start_leaderless_above_kafkas_epochs_with_the_last_isr_as_their_el
 }
 
 #[test]
+fn defaults_that_would_delete_what_kafka_has_kept_are_rejected() {
+    let check = |machine: &KafkaMachine, file: &[(&str, &str)]| {
+        let values = file
+            .iter()
+            .map(|&(key, value)| (key.to_owned(), value.to_owned()));
+        let node = metadata::configs::NodeDefaults::new(values.collect());
+        machine.plan().unwrap().check_retention(&node)
+    };
+    // The records' timestamps are at the start of 1970.
+    let machine = KafkaMachine::new(&[]);
+    assert_rejected(
+        check(&machine, &[]),
+        "topic orders would have retention.ms=604800000",
+    );
+    check(&machine, &[("log.retention.ms", "-1")]).unwrap();
+    check(&machine, &[("log.cleanup.policy", "compact")]).unwrap();
+    check(
+        &KafkaMachine::new(&[config(2, "orders", "retention.ms", "-1")]),
+        &[],
+    )
+    .unwrap();
+
+    // Kafka has been stopped since the third day, so its own retention would delete them too.
+    for dir in &machine.paths.log_dirs {
+        let marker = fs::File::open(dir.join(CLEAN_SHUTDOWN_FILE)).unwrap();
+        marker
+            .set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_secs(3 * 86_400))
+            .unwrap();
+    }
+    check(&machine, &[]).unwrap();
+    assert_rejected(
+        check(&machine, &[("log.retention.hours", "24")]),
+        "--accept-shorter-retention",
+    );
+    fs::write(
+        machine.paths.log_dirs[0].join(CLEANER_OFFSETS),
+        "0\n1\norders 0 1\n",
+    )
+    .unwrap();
+    assert_rejected(check(&machine, &[]), "topic orders was compacted by Kafka");
+}
+
+#[test]
 fn an_acl_for_a_group_is_kept_with_a_warning() {
     for (principal, expected) in [("Group:staff", true), ("User:staff", false)] {
         let plan = KafkaMachine::new(&[acl_for(principal, 1, 3)]).plan().unwrap();

@@ -71,6 +71,9 @@ pub(crate) struct ImportKafkaArgs {
     /// Check the metadata and every record batch, and write nothing.
     #[arg(long)]
     dry_run: bool,
+    /// Import although this node's defaults delete records that Kafka has kept.
+    #[arg(long)]
+    accept_shorter_retention: bool,
 }
 
 impl ImportCommand {
@@ -91,10 +94,14 @@ impl ImportCommand {
                 .map(|controller| controller.log_dir.clone()),
         };
         let plan = ImportPlan::new(&args.kafka.into(), &ottla)?;
-        print_summary(&plan, &node);
+        let defaults = NodeDefaults::of_broker(node.node_id, node.properties.values.clone());
+        print_summary(&plan, &node, &defaults);
         if plan.is_complete() {
             print_line!("node {} is imported already", node.node_id);
             return Ok(ExitCode::SUCCESS);
+        }
+        if !args.accept_shorter_retention {
+            plan.check_retention(&defaults)?;
         }
         let (replicas, bytes) = plan.remaining();
         print_line!("to copy:     {replicas} replicas, {}", HumanBytes(bytes));
@@ -137,7 +144,7 @@ pub(super) fn print_left_behind(kinds: &[&str]) {
     }
 }
 
-fn print_summary(plan: &ImportPlan, node: &NodeConfig) {
+fn print_summary(plan: &ImportPlan, node: &NodeConfig, defaults: &NodeDefaults) {
     let (image, log) = (plan.image(), plan.kafka_log());
     let partitions: usize = image.topics.values().map(|topic| topic.partitions.len()).sum();
     let acls = image.acls.iter().count();
@@ -163,10 +170,9 @@ fn print_summary(plan: &ImportPlan, node: &NodeConfig) {
             "the ACLs will not be enforced, because this node's file has no authorizer.class.name".to_owned(),
         ]);
     }
-    let defaults = NodeDefaults::of_broker(node.node_id, node.properties.values.clone());
     let topics = image.topic_ids.keys();
     let unclean = topics
-        .filter(|name| TopicSettings::resolve(image, name, &defaults).unclean_leader_election)
+        .filter(|name| TopicSettings::resolve(image, name, defaults).unclean_leader_election)
         .count();
     if unclean > 0 {
         print_warnings(&[format!(
@@ -174,7 +180,7 @@ fn print_summary(plan: &ImportPlan, node: &NodeConfig) {
              records. Start the brokers in the reverse of the order in which they stopped"
         )]);
     }
-    // Kafka's metadata lacks the defaults from its files, and a shorter default would delete records at the first start.
+    // Kafka's metadata lacks the defaults from its files, and young topics do not show that its retention was longer.
     let retentions: Vec<_> = image
         .topic_ids
         .keys()
@@ -186,7 +192,7 @@ fn print_summary(plan: &ImportPlan, node: &NodeConfig) {
                 )
                 .is_none()
         })
-        .map(|name| TopicSettings::resolve(image, name, &defaults))
+        .map(|name| TopicSettings::resolve(image, name, defaults))
         .filter_map(|settings| settings.retention.filter(|_| settings.cleanup_policy.delete))
         .collect();
     if let Some(&retention) = retentions.first() {
