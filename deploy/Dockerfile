@@ -11,6 +11,9 @@ COPY system/ /
 COPY node.properties /etc/ottla/node.properties
 COPY ottla /usr/local/bin/ottla
 
+# A container without a mount keeps its data when it is recreated.
+VOLUME /var/lib/ottla
+
 # A number: there is no /etc/passwd to look a name up in.
 USER 65532:65532
 

@@ -15,7 +15,11 @@ EXPOSE 9092
 
 HEALTHCHECK --interval=5s --timeout=5s --start-period=30s --retries=3 CMD ["/etc/kafka/docker/healthcheck"]
 
-# There is no ENTRYPOINT, because Compose files replace the command. There is no VOLUME, because the mounted path selects the log directory.
+# A container without a mount keeps its data here when it is recreated. A volume on /var/lib/kafka/data would hide the data of
+# set-ups that mount this directory.
+VOLUME /var/lib/kafka
+
+# There is no ENTRYPOINT, because Compose files replace the command.
 CMD ["/etc/kafka/docker/run"]
 
 # 1000 is appuser in Apache's and Confluent's images. Bitnami's image runs as 1001.

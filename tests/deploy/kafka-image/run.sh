@@ -61,7 +61,9 @@ echo "New containers on the same volumes:"
 for service in apache confluent bitnami; do
   [ "$(docker wait "$(container $service)")" = 0 ] || fail "$service did not shut down on SIGTERM"
 done
-"${compose[@]}" up --detach --force-recreate apache bitnami >/dev/null 2>&1 || fail "up failed"
+"${compose[@]}" up --detach --force-recreate apache confluent bitnami >/dev/null 2>&1 || fail "up failed"
+# It mounts nothing, and relies on the image's volume.
+check confluent 29092 1000 /var/lib/kafka/data
 check_volumes
 "${compose[@]}" down --volumes >/dev/null 2>&1
 

@@ -21,7 +21,9 @@ const MOUNTED_PROPERTIES: [&str; 3] = [
 /// A default log directory, with the mount points that make it a volume.
 type DefaultLogDirVolume = (&'static str, &'static [&'static str]);
 
-const CONFLUENT: DefaultLogDirVolume = ("/var/lib/kafka/data", &["/var/lib/kafka/data", "/var/lib/kafka"]);
+/// The volume that the image declares. It is mounted in every container, so it is only the last choice.
+const IMAGE_VOLUME: &str = "/var/lib/kafka";
+const CONFLUENT: DefaultLogDirVolume = ("/var/lib/kafka/data", &["/var/lib/kafka/data"]);
 const BITNAMI: DefaultLogDirVolume = (
     "/bitnami/kafka/data",
     &["/bitnami/kafka/data", "/bitnami/kafka", "/bitnami"],
@@ -95,6 +97,7 @@ impl ContainerFileSystem {
         let mounted: Vec<&str> = mounted
             .map(|(dir, _)| *dir)
             .chain(APACHE.into_iter().filter(is_mounted))
+            .chain(is_mounted(&IMAGE_VOLUME).then_some(CONFLUENT.0))
             .collect();
         let mut all = mounted.iter().copied().chain(volumes.map(|(dir, _)| dir));
         all.find(|dir| self.exists(&format!("{dir}/meta.properties")))
@@ -118,6 +121,9 @@ mod tests {
         assert_eq!(dir(&["/bitnami"], false), "/bitnami/kafka/data");
         assert_eq!(dir(&["/var/lib/kafka/data"], true), "/var/lib/kafka/data");
         assert_eq!(dir(&["/tmp/kafka-logs"], false), "/tmp/kafka-logs");
+        assert_eq!(dir(&[IMAGE_VOLUME], true), "/var/lib/kafka/data");
+        assert_eq!(dir(&[IMAGE_VOLUME, "/bitnami"], false), "/bitnami/kafka/data");
+        assert_eq!(dir(&[IMAGE_VOLUME, "/tmp/kafka-logs"], false), "/tmp/kafka-logs");
         let data = root.path().join("bitnami/kafka/data");
         fs::create_dir_all(&data).expect("created");
         fs::write(data.join("meta.properties"), "").expect("written");
