@@ -39,3 +39,19 @@ def test_an_early_offsets_topic_gets_its_replicas_and_is_led_from_the_preferred_
         wait_for("a leader in the west", lambda: RACKS.get(cluster.state(OFFSETS).leader) == "west")
         cluster.kill(3, 4)
         wait_for("a leader in the east", lambda: RACKS.get(cluster.state(OFFSETS).leader) == "east")
+
+
+def test_a_topic_without_a_chosen_factor_follows_the_number_of_brokers() -> None:
+    with LateBrokers(brokers=3) as cluster:
+        cluster.ottla("topics", "create", "orders")
+        cluster.ottla("topics", "create", "scratch", "--replication-factor", "1")
+        records = cluster.produce("orders", [(b"key", b"value")])
+
+        cluster.start_brokers(2, 3)
+        cluster.wait_for_state("orders", isr=[1, 2, 3])
+        notes = cluster.ottla("doctor", check=False).stdout
+        assert "only one replica of topic scratch" in " ".join(notes.split())
+
+        cluster.ottla("brokers", "drain", "1")
+        wait_for("the drain", lambda: sorted(cluster.state("orders").replicas) == [2, 3])
+        assert cluster.read("orders") == records

@@ -10,8 +10,8 @@ from support.site import Site
 pytestmark = pytest.mark.slow
 
 
-def denial(topic: str) -> list[str]:
-    return ["--principal", "User:eve", "--operation", "read", "--topic", topic, "--deny"]
+def eves_reads(topic: str) -> list[str]:
+    return ["--principal", "User:eve", "--operation", "read", "--topic", topic]
 
 
 def test_changes_since_the_failover_outlast_the_failback_and_the_reversal() -> None:
@@ -19,9 +19,9 @@ def test_changes_since_the_failover_outlast_the_failback_and_the_reversal() -> N
         east.create("orders")
         configure(east, {LIMIT: "3", ISOLATION: "read_committed", RESET: "earliest"})
         east.ottla("quotas", "set", "--user", "eve", "producer_byte_rate=1000", "consumer_byte_rate=2000")
-        east.ottla("acls", "add", "--principal", "User:eve", "--operation", "read", "--topic", "*")
+        east.ottla("acls", "add", *eves_reads("*"))
         for topic in ("orders", "payroll"):
-            east.ottla("acls", "add", *denial(topic))
+            east.ottla("acls", "add", *eves_reads(topic), "--deny")
         west.link(east, "--exclude-topics", "payroll")
         west.mirror("failover", "--yes")
 
@@ -29,7 +29,7 @@ def test_changes_since_the_failover_outlast_the_failback_and_the_reversal() -> N
         west.ottla("quotas", "remove", "--user", "eve", "producer_byte_rate")
         west.ottla("quotas", "set", "--user", "eve", "consumer_byte_rate=5000")
         for topic in ("orders", "payroll"):
-            west.ottla("acls", "remove", *denial(topic))
+            west.ottla("acls", "remove", *eves_reads(topic))
         output = west.turn("failback", east, "--yes")
         print(output)
         for change in (f"{LIMIT}=7", f"{RESET} is removed", "producer_byte_rate is removed", "consumer_byte_rate=5000"):

@@ -13,9 +13,9 @@ from kafka.record.default_records import DefaultRecordBatchBuilder
 TIMEOUT_MS = 30_000
 
 
-def batch(pairs: Iterable[tuple[bytes | None, bytes | None]], timestamp: int | None = None, producer_id: int = -1) -> bytes:
-    """A batch of (key, value) pairs. With a producer id, it is that producer's first batch."""
-    epoch = sequence = min(producer_id, 0)
+def batch(pairs: Iterable[tuple[bytes | None, bytes | None]], timestamp: int | None = None, producer_id: int = -1, first_sequence: int = 0) -> bytes:
+    """A batch of (key, value) pairs. With a producer id, it has epoch 0 and begins at `first_sequence`."""
+    epoch, sequence = (0, first_sequence) if producer_id >= 0 else (-1, -1)
     builder = DefaultRecordBatchBuilder(2, 0, False, producer_id, epoch, sequence, 1 << 24)
     for index, (key, value) in enumerate(pairs):
         builder.append(index, timestamp=timestamp or int(time.time() * 1000), key=key, value=value, headers=[])

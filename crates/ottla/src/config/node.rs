@@ -561,6 +561,8 @@ pub(super) fn delegation_token_key(reader: &ConfigReader<'_>) -> Option<Delegati
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use security::tls::PlaintextToTlsMigrationStage;
 
     use super::*;
