@@ -195,6 +195,16 @@ tests:
       - {expr: *firing, eval_time: 4m, exp_samples: []}
       - {expr: *firing, eval_time: 5m, exp_samples: [{labels: '{alertname="ReplicasOffline"}', value: 1}]}
 
+  - name: cleanup waits for a table, briefly and then for good
+    interval: 1m
+    input_series:
+      - *controller
+      - *broker
+      - {series: 'ottla_replica_manager_table_held_bytes{job="a", instance="b1"}', values: 9 9 0 9x67}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 62m, exp_samples: []}
+      - {expr: *firing, eval_time: 63m, exp_samples: [{labels: '{alertname="TableHoldsCleanup"}', value: 1}]}
+
   - name: the ISR shrinks after a restart, and again without one
     interval: 1m
     input_series:

@@ -328,6 +328,14 @@ groups:
           summary: "{{ $labels.instance }} needs an object in tiered storage that is missing or damaged."
           runbook: docs/operations.md#tieredobjectdamaged
 
+      - alert: TableHoldsCleanup
+        expr: ottla_replica_manager_table_held_bytes > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has kept records for an hour that wait for an Iceberg table."
+          runbook: docs/operations.md#tableholdscleanup
+
       - alert: MetricNamesWithheld
         expr: ottla_metrics_names_withheld == 1
         for: 15m

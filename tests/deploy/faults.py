@@ -352,6 +352,13 @@ def object_store_read_only(cluster: Cluster) -> None:
     cluster.ottla("produce tiered", "cannot be uploaded\n")
 
 
+@fires("TableHoldsCleanup")
+def table_waits_for_a_schema(cluster: Cluster) -> None:
+    _tier_a_record(cluster)
+    cluster.ottla("topics create stuck --config ottla.iceberg.mode=value_schema_latest --config retention.ms=1")
+    cluster.ottla("produce stuck", "has no schema\n")
+
+
 @fires("TieredObjectDamaged")
 def tiered_object_removed(cluster: Cluster) -> None:
     for segment in _tier_a_record(cluster).rglob("*.segment"):

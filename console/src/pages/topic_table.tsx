@@ -19,16 +19,21 @@ function conditionOf({ mode, error, writer, lagOffsets, lagMs, topicRetentionMs 
   return [isLate ? "warn" : "ok", `${counted(lagOffsets, "offset")} and ${duration(Number(lagMs) / 1000)} behind`];
 }
 
+const DIFFERENCES: Record<string, string> = {
+  TABLE_DIFFERENCE_KIND_MISSED: "were deleted before the table had read them",
+  TABLE_DIFFERENCE_KIND_TRUNCATED: "were truncated from the topic, and remain in the table",
+  TABLE_DIFFERENCE_KIND_COMPACTED: "were compacted before the table had read them, so it lacks some",
+  TABLE_DIFFERENCE_KIND_RELEASED: "are no longer kept for the table, because a disk is nearly full",
+};
+
 function describe({ kind, partition, startOffset, endOffset, foundMs }: TableDifference): string {
-  const what =
-    kind === "TABLE_DIFFERENCE_KIND_MISSED"
-      ? "were deleted before the table had read them"
-      : "were truncated from the topic, and remain in the table";
+  const what = DIFFERENCES[kind] ?? "differ from the topic";
   return `Offsets ${startOffset} to ${BigInt(endOffset) - 1n} of partition ${partition} ${what} (${time(foundMs)}).`;
 }
 
-function problemsOf({ error, contents, publication }: TableStatus): string[] {
+function problemsOf({ error, contents, publication, released }: TableStatus): string[] {
   const problems = error ? [error] : [];
+  problems.push(...released.slice(0, SHOWN_NOTICES).map(describe));
   if (publication?.error) problems.push(`The external catalog is behind: ${publication.error}`);
   if (!contents) return problems;
   if (contents.errorRows !== "0") {

@@ -341,6 +341,12 @@ impl ClusterImage {
             Record::TierPointer(record) => self.set_tier_pointer(record),
             Record::TierPurge(record) => self.set_tier_purge(record),
             Record::Table(record) => self.set_table(record),
+            Record::TableHold(record) => self.set_table_hold(record),
+            Record::TableErasure(record) => self.add_table_erasure(record),
+            Record::TierReboot(record) => {
+                self.tiering.set_reboot(record);
+                Ok(())
+            }
             Record::TierState(record) => {
                 self.tiering.state = Arc::new(record.clone());
                 Ok(())
@@ -503,7 +509,7 @@ impl ClusterImage {
         let id = records::topic_id(&record.topic_id)?;
         if let Some(topic) = self.topics.get(&id) {
             let configs = self.configs.get(&ConfigResource::Topic(topic.name.clone()));
-            self.remove_table(id, &configs.cloned().unwrap_or_default());
+            self.remove_table_with_topic(id, &configs.cloned().unwrap_or_default());
         }
         self.detach_topic(id)?;
         self.undelete.markers.remove(&id);

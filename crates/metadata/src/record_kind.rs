@@ -43,5 +43,8 @@ pub fn record_kind(record: &Record) -> &'static str {
         Record::TierState(_) => "TierStateRecord",
         Record::RestoreStep(_) => "RestoreStepRecord",
         Record::Table(_) => "TableRecord",
+        Record::TableHold(_) => "TableHoldRecord",
+        Record::TableErasure(_) => "TableErasureRecord",
+        Record::TierReboot(_) => "TierRebootRecord",
     }
 }

@@ -12,6 +12,8 @@ pub const UNDER_MIN_ISR: &str = "ottla_replica_manager_under_min_isr_partition_c
 pub const AT_MIN_ISR: &str = "ottla_replica_manager_at_min_isr_partition_count";
 /// Gauge: replicas whose storage has failed.
 pub const OFFLINE_REPLICAS: &str = "ottla_replica_manager_offline_replica_count";
+/// Gauge: bytes on this broker's disks that retention or compaction would remove if they did not wait for an Iceberg table.
+pub const TABLE_HELD_BYTES: &str = "ottla_replica_manager_table_held_bytes";
 /// Counter: proposed ISR expansions.
 pub const ISR_EXPANDS: &str = "ottla_replica_manager_isr_expands_total";
 /// Counter: proposed ISR shrinks.
@@ -54,6 +56,11 @@ pub fn describe() {
     metrics::describe_gauge!(UNDER_MIN_ISR, "Led partitions below min.insync.replicas");
     metrics::describe_gauge!(AT_MIN_ISR, "Led partitions exactly at min.insync.replicas");
     metrics::describe_gauge!(OFFLINE_REPLICAS, "Replicas whose storage has failed");
+    metrics::describe_gauge!(
+        TABLE_HELD_BYTES,
+        metrics::Unit::Bytes,
+        "Bytes that retention or compaction keeps on this broker only because an Iceberg table has not read them"
+    );
     metrics::describe_counter!(ISR_EXPANDS, "Proposed ISR expansions");
     metrics::describe_counter!(ISR_SHRINKS, "Proposed ISR shrinks");
     metrics::describe_counter!(BYTES_IN, metrics::Unit::Bytes, "Bytes appended by clients");

@@ -38,6 +38,7 @@ mod role;
 mod saved_high_watermark;
 mod staged;
 mod status;
+mod table_hold;
 mod tail;
 mod throttling;
 mod tiered;

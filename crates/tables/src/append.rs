@@ -3,7 +3,7 @@
 //! Nothing is buffered between two commits, because the log already holds the records. So a broker's memory depends on the
 //! number of concurrent passes, and not on the number of tables.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use metadata::Topic;
 use metadata::configs::{TableMode, TableSettings, protobuf_schemas, table_protobuf_name};
+use metadata::tiering::ErasedOffsets;
 use protocol::batch::{BatchHeader, HEADER_LEN, TimestampType};
 use protocol::grpc::v1::TableNoticeKind;
 use protocol::records::{DecompressionLimits, RecordIterator, RequiredOffsetDeltaOrder, open};
@@ -97,6 +98,10 @@ struct BatchConverter {
     finished: Vec<DataFile>,
     /// The offsets in batches that have the right checksum and yet cannot be parsed. No consumer can read them.
     unreadable: Vec<Range<i64>>,
+    /// The records of the current partition whose rows were erased.
+    erased: ErasedOffsets,
+    /// For each partition, the offsets from the first to the last batch that compaction has changed or removed.
+    compacted: BTreeMap<i32, Range<i64>>,
 }
 
 impl BatchConverter {
@@ -116,8 +121,9 @@ impl BatchConverter {
             {
                 self.unreadable.push(next..header.next_offset().get());
             }
-            if let Some(keys) = &mut self.keys {
-                keys.add_batch(position.next, &header);
+            let end = header.next_offset().get();
+            if i64::from(header.record_count) < end - position.next {
+                self.compacted.entry(partition).or_insert(position.next..end).end = end;
             }
             position = position.after(&header);
             if self.bytes >= limit {
@@ -169,6 +175,11 @@ impl BatchConverter {
                 self.has_skipped_1970 |= (0..365 * 86_400_000).contains(&timestamp);
                 continue;
             }
+            // Among the latest rows, an erased record must still replace its key's earlier rows, as a tombstone does.
+            let is_erased = self.erased.contains(offset, header.leader_epoch);
+            if is_erased && self.keys.is_none() {
+                continue;
+            }
             self.copies.extend_from_slice(records.record());
             let record = self.copies.split().freeze();
             let part = |bytes: &[u8]| record.slice_ref(bytes);
@@ -182,7 +193,10 @@ impl BatchConverter {
                 offset,
                 timestamp_ms,
                 key: view.key.map(|key| part(key.of(&record))),
-                value: view.value.map(|value| part(value.of(&record))),
+                value: view
+                    .value
+                    .filter(|_| !is_erased)
+                    .map(|value| part(value.of(&record))),
                 headers: headers.map(|(key, value)| (part(key), value.map(part))).collect(),
                 has_too_many_headers,
             });
@@ -317,6 +331,37 @@ pub(crate) async fn options(
     })
 }
 
+/// Records the missing offsets that only a released hold turns into a difference: those before a partition's first reading,
+/// and the `compacted` ones. Otherwise they were gone before the table began. Returns the partitions for which it assumes that.
+fn report_released(
+    directory: TableDirectory<'_>,
+    base: &TableVersion,
+    logs: &[(i32, Range<i64>)],
+    compacted: &BTreeMap<i32, Range<i64>>,
+    progress: &mut Progress,
+) -> Vec<i32> {
+    let (image, now_ms, mut unreported) = (directory.host.image(), directory.host.cluster_ms(), Vec::new());
+    for &(partition, ref log) in logs {
+        let first_offset = Some(log.start).filter(|&start| start > 0 && !base.progress.has_seen(partition));
+        // The latest rows are those that compaction leaves, and missed tombstones have a notice of their own.
+        let compacted = compacted
+            .get(&partition)
+            .filter(|_| base.layout != Layout::Latest);
+        let tp = TopicPartition::new(directory.topic, PartitionIndex(partition));
+        let Some(hold) = image.tiering.released_hold(tp) else {
+            unreported.extend((first_offset.is_some() || compacted.is_some()).then_some(partition));
+            continue;
+        };
+        if let Some(first) = first_offset.filter(|&first| first > hold.released_start) {
+            progress.add_difference(partition, hold.released_start, first, now_ms);
+        }
+        if let Some(offsets) = compacted {
+            progress.add_compacted(partition, offsets.clone(), now_ms);
+        }
+    }
+    unreported
+}
+
 /// Reads the partitions in turns, up to the ends in `logs`. It lowers an end if the records before it are not visible yet.
 pub(crate) async fn run(
     directory: TableDirectory<'_>,
@@ -350,6 +395,8 @@ pub(crate) async fn run(
         bytes: 0,
         finished: Vec::new(),
         unreadable: Vec::new(),
+        erased: ErasedOffsets::default(),
+        compacted: BTreeMap::new(),
     };
     // Fixing every partition's start now lets a later pass notice records that retention has deleted meanwhile.
     for (partition, log) in &*logs {
@@ -375,6 +422,9 @@ pub(crate) async fn run(
         match read(directory, base.layout, &mut progress, partition, log).await {
             Ok(batches) if batches.is_empty() => {}
             Ok(batches) => {
+                let tp = TopicPartition::new(directory.topic, PartitionIndex(partition));
+                let erased = host.image().tiering.table_erasures.get(&tp).cloned();
+                converter.erased = erased.unwrap_or_default();
                 let reached;
                 (converter, reached) = compute(host, move |runner| {
                     let reached = converter.convert(partition, position, batches, runner)?;
@@ -417,7 +467,12 @@ pub(crate) async fn run(
     for notice in converter.builder.notices() {
         progress.add_notice(notice.kind, &notice.column, &notice.reason, host.cluster_ms());
     }
+    pass.change.unreported_partitions =
+        report_released(directory, base, logs, &converter.compacted, &mut progress);
     (pass.bytes, pass.keys) = (converter.bytes, converter.keys);
+    if let Some(keys) = &mut pass.keys {
+        keys.has_gaps = !converter.compacted.is_empty();
+    }
     if pass.bytes > 0 {
         let builder = converter.builder;
         let (schema, last) = compute(host, move |_| builder.finish().map_err(|error| error.0)).await?;

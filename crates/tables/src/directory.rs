@@ -8,7 +8,7 @@ use futures::future::try_join_all;
 use metadata::configs::TableSettings;
 use metadata::tiering::TablePointer;
 use protocol::TopicId;
-use protocol::features::CHANGE_DATA_TABLES;
+use protocol::features::{CHANGE_DATA_TABLES, SAFE_DEFAULTS};
 use protocol::grpc::v1::TableCommit;
 use protocol::grpc::v1::tiering_change::Change;
 use schemas::rows::Mapping;
@@ -150,6 +150,14 @@ impl TableDirectory<'_> {
     /// Whether every broker knows partitions, delete files and the second mapping.
     fn has_new_formats(self) -> bool {
         self.host.image().metadata_version() >= CHANGE_DATA_TABLES
+    }
+
+    /// The offsets that belong into the pointer of `version`.
+    pub(crate) fn offsets_of(self, version: &TableVersion) -> Vec<i64> {
+        if self.host.image().metadata_version() < SAFE_DEFAULTS {
+            return Vec::new();
+        }
+        version.progress.next_offsets()
     }
 
     pub(crate) fn history_limits(self, settings: &TableSettings, layout: Layout) -> HistoryLimits {
@@ -343,7 +351,9 @@ impl TableDirectory<'_> {
             history: self.history_limits(&self.settings()?, base.layout),
             has_all_fields: self.has_new_formats(),
         };
+        let unreported_partitions = std::mem::take(&mut change.unreported_partitions);
         let ((version, files), mut pointer) = (base.next(change, context), self.pointer.clone());
+        pointer.offsets = self.offsets_of(&version);
         // The metadata file is last, so an engine that finds it by listing also finds its manifests.
         for (name, contents) in files {
             self.write(name, contents).await?;
@@ -353,6 +363,7 @@ impl TableDirectory<'_> {
             table: Some(pointer.to_record(self.topic)),
             previous_metadata_file: self.pointer.metadata_file.clone(),
             store_id: host.confirm_store().await?,
+            unreported_partitions,
         };
         host.alter(Change::CommitTable(commit)).await?;
         Ok((pointer, version))

@@ -1,7 +1,7 @@
 //! Erases rows, so that no file of the table has their values after the delete delay.
 //!
 //! The table's writer does this in steps between its passes, because another task's commit would always lose against a busy
-//! writer. Nothing about an erasure is stored: if the writer changes, the caller repeats the request.
+//! writer. Its progress is not stored: if the writer changes, the caller repeats the request.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use protocol::features::SAFE_DEFAULTS;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::data;
 use crate::directory::{ReadError, TableDirectory};
 use crate::format::{DataFileInfo, FileName};
 use crate::memory::turns_for;
@@ -20,6 +20,7 @@ use crate::removal::{self, TableFile};
 use crate::sealing::MANIFESTS_PER_STEP;
 use crate::status::WriterStatus;
 use crate::version::{TableChange, TableVersion};
+use crate::{data, erased_records};
 
 /// The time after which a step commits what it has, so that records can be added.
 const STEP_TIME: Duration = Duration::from_secs(10);
@@ -114,6 +115,8 @@ pub(crate) struct Erasure {
     checked: BTreeSet<String>,
     /// The sequence number before its first commit. A later file has no row that was position-deleted before the request.
     began_at: Option<u64>,
+    /// Whether the metadata has the rows' positions.
+    is_remembered: bool,
     /// What the current step has done, and when it must end.
     step: ErasedRows,
     deadline: Instant,
@@ -126,6 +129,7 @@ impl Erasure {
             request,
             checked: BTreeSet::new(),
             began_at: None,
+            is_remembered: false,
             step: ErasedRows::default(),
             deadline: Instant::now(),
         }
@@ -150,9 +154,17 @@ impl Erasure {
                  Correct the list, or repeat this once the table has the row"
             )));
         }
+        if !self.is_remembered && directory.host.image().metadata_version() >= SAFE_DEFAULTS {
+            let remembered = erased_records::remember(directory, &version.progress, &self.request.rows);
+            remembered.await.map_err(EraseError::Unavailable)?;
+            self.is_remembered = true;
+        }
         (self.step, self.deadline) = (ErasedRows::default(), Instant::now() + STEP_TIME);
         let mut change = TableChange {
             forgets_history: true,
+            progress: self
+                .is_remembered
+                .then(|| version.progress.before_remembered_erasure()),
             ..TableChange::default()
         };
         let searched = self.search(directory, version, turns, &mut change).await;

@@ -3,7 +3,7 @@
 //! **Owns** the files of tables: it converts a topic's committed records to Parquet, writes Iceberg's metadata, merges small
 //! files, and deletes those that no snapshot names.
 //!
-//! **Never** decides what is published, and never holds back a topic. A version counts only once the controller has committed
+//! **Never** decides what is published, and never delays a producer. A version counts only once the controller has committed
 //! its name. All I/O goes through a [`TableHost`].
 
 #![cfg_attr(
@@ -15,8 +15,10 @@ mod append;
 pub mod data;
 mod directory;
 mod erase;
+mod erased_records;
 mod foreign;
 pub mod format;
+mod holds;
 mod host;
 mod latest;
 mod maintenance;
@@ -37,11 +39,14 @@ mod writers;
 
 pub use directory::read_metadata_file;
 pub use erase::{EraseError, ErasedRows};
+pub use erased_records::{forget_erasures, has_unremembered_erasure};
 pub use foreign::foreign_files;
+pub use holds::{DiskSpace, HeldRecords, HoldPlanner};
 pub use host::{Computation, HostFuture, PartitionRead, ReadBatch, TableHost};
 pub use maintenance::drop_lost_files;
 pub use memory::concurrent_tables;
 pub use publish::{CatalogError, ExternalCatalog, foreign_snapshot};
 pub use rebuild::count_loss;
 pub use status::check_complete;
-pub use writers::{TableWriters, has_table, writer_of};
+pub use sweep::kept_until_ms;
+pub use writers::{TableWriters, enabled_topics, has_table, writer_of};

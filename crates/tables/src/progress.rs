@@ -15,7 +15,7 @@ use crate::publish::ERASED_PROPERTY;
 
 const OFFSETS_PROPERTY: &str = "ottla.offsets";
 const PROBLEMS_PROPERTY: &str = "ottla.problems";
-/// The number of differences that are remembered.
+/// The number of differences beyond which a partition's older ones of the same kind are merged.
 const DIFFERENCES: usize = 20;
 /// The number of notices of each kind that are remembered.
 const NOTICES: usize = 100;
@@ -64,6 +64,9 @@ struct StoredOffsets {
     /// Each partition's position at the last erasure. No later record has had its row erased.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     erasure_ends: BTreeMap<i32, i64>,
+    /// Once the metadata stores erased positions, what `erasure_ends` was before it did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    unremembered_erasure_ends: Option<BTreeMap<i32, i64>>,
     /// For each partition that is being read a second time, where the first reading ended.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     repeat_ends: BTreeMap<i32, i64>,
@@ -72,9 +75,23 @@ struct StoredOffsets {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Difference {
     is_truncation: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_compaction: bool,
     partition: i32,
     offsets: Range<i64>,
     found_ms: i64,
+}
+
+impl Difference {
+    fn kind(&self) -> TableDifferenceKind {
+        if self.is_truncation {
+            TableDifferenceKind::Truncated
+        } else if self.is_compaction {
+            TableDifferenceKind::Compacted
+        } else {
+            TableDifferenceKind::Missed
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -172,6 +189,14 @@ impl Progress {
         logs.iter().map(rest).filter(|(_, offsets)| !offsets.is_empty())
     }
 
+    /// For each partition in order, the first offset that the table has not read.
+    pub(crate) fn next_offsets(&self) -> Vec<i64> {
+        let last = self.offsets.partitions.keys().last().copied().unwrap_or(-1);
+        (0..=last)
+            .map(|partition| self.position(partition, 0).next)
+            .collect()
+    }
+
     /// Whether the partition has a position.
     pub(crate) fn has_seen(&self, partition: i32) -> bool {
         self.offsets.partitions.contains_key(&partition)
@@ -210,6 +235,19 @@ impl Progress {
         self.offsets.erasure_ends = positions
             .map(|(partition, position)| (*partition, position.next))
             .collect();
+    }
+
+    /// The progress for the commit of an erasure whose positions are in the metadata.
+    pub(crate) fn before_remembered_erasure(&self) -> Self {
+        let mut next = self.clone();
+        next.offsets.unremembered_erasure_ends = Some(self.unremembered_erasure_ends().collect());
+        next
+    }
+
+    /// For each partition, the offset below which rows may have been erased without the metadata's knowledge.
+    pub(crate) fn unremembered_erasure_ends(&self) -> impl Iterator<Item = (i32, i64)> {
+        let ends = self.offsets.unremembered_erasure_ends.as_ref();
+        ends.unwrap_or(&self.offsets.erasure_ends).clone().into_iter()
     }
 
     /// Goes back to where the partition was at the last erasure, or else to its start. Only a table of the latest rows may do
@@ -273,14 +311,39 @@ impl Progress {
 
     /// Records that the offsets from `from` to `to` were skipped, or are read again if `to` is the lower one.
     pub(crate) fn add_difference(&mut self, partition: i32, from: i64, to: i64, now_ms: i64) {
-        let differences = &mut self.problems.differences;
-        differences.drain(..differences.len().saturating_sub(DIFFERENCES - 1));
-        differences.push(Difference {
+        self.remember(Difference {
             is_truncation: to < from,
+            is_compaction: false,
             partition,
             offsets: from.min(to)..from.max(to),
             found_ms: now_ms,
         });
+    }
+
+    /// Records that compaction has removed some of `offsets` before they were read.
+    pub(crate) fn add_compacted(&mut self, partition: i32, offsets: Range<i64>, now_ms: i64) {
+        self.remember(Difference {
+            is_truncation: false,
+            is_compaction: true,
+            partition,
+            offsets,
+            found_ms: now_ms,
+        });
+    }
+
+    /// No difference is ever forgotten. To bound their number, two old ones become one range that covers both.
+    fn remember(&mut self, found: Difference) {
+        let (alike, differences) = ((found.partition, found.kind()), &mut self.problems.differences);
+        differences.push(found);
+        let mut oldest = (0..differences.len())
+            .filter(|&index| (differences[index].partition, differences[index].kind()) == alike);
+        if let (true, Some(first), Some(second)) =
+            (differences.len() > DIFFERENCES, oldest.next(), oldest.next())
+        {
+            let merged = differences.remove(first).offsets;
+            let kept = &mut differences[second - 1].offsets;
+            *kept = merged.start.min(kept.start)..merged.end.max(kept.end);
+        }
     }
 
     /// Counts error rows, and remembers the position of the last.
@@ -335,11 +398,7 @@ impl Progress {
             found_ms: notice.found_ms,
         });
         let describe = |difference: &Difference| TableDifference {
-            kind: if difference.is_truncation {
-                TableDifferenceKind::Truncated.into()
-            } else {
-                TableDifferenceKind::Missed.into()
-            },
+            kind: difference.kind().into(),
             partition: difference.partition,
             start_offset: difference.offsets.start,
             end_offset: difference.offsets.end,

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use metadata::configs::BrokerTierSettings;
 use protocol::TopicId;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -105,6 +106,42 @@ async fn add_files(
     Ok(())
 }
 
+/// Adds the keys of a metadata file, and of the files of its current snapshot, to `used`.
+async fn add_version(
+    directory: TableDirectory<'_>,
+    metadata_file: &str,
+    used: &mut BTreeSet<String>,
+) -> Result<(), ReadError> {
+    used.extend(FileName::parse(metadata_file).map(|name| name.within(&directory.pointer.directory)));
+    let metadata = TableMetadata::parse(&directory.read(metadata_file).await?);
+    match metadata.as_ref().and_then(|metadata| metadata.snapshots.last()) {
+        Some(current) => add_files(directory, &current.manifest_list, used).await,
+        None => Ok(()),
+    }
+}
+
+/// The metadata files that were current at recent reboots of all brokers, each with the time until which it is kept. If this
+/// cluster is a clone, its original continues from one of them.
+fn versions_at_reboots(host: &dyn TableHost, directory: &str) -> Vec<(i64, String)> {
+    let image = host.image();
+    let delay = BrokerTierSettings::resolve(&image, host.node()).reboot_delete_delay;
+    let uses = image.tiering.uses_at_reboots(directory, delay, host.cluster_ms());
+    uses.filter(|(_, used)| !used.metadata_file.is_empty())
+        .map(|(time_ms, used)| {
+            (
+                time_ms.saturating_add(delay.as_millis() as i64),
+                used.metadata_file.clone(),
+            )
+        })
+        .collect()
+}
+
+/// The time until which some of the files in a table's directory are kept because of a reboot, if any are.
+pub fn kept_until_ms(host: &dyn TableHost, directory: &str) -> Option<i64> {
+    let versions = versions_at_reboots(host, directory).into_iter();
+    versions.map(|(until_ms, _)| until_ms).max()
+}
+
 /// Finds the keys of the unused files. It fails while a file of the current snapshot is lost.
 ///
 /// A snapshot has only its parent's files and those that were written for its own commit, which their names show. So the
@@ -131,6 +168,9 @@ async fn find_unused(
     }
     for list in pinned_manifest_lists(directory, metadata).await? {
         is_intact(add_files(directory, &list, &mut used).await)?;
+    }
+    for (_, metadata_file) in versions_at_reboots(directory.host, &pointer.directory) {
+        is_intact(add_version(directory, &metadata_file, &mut used).await)?;
     }
     for oldest in snapshots.by_ref() {
         if is_intact(add_files(directory, &oldest.manifest_list, &mut used).await)? {

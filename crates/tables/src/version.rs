@@ -57,6 +57,8 @@ pub(crate) struct TableChange {
     pub(crate) forgets_history: bool,
     /// Whether it arranges the manifests anew even if no file changes.
     pub(crate) seals: bool,
+    /// The partitions in which it passes missing offsets that no known release explains.
+    pub(crate) unreported_partitions: Vec<i32>,
 }
 
 /// The circumstances of a commit.

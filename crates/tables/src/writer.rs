@@ -155,6 +155,15 @@ impl TableWriter {
             let mut status = self.status.lock();
             (status.lag_offsets, status.behind_since) = (None, None);
         } else {
+            let table = self.committed();
+            if table
+                .directory(&*self.host, self.topic)
+                .offsets_of(&table.version)
+                != table.pointer.offsets
+            {
+                // A pointer from before an upgrade has none, and cleanup would wait for an idle table without end.
+                self.change(&table, TableChange::default()).await?;
+            }
             (pause, error) = self.append(&image, topic, settings).await?;
         }
         if self
@@ -360,7 +369,8 @@ impl TableWriter {
         let wait = self
             .caught_up
             .map_or(Duration::ZERO, |at| interval.saturating_sub(at.elapsed()));
-        if !wait.is_zero() && lag.saturating_mul(self.record_bytes) < bytes {
+        let holds_cleanup = image.tiering.holds_of(topic.id).next().is_some();
+        if !wait.is_zero() && !holds_cleanup && lag.saturating_mul(self.record_bytes) < bytes {
             return Ok((wait, error));
         }
         if self.status.lock().failure.is_some() {

@@ -10,7 +10,7 @@ use futures::future::{FutureExt, join};
 use metadata::configs::{NodeDefaults, TableMode, TableSettings, TopicTierSettings};
 use metadata::{ClusterImage, ConfigResource, Topic};
 use parking_lot::Mutex;
-use protocol::grpc::v1::TableStatus;
+use protocol::grpc::v1::{TableDifference, TableDifferenceKind, TableStatus};
 use protocol::{BrokerId, PartitionIndex, TopicId};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
@@ -47,7 +47,7 @@ pub fn has_table(image: &ClusterImage, topic: &Topic) -> bool {
 }
 
 /// The topics whose mode is not `disabled`.
-fn enabled_topics(image: &ClusterImage) -> Vec<TopicId> {
+pub fn enabled_topics(image: &ClusterImage) -> Vec<TopicId> {
     let names = image.configs.keys().filter_map(|resource| match resource {
         ConfigResource::Topic(name) if TableMode::of(image, name) != TableMode::Disabled => Some(name),
         _ => None,
@@ -55,6 +55,21 @@ fn enabled_topics(image: &ClusterImage) -> Vec<TopicId> {
     names
         .filter_map(|name| image.topic_ids.get(name).copied())
         .collect()
+}
+
+/// The offsets for which cleanup no longer waits, and which the topic's table has not read.
+fn released_offsets(image: &ClusterImage, topic: TopicId) -> Vec<TableDifference> {
+    let released = image.tiering.holds_of(topic).filter_map(|(&tp, _)| {
+        let hold = image.tiering.released_hold(tp)?;
+        Some(TableDifference {
+            kind: TableDifferenceKind::Released.into(),
+            partition: hold.partition,
+            start_offset: hold.released_start.max(image.tiering.table_offset(tp).get()),
+            end_offset: hold.released_end,
+            found_ms: hold.released_ms,
+        })
+    });
+    released.collect()
 }
 
 impl TableWriters {
@@ -214,6 +229,7 @@ impl TableWriters {
                 .as_ref()
                 .map(|copy| copy.describe(pointer.map(|pointer| &pointer.metadata_file))),
             outlives_topic: settings.outlives_topic,
+            released: released_offsets(image, topic.id),
         }
     }
 }

@@ -273,6 +273,15 @@ impl Purger {
                 .elapsed()
                 < delay
                 || image.undelete.owner_of(directory).is_some()
+                || image
+                    .tiering
+                    .uses_at_reboots(
+                        directory,
+                        tier.settings(image).reboot_delete_delay,
+                        tier.clock.cluster_ms(),
+                    )
+                    .next()
+                    .is_some()
             {
                 return Ok(());
             }

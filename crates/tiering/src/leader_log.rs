@@ -27,6 +27,8 @@ pub(crate) struct LeaderPosition {
     pub(crate) end: Offset,
     /// Whether a replica's disk is full.
     pub(crate) lacks_room: bool,
+    /// The offset from which total retention keeps the records for a table. Uploaded records are still evicted.
+    pub(crate) held_from: Offset,
 }
 
 /// The log of one leader in one leader epoch. No method returns data that another leader wrote in place of this one's.
@@ -149,6 +151,7 @@ impl LeaderLog for ReplicaLog {
             high_watermark: now.high_watermark,
             end: now.end,
             lacks_room: now.lacks_room,
+            held_from: self.partition.held_for_table_from(),
         })
     }
 

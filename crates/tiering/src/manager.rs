@@ -9,7 +9,7 @@ use memory_budget::Share;
 use metadata::ClusterImage;
 use metadata::configs::{NodeDefaults, node_keys};
 use parking_lot::Mutex;
-use protocol::features::TIER_OWNERSHIP;
+use protocol::features::{SAFE_DEFAULTS, TIER_OWNERSHIP};
 use protocol::grpc::v1::GroupOffsetsBackup;
 use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::tiering_change::Change;
@@ -27,7 +27,9 @@ use crate::context::{
     CommitError, ObjectSizes, RemoteStore, STORE_UNCHECKED, TaskError, TierContext, TierController,
 };
 use crate::housekeeping::{Purger, StoreCheck, owned_clusters, unknown_directories};
-use crate::ownership::{Renewal, await_first_listing, housekeeper, identify_disk, watch_sources};
+use crate::ownership::{
+    FIRST_LISTING_WAIT, Renewal, await_first_listing, housekeeper, identify_disk, report_disk, watch_sources,
+};
 use crate::scheduler::{Scheduler, TrackedPartition};
 use crate::store::{StoreClient, StoreSettings};
 use crate::upload_requests::GroupBackupRequests;
@@ -300,6 +302,11 @@ impl TieredStorage {
 
     /// Deletes a mirror's records below its source's log start offset, whether or not it is tiered. The link repeats it after a failure.
     pub async fn follow_source_start(&self, partition: &Partition, start: Option<Offset>) {
+        // This is the mirror's retention, so it waits for a table.
+        let start = start.map(|start| start.min(partition.held_for_table_from()));
+        if start.is_some_and(|start| start <= partition.offsets().log_start) {
+            return;
+        }
         if partition.tier_pointer().is_some() {
             // Copying must continue while the controllers are down.
             let _ = timeout(Duration::from_millis(500), self.delete_records(partition, start)).await;
@@ -361,7 +368,22 @@ impl TieredStorage {
     /// Lets tiered partitions accept writes, as soon as the store has shown its owner or a few seconds have passed. The broker must
     /// be registered. It should admit clients only afterwards, because not every producer retries.
     pub async fn admit_writes(&self) {
-        await_first_listing(&self.context).await;
+        let reported = timeout(FIRST_LISTING_WAIT, self.await_reboot_report());
+        let _ = tokio::join!(await_first_listing(&self.context), reported);
+    }
+
+    /// Waits until this process has reported its disk, and with it a reboot. An object that it gave up earlier would not count
+    /// as one that was in use at the reboot.
+    pub async fn await_reboot_report(&self) {
+        let is_pending = |image: &ClusterImage| {
+            let own = (self.node_id.get(), self.replicas.broker_epoch().get());
+            let (state, has_reboots) = (&image.tiering.state, image.metadata_version() >= SAFE_DEFAULTS);
+            let mut reported = state.disks.iter().map(|disk| (disk.broker_id, disk.broker_epoch));
+            has_reboots && state.owner.is_some() && !reported.any(|reported| reported == own)
+        };
+        while self.has_store() && is_pending(&self.context.controller.image()) {
+            sleep(RECHECK.0).await;
+        }
     }
 
     /// Whether the broker has a store, and no check of it has ended yet.
@@ -473,7 +495,7 @@ impl TieredStorage {
                     (self.node_id.get(), self.replicas.broker_epoch().get());
                 // The next round repeats it after a failure.
                 if !image.tiering.state.disks.contains(&disk)
-                    && tier.alter_state(Kind::Disk(disk)).await.is_err()
+                    && report_disk(tier, &image, disk).await.is_err()
                 {
                     continue;
                 }

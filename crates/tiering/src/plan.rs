@@ -112,6 +112,11 @@ impl PartitionPlanner<'_> {
             self.settings.total,
             remote_bytes.saturating_add(size(only_local)),
         )
+        .holding_from(self.position.held_from)
+    }
+
+    fn is_remote_held(&self) -> bool {
+        self.position.held_from < self.pointer.end()
     }
 
     /// The new log start offset, if total retention has passed all remote records. This needs no manifest, so it bounds
@@ -124,12 +129,13 @@ impl PartitionPlanner<'_> {
             .filter(|_| self.pointer.has_remote_records())
         {
             let expiry = self.remote_expiry(manifest.segment_bytes);
-            if !expiry.is_expired(manifest.segment_bytes, manifest.newest_timestamp) {
+            if self.is_remote_held() || !expiry.is_expired(manifest.segment_bytes, manifest.newest_timestamp)
+            {
                 return None;
             }
         }
         let start = self.pointer.evictable_below().max(self.position.start);
-        let upper = self.position.high_watermark;
+        let upper = self.position.high_watermark.min(self.position.held_from);
         let start = self.expired_end(self.segments_from(start), start, self.settings.total, upper);
         (start > self.pointer.log_start).then_some(start)
     }
@@ -200,10 +206,11 @@ impl PartitionPlanner<'_> {
         manifest.is_some_and(|manifest| {
             let expiry = self.remote_expiry(manifest.segment_bytes);
             manifest.log_start_offset < self.pointer.log_start.get()
-                || expiry.is_expired(
-                    manifest.oldest_bytes,
-                    manifest.oldest_timestamp.saturating_add(slack_ms),
-                )
+                || !self.is_remote_held()
+                    && expiry.is_expired(
+                        manifest.oldest_bytes,
+                        manifest.oldest_timestamp.saturating_add(slack_ms),
+                    )
         })
     }
 }
@@ -258,6 +265,7 @@ mod tests {
                 high_watermark: end,
                 end,
                 lacks_room: false,
+                held_from: Offset(i64::MAX),
             },
             segments: &SEGMENTS,
             settings: TopicTierSettings {

@@ -47,7 +47,7 @@ enum TablesCommand {
     /// Delete a table and its files. The topic keeps its records.
     ///
     /// Unless the topic's ottla.iceberg.mode is disabled, a new table is built from the records that the topic still has.
-    /// The command first counts the rows that would be lost.
+    /// The command first counts the rows that would be lost. Erased rows stay erased.
     #[command(after_help = "Example:\n  ottla tables delete orders")]
     Delete {
         /// The table's topic.
@@ -55,6 +55,9 @@ enum TablesCommand {
         /// Keep the table, and give up only the rows of the data files that the store no longer has.
         #[arg(long)]
         only_lost_files: bool,
+        /// Let the next table have the rows that were erased, if the topic still has their records.
+        #[arg(long, conflicts_with = "only_lost_files")]
+        forget_erasures: bool,
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
@@ -81,8 +84,14 @@ impl TablesArgs {
                 topic,
                 only_lost_files: true,
                 yes,
+                ..
             } => drop_lost_files(&mut client, topic, yes, format).await,
-            TablesCommand::Delete { topic, yes, .. } => delete(&mut client, topic, yes, format).await,
+            TablesCommand::Delete {
+                topic,
+                forget_erasures,
+                yes,
+                ..
+            } => delete(&mut client, topic, forget_erasures, yes, format).await,
             TablesCommand::Erase(args) => args.run(&mut client, format).await,
         })
     }
@@ -208,6 +217,8 @@ fn difference(found: &TableDifference) -> String {
     let what = match found.kind() {
         TableDifferenceKind::Missed => "were deleted before the table had read them",
         TableDifferenceKind::Truncated => "were truncated from the topic, and remain in the table",
+        TableDifferenceKind::Compacted => "were compacted before the table had read them, so it lacks some",
+        TableDifferenceKind::Released => "are no longer kept for the table, because a disk is nearly full",
         TableDifferenceKind::Unspecified => "differ from the topic",
     };
     format!(
@@ -252,6 +263,12 @@ fn lines(table: &TableStatus, catalog: Option<&str>) -> Vec<(&'static str, Strin
             format!("for {}: {}", duration(table.error_ms), table.error),
         ));
     }
+    lines.extend(
+        table
+            .released
+            .iter()
+            .map(|found| ("Difference", difference(found))),
+    );
     if let Some(contents) = &table.contents {
         let files = format!(
             "{} in {}, with {}",
@@ -308,7 +325,8 @@ fn lines(table: &TableStatus, catalog: Option<&str>) -> Vec<(&'static str, Strin
 fn to_json(table: &TableStatus, catalog: Option<&str>) -> Value {
     let contents = table.contents.as_ref();
     let errors = contents.filter(|known| known.error_rows > 0);
-    let differences = contents.iter().flat_map(|known| &known.differences).map(|found| {
+    let differences = contents.iter().flat_map(|known| &known.differences);
+    let differences = differences.chain(&table.released).map(|found| {
         let kind = found.kind().as_str_name().rsplit('_').next().unwrap_or_default();
         json!({
             "kind": kind.to_ascii_lowercase(),
@@ -402,6 +420,7 @@ async fn loss(client: &mut AuthenticatedAdminClient, topic: String) -> String {
 async fn delete(
     client: &mut AuthenticatedAdminClient,
     topic: String,
+    forget_erasures: bool,
     yes: bool,
     format: OutputFormat,
 ) -> anyhow::Result<ExitCode> {
@@ -412,8 +431,10 @@ async fn delete(
         .map(|known| format!(" with its {}", counted(known.rows, "row")));
     let afterwards = if table.mode == DISABLED {
         "No new table is built, because the topic's ottla.iceberg.mode is disabled."
-    } else {
+    } else if forget_erasures {
         "A new table is built from the topic, also from the records of erased rows. To prevent that, set its ottla.iceberg.mode to disabled."
+    } else {
+        "A new table is built from the topic, without the erased rows. To prevent that, set its ottla.iceberg.mode to disabled."
     };
     let loss = loss(client, topic.clone()).await;
     format.print_progress(format_args!(
@@ -434,6 +455,7 @@ async fn delete(
     let request = DeleteTableRequest {
         topic: topic.clone(),
         only_lost_files: false,
+        forget_erasures,
     };
     let location = response_of(client.delete_table(request).await)?.location;
     format.print_result(format_args!(
@@ -458,6 +480,7 @@ async fn drop_lost_files(
     let request = DeleteTableRequest {
         topic,
         only_lost_files: true,
+        forget_erasures: false,
     };
     let dropped = response_of(client.delete_table(request).await)?;
     format.print_result(format_args!(

@@ -250,6 +250,8 @@ pub struct BrokerTierSettings {
     pub upload_interval: Duration,
     /// `ottla.tier.delete.delay.ms`.
     pub delete_delay: Duration,
+    /// `ottla.tier.reboot.delete.delay.ms`.
+    pub reboot_delete_delay: Duration,
     /// `ottla.tier.min.free.disk.percent`.
     pub min_free_disk_percent: u64,
     /// `remote.list.offsets.request.timeout.ms`.
@@ -276,6 +278,7 @@ impl BrokerTierSettings {
             task_interval: duration(node_keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS),
             upload_interval: duration(node_keys::OTTLA_TIER_UPLOAD_INTERVAL_MS),
             delete_delay: duration(node_keys::OTTLA_TIER_DELETE_DELAY_MS),
+            reboot_delete_delay: duration(node_keys::OTTLA_TIER_REBOOT_DELETE_DELAY_MS),
             min_free_disk_percent: node_setting(image, node, node_keys::OTTLA_TIER_MIN_FREE_DISK_PERCENT),
             search_timeout: duration(node_keys::REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS),
             upload_bytes_per_second: node_setting(

@@ -65,6 +65,12 @@ pub(crate) fn snapshot_records(tiering: &TieringImage) -> impl Iterator<Item = M
     });
     let tables = tiering.tables.clone().into_iter();
     let tables = tables.map(|(id, table)| table_record(id, &table));
+    let holds = tiering.table_holds.clone().into_iter();
+    let holds = holds.map(|(_, hold)| record(Record::TableHold(hold)));
+    let erasures = tiering.table_erasures.clone().into_iter();
+    let erasures = erasures.flat_map(|(tp, erased)| erased.to_records(tp));
+    let reboots = tiering.reboots.clone().into_iter();
+    let reboots = reboots.map(|(_, reboot)| record(Record::TierReboot((*reboot).clone())));
     let purges = tiering.purges.clone().into_iter();
     let purges = purges.map(|(directory, state)| purge_record(&directory, state));
     let state =
@@ -76,6 +82,9 @@ pub(crate) fn snapshot_records(tiering: &TieringImage) -> impl Iterator<Item = M
         .into_iter()
         .chain(topics)
         .chain(tables)
+        .chain(holds)
+        .chain(erasures)
+        .chain(reboots)
         .chain(purges)
         .chain(state)
         .chain(steps)

@@ -6,7 +6,10 @@
 mod apply;
 mod commit;
 mod encode;
+mod reboots;
 mod state;
+mod table_erasures;
+mod table_holds;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -16,7 +19,8 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::{
-    InheritedTierDirectory, ManifestSummary, TierPurgeState, TierRollback, TierStateRecord,
+    InheritedTierDirectory, ManifestSummary, TableHoldRecord, TierPurgeState, TierRebootRecord, TierRollback,
+    TierStateRecord,
 };
 use protocol::{BrokerId, Offset, PartitionIndex, TopicId, TopicPartition};
 
@@ -24,6 +28,8 @@ pub use commit::{TierCommitError, commit_records, truncation_records};
 pub(crate) use encode::snapshot_records;
 pub use encode::{pointer_record, purge_record, store_record, topic_record, untiered_record};
 pub use state::state_records;
+pub use table_erasures::{ErasedOffsets, table_erasure_records};
+pub use table_holds::table_hold_records;
 pub use tables::{
     TABLES_DIRECTORY, TablePointer, commit_table_records, create_table_records, delete_table_records,
     is_table_directory,
@@ -43,6 +49,12 @@ pub struct TieringImage {
     pub topics: OrdMap<TopicId, Arc<TieredTopic>>,
     /// The Iceberg tables, including those of deleted topics that can still be restored.
     pub tables: OrdMap<TopicId, Arc<TablePointer>>,
+    /// The partitions in which cleanup waits for a table, or has stopped waiting.
+    pub table_holds: OrdMap<TopicPartition, TableHoldRecord>,
+    /// The records whose rows were erased. They outlast a table, and go with its topic.
+    pub table_erasures: OrdMap<TopicPartition, ErasedOffsets>,
+    /// The recent reboots of all brokers, by the owner's generation before each.
+    pub reboots: OrdMap<u64, Arc<TierRebootRecord>>,
     /// The directories that no topic uses any more, and whose objects are to be deleted.
     pub purges: OrdMap<String, TierPurgeState>,
     /// The store's owner, and the brokers that can use it.

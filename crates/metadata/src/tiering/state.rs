@@ -74,6 +74,7 @@ pub fn state_records(
                 made.push(purge_record(directory, TierPurgeState::Ended));
             }
         }
+        Kind::Reboot(reboot) => made = super::reboots::reboot_records(image, reboot)?,
         Kind::DiscardedGeneration(generation) => state.discarded_generation = *generation,
         Kind::SupersededGeneration(generation) => {
             state.superseded_generation = state.superseded_generation.max(Some(*generation));

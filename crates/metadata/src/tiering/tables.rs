@@ -3,13 +3,14 @@
 //! A table's offsets are in its metadata file. Replacing the pointer only if it still names the file that the writer has
 //! continued from therefore adds each record once, however many writers are running.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use protocol::TopicId;
-use protocol::features::ICEBERG_TABLES;
+use protocol::features::{ICEBERG_TABLES, SAFE_DEFAULTS};
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::{MetadataRecord, TableCommit, TableRecord, TierPurgeState};
+use protocol::{PartitionIndex, TopicId, TopicPartition};
 
 use super::commit::MAX_KEY_BYTES;
 use crate::configs::{TableMode, keeps_table};
@@ -34,6 +35,8 @@ pub struct TablePointer {
     pub recovery: i64,
     /// The generation of the last claim whose uploads the writer has taken over.
     pub claim: u64,
+    /// For each partition in order, the first offset that the table has not read. Retention and compaction stop there.
+    pub offsets: Vec<i64>,
 }
 
 impl TablePointer {
@@ -61,8 +64,31 @@ impl TablePointer {
             metadata_file: self.metadata_file.clone(),
             recovery: self.recovery,
             claim: self.claim,
+            offsets: self.offsets.clone(),
         }
     }
+}
+
+/// The keys of all possible partitions of a topic.
+pub(super) fn partitions_of(topic: TopicId) -> RangeInclusive<TopicPartition> {
+    TopicPartition::new(topic, PartitionIndex(0))..=TopicPartition::new(topic, PartitionIndex(i32::MAX))
+}
+
+fn remove_partitions<T: Clone>(map: &mut OrdMap<TopicPartition, T>, topic: TopicId) {
+    let partitions: Vec<_> = map.range(partitions_of(topic)).map(|(tp, _)| *tp).collect();
+    for tp in partitions {
+        map.remove(&tp);
+    }
+}
+
+/// Fails below the level at which the metadata has holds, erasures and reboots.
+pub(super) fn check_safe_defaults(image: &ClusterImage) -> Result<(), String> {
+    if image.metadata_version() < SAFE_DEFAULTS {
+        return Err(format!(
+            "this needs metadata.version {SAFE_DEFAULTS}: once every node runs this version, run `ottla features upgrade`"
+        ));
+    }
+    Ok(())
 }
 
 fn last_kept_claim(image: &ClusterImage) -> u64 {
@@ -129,6 +155,13 @@ pub fn commit_table_records(
     {
         return Err("another writer has changed the table".to_owned());
     }
+    let is_released = |&partition: &i32| {
+        let tp = TopicPartition::new(id, PartitionIndex(partition));
+        image.tiering.released_hold(tp).is_some()
+    };
+    if commit.unreported_partitions.iter().any(is_released) {
+        return Err("cleanup has stopped waiting for the table during this commit".to_owned());
+    }
     if image.tiering.store.as_ref() != Some(&commit.store_id) {
         return Err("the table's files are not in the cluster's store".to_owned());
     }
@@ -163,13 +196,22 @@ impl ClusterImage {
             metadata_file: record.metadata_file.clone(),
             recovery: record.recovery,
             claim: record.claim,
+            offsets: record.offsets.clone(),
         };
         self.tiering.tables.insert(id, Arc::new(pointer));
+        self.tiering.end_passed_holds(id);
         Ok(())
     }
 
+    /// Like [`Self::remove_table`], for a topic that is gone for good.
+    pub(crate) fn remove_table_with_topic(&mut self, id: TopicId, configs: &OrdMap<String, String>) {
+        self.remove_table(id, configs);
+        remove_partitions(&mut self.tiering.table_erasures, id);
+    }
+
     /// Forgets a topic's table, and schedules its directory for a purge unless the topic's `configs` keep it.
-    pub(crate) fn remove_table(&mut self, id: TopicId, configs: &OrdMap<String, String>) {
+    fn remove_table(&mut self, id: TopicId, configs: &OrdMap<String, String>) {
+        remove_partitions(&mut self.tiering.table_holds, id);
         if let Some(table) = self.tiering.tables.remove(&id)
             && !keeps_table(configs)
         {

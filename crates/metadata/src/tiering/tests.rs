@@ -226,6 +226,7 @@ fn with_table(configs: &[(&str, &str)]) -> (ClusterImage, TopicId, TableCommit) 
     let mut table = image.tiering.tables[&topic_id].to_record(topic_id);
     (table.sequence, table.metadata_file) = (1, "first".to_owned());
     let commit = TableCommit {
+        unreported_partitions: Vec::new(),
         table: Some(table),
         previous_metadata_file: String::new(),
         store_id: "store".to_owned(),
@@ -252,6 +253,7 @@ fn a_table_commit_must_continue_from_the_current_metadata_file() {
             table: Some(table),
             previous_metadata_file: previous.to_owned(),
             store_id: store.to_owned(),
+            unreported_partitions: Vec::new(),
         };
         assert_eq!(
             commit_table_records(&image, &commit).is_ok(),

@@ -70,7 +70,7 @@ impl ClusterImage {
         };
         self.undelete.markers.remove(&id);
         if !record.restored {
-            self.remove_table(id, &deleted.configs);
+            self.remove_table_with_topic(id, &deleted.configs);
             self.deleted_topics.insert(id);
         }
         Ok(())

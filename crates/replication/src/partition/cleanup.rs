@@ -13,6 +13,7 @@ impl Partition {
     /// The log cleaner calls this before and after each compaction, so it also publishes this replica's compaction
     /// progress to the other replicas.
     pub fn cleanup_bounds(&self) -> Option<CleanupBounds> {
+        let held_from = self.held_for_table_from();
         self.update(|core, after| {
             if matches!(core.state.role(), Role::Failed) {
                 return None;
@@ -31,9 +32,12 @@ impl Partition {
                 // A tiered log's start is advanced by `evict_below`, so that only uploaded records are deleted.
                 delete_below: match self.tier_pointer() {
                     // Without a controller, the broker may have missed a longer retention.
-                    None if !self.shared.lacks_controller() => core.state.retention_limit(view),
+                    None if !self.shared.lacks_controller() => {
+                        core.state.retention_limit(view).min(held_from.max(view.start))
+                    }
                     _ => view.start,
                 },
+                compact_below: held_from,
                 follower_lacks_room: core
                     .state
                     .leader()
@@ -97,6 +101,7 @@ impl Partition {
             _ if offset > high_watermark => Ok(()),
             // Uploaded records go only after they have been read back.
             Some(pointer) => self.log().advance_log_start(offset.min(pointer.log_start)),
+            None if offset > self.held_for_table_from() => Ok(()),
             None => self.shared.logs.delete_if_expired(&self.log(), offset),
         };
         if let Err(error) = deleted {

@@ -174,6 +174,35 @@ impl Log {
         Ok(())
     }
 
+    /// The offset below which retention has expired all records, if it would delete a segment with records from `kept_from`
+    /// on. The offset may be inside a segment, because other replicas have rolled elsewhere.
+    pub(crate) fn expired_end(
+        &self,
+        now_ms: Option<i64>,
+        kept_from: Offset,
+        upper: Offset,
+    ) -> Result<Option<Offset>, StorageError> {
+        let config = self.retention_config();
+        if !config.delete {
+            return Ok(None);
+        }
+        let (segments, log_end) = (self.segments.load_full(), self.log_end_offset());
+        let limit = self.size_limit(&config, now_ms)?;
+        let surplus = limit.map_or(0, |limit| self.size_bytes().saturating_sub(limit));
+        let expired = self
+            .count_expired(&segments, config.retention_ms(now_ms), now_ms, upper)?
+            .max(count_surplus(&segments, surplus, log_end, upper));
+        let end = segments.get(expired).map_or(log_end, |kept| kept.base());
+        if end <= kept_from {
+            return Ok(None);
+        }
+        // The search fails at a damaged range, whose segment expires nevertheless.
+        Ok(Some(
+            self.expired_below(now_ms, upper)
+                .map_or(end, |exact| exact.max(end)),
+        ))
+    }
+
     /// The settings, without a previous delivery delay under which none of the log's records was appended. The caller must not
     /// hold the structure lock.
     pub(super) fn retention_config(&self) -> Arc<LogConfig> {
@@ -248,15 +277,19 @@ impl Log {
     /// is full, and returns the number of files. A [`LogManager`](crate::LogManager) calls this for its logs. The owner
     /// of any other log must call it itself.
     pub fn remove_deleted(&self) -> usize {
+        self.remove_deleted_after(match self.full_disk() {
+            Some(_) => Duration::ZERO,
+            None => self.config.load().file_delete_delay,
+        })
+    }
+
+    /// Like [`Log::remove_deleted`], for the segments that were deleted at least `delay` ago.
+    pub fn remove_deleted_after(&self, delay: Duration) -> usize {
         let some_left = !self.deleted.unlisted.lock().is_empty() && self.check_open().is_ok();
         if some_left && let Err(error) = self.discard(&self.structure.lock(), Vec::new()) {
             tracing::warn!(log = %self.files.dir().display(), %error, "cannot rename the files of deleted segments for removal; \
              will retry");
         }
-        let delay = match self.full_disk() {
-            Some(_) => Duration::ZERO,
-            None => self.config.load().file_delete_delay,
-        };
         // Take the files out of the list, so that other deletions do not wait for the unlinks.
         let due: Vec<_> = self
             .deleted

@@ -127,6 +127,8 @@ pub struct CleanupBounds {
     pub high_watermark: Offset,
     /// The offset at or above which retention deletes nothing.
     pub delete_below: Offset,
+    /// The offset at or above which compaction changes nothing, because an Iceberg table has yet to read the records.
+    pub compact_below: Offset,
     /// Whether a follower's disk is full and gains space only when this log's start offset advances. That follower may
     /// stall the high watermark in the middle of a segment, so retention then also advances the log start offset within
     /// a segment.
@@ -188,6 +190,33 @@ impl LogManager {
     /// exceed the high watermark. Blocks on the disk.
     pub fn delete_if_expired(&self, log: &Log, offset: Offset) -> Result<(), StorageError> {
         log.delete_if_expired(self.config.deletion_clock.now_ms(), offset)
+    }
+
+    /// Applies retention to `log` below `upper` now, and not at the next check. Blocks on the disk.
+    pub fn delete_expired(&self, log: &Log, upper: Offset) -> Result<usize, StorageError> {
+        log.delete_expired(self.config.deletion_clock.now_ms(), upper)
+    }
+
+    /// The offset up to which retention or compaction would now remove records of `log`, if that is above `kept_from`.
+    /// Blocks on the disk.
+    pub fn removable_end(
+        &self,
+        log: &Log,
+        kept_from: Offset,
+        high_watermark: Offset,
+    ) -> Result<Option<Offset>, StorageError> {
+        let now_ms = self.config.deletion_clock.now_ms();
+        let mut end = log.expired_end(now_ms, kept_from, high_watermark)?;
+        if let Some(now_ms) = now_ms.filter(|_| log.config().compact && kept_from < log.active_base_offset())
+        {
+            let dirtiness = log.dirtiness(high_watermark, TombstoneRemovalBounds::default(), now_ms)?;
+            end = end.max(
+                dirtiness
+                    .is_due(&log.config())
+                    .then_some(dirtiness.first_uncleanable),
+            );
+        }
+        Ok(end.filter(|&end| end > kept_from))
     }
 
     /// Applies retention and expires idle producers.

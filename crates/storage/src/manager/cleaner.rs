@@ -380,6 +380,7 @@ fn dirtiness_of(
     }
     let Some(CleanupBounds {
         high_watermark,
+        compact_below,
         removal,
         ..
     }) = bounds
@@ -392,7 +393,11 @@ fn dirtiness_of(
     {
         tracing::debug!(log = %log.dir().display(), %error, "roll failed");
     }
-    Ok(Some(log.dirtiness(high_watermark, removal, now_ms)?))
+    Ok(Some(log.dirtiness(
+        high_watermark.min(compact_below),
+        removal,
+        now_ms,
+    )?))
 }
 
 /// Converts a panic to an error, so that the thread survives to clean other logs. This is safe because the log is not

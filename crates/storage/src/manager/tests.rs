@@ -134,6 +134,7 @@ fn committed_below(offset: i64) -> CleanupBounds {
     CleanupBounds {
         high_watermark: Offset(offset),
         delete_below: Offset(offset),
+        compact_below: Offset(offset),
         follower_lacks_room: false,
         removal: crate::TombstoneRemovalBounds::UNREPLICATED,
     }

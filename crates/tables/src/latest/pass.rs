@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use protocol::batch::BatchHeader;
 use protocol::checksum::crc32c;
 use schemas::payload::{FramedPayload, RecordPart};
 
@@ -68,7 +67,7 @@ pub(crate) struct PassKeys {
     /// The partition and the offset of the last record without a key.
     pub(super) without_key: Option<(i32, i64)>,
     /// Whether compaction had removed some of the records.
-    pub(super) has_gaps: bool,
+    pub(crate) has_gaps: bool,
     /// The checksums of the prefixes by which keys have named or embedded a schema.
     pub(super) schemas: BTreeSet<u32>,
     last_prefix: Vec<u8>,
@@ -91,11 +90,6 @@ fn schema_prefix<'a>(key: &'a [u8], schemas: &dyn SchemaLookup) -> Result<Option
 impl PassKeys {
     pub(crate) fn is_full(&self) -> bool {
         self.records.0.len() >= PASS_RECORDS
-    }
-
-    /// Notes a batch that was read for the offset `next`.
-    pub(crate) fn add_batch(&mut self, next: i64, batch: &BatchHeader) {
-        self.has_gaps |= i64::from(batch.record_count) < batch.next_offset().get() - next;
     }
 
     /// Notes the keys of `records`, and keeps those that become rows.

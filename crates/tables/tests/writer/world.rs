@@ -154,9 +154,13 @@ impl World {
 
     /// Raises `metadata.version` to the level of partitions and delete files.
     pub(crate) fn upgrade(&self) {
+        self.upgrade_to(CHANGE_DATA_TABLES);
+    }
+
+    pub(crate) fn upgrade_to(&self, level: i16) {
         self.apply(&[records::record(Record::Feature(FeatureRecord {
             name: METADATA_VERSION.to_owned(),
-            level: CHANGE_DATA_TABLES.into(),
+            level: level.into(),
         }))]);
     }
 
@@ -224,6 +228,14 @@ impl World {
             .get(&self.topic)
             .map(|table| (**table).clone())
             .unwrap_or_default()
+    }
+
+    /// Deletes the table, and waits until the next one has been built.
+    pub(crate) async fn rebuild(&self) {
+        let directory = self.pointer().directory;
+        self.alter(Change::DeleteTable(directory.clone())).await.unwrap();
+        sleep(Duration::from_secs(20)).await;
+        assert_ne!(self.pointer().directory, directory);
     }
 
     pub(crate) fn file(&self, url: &str) -> Bytes {
@@ -335,6 +347,8 @@ impl TableHost for World {
                 Change::CreateTable(topic) => tiering::create_table_records(&image, &topic)?,
                 Change::CommitTable(commit) => tiering::commit_table_records(&image, &commit)?,
                 Change::DeleteTable(directory) => tiering::delete_table_records(&image, &directory),
+                Change::HoldTables(change) => tiering::table_hold_records(&image, &change.holds)?,
+                Change::RememberErasures(change) => tiering::table_erasure_records(&image, &change.erasures)?,
                 other => panic!("a writer sent {other:?}"),
             });
             Ok(())

@@ -14,7 +14,7 @@ use super::{PartitionArchiver, PendingDeletions, StepContext};
 use crate::context::{RemoteStore, TaskError, TaskFailure};
 use crate::format::{MAX_MESSAGE_BYTES, ObjectName, Page, partition_directory};
 use crate::housekeeping::MAX_COUNTED_OBJECTS;
-use crate::ownership::delete_owned;
+use crate::ownership::{delete_owned, was_in_use_at_reboot};
 use crate::store::StoreError;
 
 /// The number of unknown objects that are reported for one partition.
@@ -196,7 +196,11 @@ impl PartitionArchiver {
             .released
             .iter()
             .filter(|released| !self.deleted.contains(&released.key));
-        let (due, later): (Vec<_>, Vec<_>) = pending.partition(|released| released.released_ms <= before_ms);
+        let now = (step.settings, step.tier.clock.cluster_ms());
+        let (due, later): (Vec<_>, Vec<_>) = pending.partition(|released| {
+            released.released_ms <= before_ms
+                && !was_in_use_at_reboot(&step.image, step.tp.partition, released, now)
+        });
         let delete = |mut keys: Vec<String>| {
             keys.retain(|key| step.topic.owns(key) && ObjectName::parse(key).is_some());
             delete_owned(step.tier, keys)

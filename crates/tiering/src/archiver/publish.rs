@@ -257,7 +257,8 @@ impl<'a> ManifestDraft<'a> {
                 planner.settings.total.bytes,
                 self.manifest.segment_bytes(),
             )
-            .keeping_from(planner.kept_from_ms());
+            .keeping_from(planner.kept_from_ms())
+            .holding_from(planner.position.held_from);
             self.expire(expiry).await?;
         }
         self.fill_pages().await

@@ -249,16 +249,19 @@ impl RemoteCompactor {
             let limit = compaction_limit(store, inputs.image, inputs.tp, renewal).await?;
             cut = limit.filter(|&limit| limit < manifest.0.transactional_end);
         }
+        let held_from = inputs.image.held_for_table_from(inputs.tp).get();
+        let held_from = (held_from < inputs.summary.end_offset).then_some(held_from);
         let restraints = Restraints {
             cut,
+            held_from,
             cut_wait_ms: (inputs.broker.upload_interval * 2 + renewal * 10).as_millis() as i64,
             upload_interval_ms: inputs.topic.upload_interval(inputs.broker).as_millis() as i64,
         };
         let until = match plan::assess(&manifest, &dirty, inputs.policy, restraints, now_ms) {
             Assessment::Due(until) => until,
             Assessment::NotBefore(time) => {
-                // The cut advances without a change to the manifest.
-                self.idle = cut.is_none().then_some((basis, time));
+                // The cut and a table advance without a change to the manifest.
+                self.idle = cut.or(held_from).is_none().then_some((basis, time));
                 return Ok(CompactionStep::Idle);
             }
         };

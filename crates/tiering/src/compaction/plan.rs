@@ -23,6 +23,8 @@ pub(super) struct Restraints {
     /// By how much the wait for a newer cut may exceed `max.compaction.lag.ms`.
     pub(super) cut_wait_ms: i64,
     pub(super) upload_interval_ms: i64,
+    /// The offset from which a table has yet to read the uploaded records.
+    pub(super) held_from: Option<i64>,
 }
 
 /// Whether a partition needs a pass.
@@ -44,6 +46,9 @@ pub(super) fn assess(
 ) -> Assessment {
     let size = |segments: &[RemoteSegment]| segments.iter().map(|s| s.batch_bytes as f64).sum::<f64>();
     let cleanable_at = |segment: &RemoteSegment| {
+        if restraints.held_from.is_some_and(|held| segment.end_offset > held) {
+            return i64::MAX;
+        }
         // A record arrives before its upload, whatever its timestamp says.
         let by_age = match settings.min_lag_ms {
             0 => i64::MIN,
@@ -174,11 +179,21 @@ mod tests {
     }
 
     #[test]
+    fn a_pass_stops_at_a_table_even_after_the_deadline() {
+        let held = |offset| Restraints {
+            held_from: Some(offset),
+            ..Restraints::default()
+        };
+        assert_eq!(restrained(0, (0, Some(1)), None, held(25)), Due(Offset(20)));
+        assert_eq!(restrained(2, (0, Some(1)), None, held(25)), NotBefore(i64::MAX));
+    }
+
+    #[test]
     fn a_pass_waits_for_the_cut_and_for_more_uploads_until_the_deadline() {
         let cut = Restraints {
             cut: Some(25),
             cut_wait_ms: 500,
-            upload_interval_ms: 0,
+            ..Restraints::default()
         };
         assert_eq!(restrained(0, (0, None), None, cut), Due(Offset(20)));
         assert_eq!(restrained(2, (0, Some(501)), None, cut), NotBefore(5001));

@@ -44,6 +44,8 @@ pub(crate) struct Expiry {
     surplus: Option<u64>,
     /// The timestamp from which segments are kept in spite of a surplus.
     kept_from_ms: Option<i64>,
+    /// The offset from which records are kept for a table.
+    held_from: Offset,
 }
 
 impl Expiry {
@@ -54,11 +56,16 @@ impl Expiry {
             cutoff_ms,
             surplus: limit.and_then(|limit| bytes.checked_sub(limit)),
             kept_from_ms: None,
+            held_from: Offset(i64::MAX),
         }
     }
 
     pub(crate) fn keeping_from(self, kept_from_ms: Option<i64>) -> Self {
         Self { kept_from_ms, ..self }
+    }
+
+    pub(crate) fn holding_from(self, held_from: Offset) -> Self {
+        Self { held_from, ..self }
     }
 
     /// Whether the next records have expired by age or size. As in Kafka, size never takes a partition below its limit.
@@ -70,7 +77,7 @@ impl Expiry {
 
     /// Passes the next records, which end at `end`, if they are deleted or have expired. Returns whether it did.
     pub(crate) fn take(&mut self, end: Offset, bytes: u64, timestamp: i64) -> bool {
-        let is_taken = end <= self.log_start || self.is_expired(bytes, timestamp);
+        let is_taken = end <= self.log_start || end <= self.held_from && self.is_expired(bytes, timestamp);
         if is_taken {
             self.log_start = self.log_start.max(end);
             self.surplus = self.surplus.and_then(|surplus| surplus.checked_sub(bytes));

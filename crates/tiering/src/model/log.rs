@@ -250,6 +250,7 @@ impl LeaderLog for ModelLog {
             high_watermark: end,
             end,
             lacks_room: false,
+            held_from: Offset(i64::MAX),
         })
     }
 

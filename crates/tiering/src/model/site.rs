@@ -186,7 +186,11 @@ impl Disks {
                     .collect();
                 vec![tiering::topic_record(self.topic, &topic.directory, &owned)]
             }
-            Change::CreateTable(_) | Change::CommitTable(_) | Change::DeleteTable(_) => {
+            Change::CreateTable(_)
+            | Change::CommitTable(_)
+            | Change::DeleteTable(_)
+            | Change::HoldTables(_)
+            | Change::RememberErasures(_) => {
                 unreachable!("the topic has no table")
             }
             Change::LostSettings(_) => unreachable!("the operator changes no settings"),
@@ -272,6 +276,7 @@ impl LeaderLog for SiteLog {
             high_watermark: records.end(),
             end: records.end(),
             lacks_room: false,
+            held_from: Offset(i64::MAX),
         })
     }
 

@@ -56,7 +56,7 @@ pub(super) fn addresses(broker: &BrokerRegistration) -> Vec<u32> {
     all.map(|address| hash(address)).collect()
 }
 
-fn compare(before: TierBrokerDisk, now: TierBrokerDisk) -> Continuity {
+pub(super) fn compare(before: TierBrokerDisk, now: TierBrokerDisk) -> Continuity {
     if before.directory == now.directory && before.inode != now.inode {
         Continuity::Moved
     } else if before.mount == now.mount {

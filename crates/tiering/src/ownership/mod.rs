@@ -9,6 +9,7 @@ mod conflicts;
 mod continuity;
 mod entries;
 mod lost_changes;
+mod reboots;
 mod renewal;
 mod transfer;
 
@@ -27,6 +28,7 @@ pub(crate) use self::conflicts::{Conflicts, Relation, check_partition};
 use self::continuity::{has_moved, is_copy};
 pub(crate) use self::continuity::{housekeeper, identify_disk};
 use self::entries::{Holder, OwnerListing, SILENT_INTERVALS, Standing, UNKNOWN_RESTORE, owner_directory};
+pub(crate) use self::reboots::{report_disk, was_in_use_at_reboot};
 pub(crate) use self::renewal::Renewal;
 pub(crate) use self::transfer::adopter_of;
 use crate::backup::cluster_directory;

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::catch_up::catch_up_after_recovery;
 use super::continuity::{Continuity, addresses, continuity, has_moved, is_copy};
 use super::entries::{Holder, OwnerListing, SILENT_INTERVALS, Standing, dispute_key, entry_key};
+use super::reboots::review_reboots;
 use super::{dispute_lifetime, observe};
 use crate::backup::cluster_directory;
 use crate::context::{TaskError, TierContext};
@@ -79,6 +80,7 @@ impl Renewal {
         if stored < owner.generation {
             return write_entry(tier, &owner).await;
         }
+        review_reboots(tier, &image, owner.generation).await?;
         advance(tier, &owner, owner.generation + 1, is_unconfirmed).await?;
         let old = listing
             .entries

@@ -16,6 +16,7 @@ use protocol::grpc::v1::{
 use super::catch_up::{Uploads, catch_up_metadata, catch_up_partitions};
 use super::continuity::awaits_disk_report;
 use super::entries::{Holder, SILENT_INTERVALS, Standing, UNKNOWN_RESTORE, entry_key, restore_key};
+use super::reboots::remove_reboots;
 use super::renewal::{ENTRY_TEXT, generation_above, supersede};
 use super::{cluster_of, list_owners, observe, owner_of};
 use crate::backup::{
@@ -378,7 +379,9 @@ impl Backups<'_> {
             let result = supersede(tier, &listing, &owner, false).await;
             attempts += 1;
             if result.is_ok() || attempts == 3 {
-                return Ok(result?);
+                result?;
+                let reboots = tier.controller.image().tiering.reboots.keys().copied().collect();
+                return Ok(remove_reboots(tier, reboots).await?);
             }
         }
     }

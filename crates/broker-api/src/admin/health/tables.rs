@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use protocol::grpc::v1::{
-    DescribeTieringResponse, HealthLevel, HealthProblem, TableContents, TableDifferenceKind, TableNotice,
-    TableNoticeKind, TableStatus,
+    DescribeTieringResponse, HealthLevel, HealthProblem, TableContents, TableDifference, TableDifferenceKind,
+    TableNotice, TableNoticeKind, TableStatus,
 };
 
 use super::tiering::fact_and_remedy;
@@ -41,11 +41,17 @@ fn of_table(table: &TableStatus, tiering: &DescribeTieringResponse, now_ms: i64)
     } else {
         found.extend(without_store(table, tiering).or_else(|| failing(table, tiering)));
         found.extend(late(table));
+        let kind = TableDifferenceKind::Released;
+        found.extend(differences(&table.topic, &table.released, kind, i64::MIN));
     }
     if let Some(contents) = &table.contents {
         let since_ms = now_ms.saturating_sub(RECENT_MS);
-        for kind in [TableDifferenceKind::Missed, TableDifferenceKind::Truncated] {
-            found.extend(differences(&table.topic, contents, kind, since_ms));
+        for kind in [
+            TableDifferenceKind::Missed,
+            TableDifferenceKind::Compacted,
+            TableDifferenceKind::Truncated,
+        ] {
+            found.extend(differences(&table.topic, &contents.differences, kind, since_ms));
         }
         found.extend(error_rows(&table.topic, contents, since_ms));
         let mut all: Vec<_> = contents.notices.iter().collect();
@@ -99,11 +105,11 @@ fn late(table: &TableStatus) -> Option<Found> {
     if table.lag_ms <= retention_ms / 2 {
         return None;
     }
-    let advice = "Raise the topic's `retention.ms` until the table has caught up. Retention does not wait for a table.";
+    let advice = "Retention waits for the table until a replica's disk runs low. Check the free space, and `ottla tables list`.";
     Some((
         HealthLevel::Warning,
         format!(
-            "The table of topic {} is {} s behind, and may miss records, because the topic deletes them after {} s.",
+            "The table of topic {} is {} s behind, which is more than half of the topic's retention of {} s.",
             table.topic,
             table.lag_ms / 1000,
             retention_ms / 1000
@@ -114,12 +120,11 @@ fn late(table: &TableStatus) -> Option<Found> {
 
 fn differences(
     name: &str,
-    contents: &TableContents,
+    all: &[TableDifference],
     kind: TableDifferenceKind,
     since_ms: i64,
 ) -> Option<Found> {
-    let ranges: Vec<String> = contents
-        .differences
+    let ranges: Vec<String> = all
         .iter()
         .filter(|found| found.kind() == kind && found.found_ms >= since_ms)
         .map(|found| {
@@ -137,8 +142,25 @@ fn differences(
     let (sentence, advice) = if kind == TableDifferenceKind::Missed {
         (
             format!("The table of topic {name} lacks records that were deleted before it had read them: offsets {ranges}."),
-            "If retention deleted them, raise the topic's `retention.ms` or `retention.bytes`. This warning ends after a day."
+            "Unless DeleteRecords removed them, a disk was too full to keep them for the table. This warning ends after a day."
                 .to_owned(),
+        )
+    } else if kind == TableDifferenceKind::Compacted {
+        (
+            format!(
+                "The table of topic {name} lacks records that compaction removed before it had read them, among offsets {ranges}."
+            ),
+            "A disk was too full to keep them for the table. This warning ends after a day.".to_owned(),
+        )
+    } else if kind == TableDifferenceKind::Released {
+        (
+            format!(
+                "A disk is nearly full, so cleanup has stopped waiting for the table of topic {name}, which may miss offsets {ranges}."
+            ),
+            format!(
+                "Free or add disk space, and run `ottla tables describe {}` to see why the table is behind.",
+                argument(name)
+            ),
         )
     } else {
         (

@@ -1,6 +1,7 @@
 //! Iceberg tables: describing them, loading them for the catalog, and deleting them.
 
 mod catalog;
+mod holds;
 mod host;
 mod rows;
 mod schemas;
@@ -12,7 +13,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use metadata::configs::{TableMode, TableSettings, is_protected_from_deletion};
+use metadata::tiering::TablePointer;
 use metadata::{ClusterImage, Topic};
+use protocol::features::SAFE_DEFAULTS;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{
     DeleteTableRequest, DeleteTableResponse, DescribeTablesRequest, DescribeTablesResponse,
@@ -46,14 +49,22 @@ pub struct LoadedTable {
     pub metadata: Bytes,
 }
 
-/// Runs the writers of the tables that belong to this broker.
+/// Runs the writers of the tables that belong to this broker, and watches the records that its replicas keep for any table.
 pub async fn write(broker: Arc<BrokerContext>) {
-    broker.tiering.await_first_check().await;
-    let (host, images) = (BrokerTableHost::new(&broker), broker.images.subscribe());
-    broker
-        .tables
-        .run(Arc::new(host), broker.config.node_id, images)
-        .await;
+    let writers = async {
+        broker.tiering.await_first_check().await;
+        broker.tiering.await_reboot_report().await;
+        let (host, images) = (BrokerTableHost::new(&broker), broker.images.subscribe());
+        broker
+            .tables
+            .run(Arc::new(host), broker.config.node_id, images)
+            .await;
+    };
+    tokio::select! {
+        biased;
+        () = writers => {}
+        () = holds::watch(&broker) => {}
+    }
 }
 
 /// Collects the metrics of the tables that this broker writes, at each scrape.
@@ -98,6 +109,27 @@ fn check_unprotected(image: &ClusterImage, topic: &TopicName) -> ServiceResult<(
         )));
     }
     Ok(())
+}
+
+/// Fails if the topic's next table could get rows that were erased from this one.
+async fn check_erasures_remembered(
+    host: &BrokerTableHost,
+    topic: &Topic,
+    pointer: &TablePointer,
+) -> ServiceResult<()> {
+    let check = tables::has_unremembered_erasure(host, topic, pointer);
+    let checked = timeout(COMPARISON_TIMEOUT, check).await;
+    match checked.unwrap_or_else(|_| Err("the store or a leader does not respond".to_owned())) {
+        Ok(false) => Ok(()),
+        Ok(true) => Err(ServiceError::FailedPrecondition(format!(
+            "rows were erased from the table of topic {} below metadata.version {SAFE_DEFAULTS}, and a new table would get them \
+             again from the topic. Delete those records first, or pass --forget-erasures and erase the rows again afterwards",
+            topic.name
+        ))),
+        Err(why) => Err(ServiceError::Unavailable(format!(
+            "cannot check whether a new table would get erased rows: {why}. Try again, or pass --forget-erasures to accept that"
+        ))),
+    }
 }
 
 /// Looks up a topic on which the caller may perform `operation`.
@@ -247,7 +279,15 @@ impl CallerScopedBrokerService {
             (response.lost_files, response.lost_rows) = dropped.map_err(failed)?;
         } else {
             check_unprotected(image, &found.name)?;
+            let host = BrokerTableHost::new(broker);
+            if !request.forget_erasures && pointer.sequence > 0 {
+                check_erasures_remembered(&host, found.topic(), pointer).await?;
+            }
             self.audit_change(AuditedOperation::DeleteTable, [topic]);
+            if request.forget_erasures {
+                let forgotten = tables::forget_erasures(&host, found.topic()).await;
+                forgotten.map_err(ServiceError::Unavailable)?;
+            }
             broker
                 .tiering
                 .alter(Change::DeleteTable(pointer.directory.clone()))

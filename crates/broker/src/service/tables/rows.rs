@@ -161,10 +161,12 @@ impl CallerScopedBrokerService {
         // Half a delay can pass before a sweep finds an unused file, and another half before one deletes it.
         let delay = BrokerTierSettings::resolve(image, host.node()).delete_delay;
         let wait_ms = i64::try_from(2 * delay.as_millis() + SWEEP_MARGIN.as_millis()).unwrap_or(i64::MAX);
+        let pointer = image.tiering.tables.get(&topic.id);
+        let kept_until_ms = pointer.and_then(|pointer| tables::kept_until_ms(&host, &pointer.directory));
         Ok(EraseTableRowsResponse {
             erased_rows: erased.rows,
             rewritten_files: erased.files,
-            files_deleted_ms: host.cluster_ms().saturating_add(wait_ms),
+            files_deleted_ms: kept_until_ms.unwrap_or(host.cluster_ms()).saturating_add(wait_ms),
             positions_in_topic: in_topic.sum(),
             is_complete: erased.is_complete,
         })

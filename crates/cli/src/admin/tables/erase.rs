@@ -195,8 +195,8 @@ impl EraseArgs {
             }
             Some(0) => print_line!("The topic no longer has these records."),
             Some(records) => print_line!(
-                "The topic still has {records} of these records, unless compaction has removed them. A rebuild would bring \
-                 their rows back."
+                "The topic still has {records} of these records, unless compaction has removed them. A rebuild does not \
+                 bring their rows back."
             ),
             None => print_line!("The topic may still have these records. A leader did not respond."),
         }

@@ -102,6 +102,12 @@ pub fn alter_tiering(
                 tiering::commit_table_records(&image, commit).map_err(TieringError::Conflict)
             }
             Some(Change::DeleteTable(directory)) => Ok(tiering::delete_table_records(&image, directory)),
+            Some(Change::HoldTables(change)) => {
+                tiering::table_hold_records(&image, &change.holds).map_err(TieringError::Conflict)
+            }
+            Some(Change::RememberErasures(change)) => {
+                tiering::table_erasure_records(&image, &change.erasures).map_err(TieringError::Conflict)
+            }
             None => Err(TieringError::Invalid("the kind of change is unknown".to_owned())),
         };
         match decided.and_then(|made| Ok((image.speculate(&made)?, made))) {

@@ -68,15 +68,21 @@ config_keys! {
     OTTLA_TIER_KMS_KEY_ID: NoDefault = string("ottla.tier.kms.key.id").valid(NonEmpty);
 
     /// While less than this percentage of a disk is free above its reserve, the broker deletes local copies of uploaded
-    /// records before `local.retention.ms` and `local.retention.bytes` are reached. 0 disables this.
+    /// records before `local.retention.ms` and `local.retention.bytes` are reached, and cleanup stops waiting for Iceberg
+    /// tables that are stuck. With 0, both happen only on a full disk.
     OTTLA_TIER_MIN_FREE_DISK_PERCENT: u64 =
         int("ottla.tier.min.free.disk.percent").default("10").valid(Between(0, 100)).update(PerBroker);
 
     /// Whether deletions in the object store wait for `ottla tier claim` after all brokers were rebooted or moved at once.
-    /// That protects a stopped cluster from a clone of its disks. With `false`, they stop only if a second cluster has
-    /// used the store. Unset, it is `true` only in a cluster that had tiered topics under a release that lacks this key
-    /// and has `ottla tier claim`.
+    /// That protects a stopped cluster from a clone of its disks for any length of time. With `false`, the objects are kept
+    /// for `ottla.tier.reboot.delete.delay.ms`. Unset, it is `true` only in a cluster that had tiered topics under a release
+    /// that lacks this key and has `ottla tier claim`.
     OTTLA_TIER_OWNERSHIP_STRICT: NoDefault = boolean("ottla.tier.ownership.strict").update(ClusterWide);
+
+    /// For how long after a reboot or a move of all brokers the objects that were in use stay in the object store. A clone
+    /// of the disks looks like a reboot, and its stopped original needs them. `ottla tier claim` ends the wait.
+    OTTLA_TIER_REBOOT_DELETE_DELAY_MS: u64 =
+        long("ottla.tier.reboot.delete.delay.ms").default("604800000").valid(AtLeast(0)).update(ClusterWide);
 
     /// Whether requests to S3 name the bucket in their path. With `false`, it is a part of the host name, which
     /// `ottla.tier.endpoint` must then include.

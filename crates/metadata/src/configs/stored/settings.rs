@@ -95,6 +95,10 @@ pub(super) const SETTINGS: &[StoredSetting] = &[
     ),
     of_brokers(node_keys::OTTLA_TIER_DELETE_DELAY_MS.as_synonyms, Safer::Longer),
     of_brokers(
+        node_keys::OTTLA_TIER_REBOOT_DELETE_DELAY_MS.as_synonyms,
+        Safer::Longer,
+    ),
+    of_brokers(
         node_keys::OTTLA_TIER_OWNERSHIP_STRICT.as_synonyms,
         Safer::Word("true"),
     ),
