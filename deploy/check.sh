@@ -34,7 +34,7 @@ check_rules() {
   done < <(sed -n 's/^ *- alert: //p' deploy/alerts.yml)
 }
 
-values=(--set clusterId=check --set-literal 'brokers.advertisedAddress=kafka-{id}.example.com:9092')
+values=(--set 'clusterId=check,internalTls.stage=none' --set-literal 'brokers.advertisedAddress=kafka-{id}.example.com:9092')
 render() { helm template ottla $chart "${values[@]}" "$@"; }
 stateful_sets() { render "$@" | sed -n '/^kind: StatefulSet/,/^---/p'; }
 
@@ -65,6 +65,7 @@ check_chart() {
     fail "brokers.journal does not add one key, one claim and two mounts"
   refused 'extraProtocols[0]' SSL extraProtocols
   refused internalTls.stage on
+  refused internalTls.stage auto "cannot see the running release"
   refused sasl.adminUser 'a;User:b'
   refused tieredStorage.region eu-west-1 tieredStorage.url
   refused serviceAccount.annotations.role reader serviceAccount.create

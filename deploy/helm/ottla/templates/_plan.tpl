@@ -87,6 +87,10 @@ Templates cannot read values.yaml, so defaults.yaml links to it.
 {{- $mayGenerate := or .running.isVisible (not $values.clusterId) -}}
 {{- $stage := $values.internalTls.stage -}}
 {{- if eq $stage "auto" -}}
+  {{- /* Either guess could be wrong: `none` leaves a new cluster open, and `require` splits a running one. */ -}}
+  {{- if not (or $mayGenerate $conflict $ownInternal) -}}
+    {{- fail "internalTls.stage is auto, but `helm template` and Argo CD cannot see the running release: set it to require for a new cluster, or to none for one that was rendered with auto (see \"Argo CD\" in the chart's README)" -}}
+  {{- end -}}
   {{- $isNew := and $mayGenerate (not .running.name) (not $conflict) (not $ownInternal) -}}
   {{- $stage = .running.internalTls | default (ternary "require" "none" $isNew) -}}
 {{- end -}}
