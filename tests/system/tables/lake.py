@@ -30,6 +30,7 @@ SETTINGS = {
     "ottla.tier.upload.interval.ms": 1000,
     "ottla.tier.min.free.disk.percent": 0,
     "log.retention.check.interval.ms": 500,
+    "log.cleaner.backoff.ms": 500,
 }
 ADMIN = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "admin", "sasl.password": PASSWORD}
 TYPED = "ottla.iceberg.mode=value_schema_id_prefix"

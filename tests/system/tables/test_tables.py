@@ -128,3 +128,20 @@ class TestTables:
         lake.alter("kept", "ottla.iceberg.mode=key_value")
         lake.wait_for_table("kept", 1)
         admin.delete_topics(["kept"])["kept"].result(TIMEOUT)
+
+    def test_retention_and_compaction_wait_for_a_stuck_table(self, lake):
+        policies = {"expiring": ["retention.ms=1"], "compacted": ["cleanup.policy=compact", "segment.ms=1", "max.compaction.lag.ms=1"]}
+        producer = Producer(lake.client)
+        for name, policy in policies.items():
+            # The table waits for a schema. The topic without one shows when cleanup has run.
+            lake.create_topic(f"held.{name}", "ottla.iceberg.mode=value_schema_latest", *policy)
+            lake.create_topic(f"free.{name}", *policy)
+            for topic in [f"held.{name}"] * 5 + [f"free.{name}"] * 5:
+                producer.produce(topic, b"value", b"key", partition=0)
+                assert producer.flush(TIMEOUT) == 0
+        for name in policies:
+            wait_for("cleanup without a table", lambda name=name: len(lake.values(f"free.{name}")) < 5)
+            assert len(lake.values(f"held.{name}")) == 5
+            lake.alter(f"held.{name}", "ottla.iceberg.mode=key_value")
+            assert lake.wait_for_table(f"held.{name}", 5)["differences"] == []
+            wait_for("cleanup after the commit", lambda name=name: len(lake.values(f"held.{name}")) < 5)

@@ -112,11 +112,29 @@ class Clones(OwnershipTest):
         return cluster
 
     @pytest.mark.slow
-    def test_deletions_continue_after_all_brokers_were_rebooted(self):
+    def test_only_the_objects_from_before_a_reboot_of_all_brokers_are_kept_for_a_while(self):
         cluster = self.rebooted()
+        before = set(self.objects("segment"))
         self.assertEqual(cluster.ottla("topics", "delete", "--purge", "orders").stderr, "")
-        wait_for("the purge", lambda: not self.objects("segment"))
+        cluster.create("later", [1], EVICTED)
+        cluster.write("later", b"record")
+        later = set(self.objects("segment")) - before
+        self.assertTrue(before and later)
+        cluster.ottla("topics", "delete", "--purge", "later")
+        wait_for("the purge of the later topic", lambda: not any(path.exists() for path in later))
+        self.assertEqual(set(self.objects("segment")), before)
         wait_for("a healthy cluster", lambda: cluster.is_healthy("--interval=1"))
+        cluster.ottla("configs", "alter", "--cluster", "--set", "ottla.tier.reboot.delete.delay.ms=1000")
+        wait_for("the purge", lambda: not self.objects("segment"))
+
+    @pytest.mark.slow
+    def test_a_claim_ends_the_wait_after_a_reboot(self):
+        cluster = self.rebooted()
+        cluster.ottla("topics", "delete", "--purge", "orders")
+        self.wait_for_renewals(3)
+        self.assertTrue(self.objects("segment"))
+        cluster.ottla("tier", "claim", "--yes")
+        wait_for("the purge", lambda: not self.objects("segment"))
 
     @pytest.mark.slow
     def test_manifests_do_not_list_all_earlier_ones_until_the_claim(self):
