@@ -13,7 +13,7 @@ class SeparateDefaults(Cluster):
     def start(self, *nodes: int) -> None:
         common = self.settings
         for node in nodes:
-            self.settings = common | ({"num.partitions": 4} if node in self.controllers else {"log.retention.hours": 24})
+            self.settings = common | ({"num.partitions": 4, "log.retention.hours": 24} if node in self.controllers else {})
             super().start(node)
         self.settings = common
 

@@ -72,7 +72,9 @@ def test_kafka_admin_client(cluster: Cluster) -> None:
 
     assert "retention.ms is -1 (unlimited)" in retain("-1")
     assert not retain("86400000")
-    assert "retention.bytes is -1 (unlimited)" in replace({"retention.ms": "1000"})
+    assert "retention.bytes is -1 (unlimited)" in replace({"retention.bytes": "-1"})
+    # An omitted key returns to the policy's default.
+    assert not replace({"retention.ms": "1000"})
     assert not replace({"retention.bytes": "1000"})
 
 

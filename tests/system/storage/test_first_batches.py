@@ -38,7 +38,7 @@ def test_librdkafka_continues_after_its_state_is_gone() -> None:
             assert [record.value for record in cluster.read("events", end)] == values
 
         write()
-        cluster.ottla("topics", "delete", "events", "--purge", "--yes")
+        cluster.ottla("topics", "delete", "events", "--purge")
         cluster.create("events", [1])
         write()
         cluster.ottla("configs", "alter", "--cluster", "--set", "producer.id.expiration.ms=1")
