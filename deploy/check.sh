@@ -63,6 +63,8 @@ check_chart() {
   diff <(render) <(render "${missing[@]}") || fail "--reuse-values would render something else"
   [ "$(render --set brokers.journal.size=4Gi | grep -c -e 'name: journal' -e '^ *ottla.journal.dir=')" = 4 ] ||
     fail "brokers.journal does not add one key, one claim and two mounts"
+  [ "$(render "${own[@]}" --set acls.enabled=true | grep -c -e 'name: ottla-provisioned' -e '--previous=')" = 3 ] ||
+    fail "empty lists must be applied and recorded too, so that the last ACL is revoked"
   refused 'extraProtocols[0]' SSL extraProtocols
   refused internalTls.stage on
   refused internalTls.stage auto "cannot see the running release"

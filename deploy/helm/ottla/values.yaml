@@ -61,7 +61,8 @@ internalTls:
   # A Secret with a CA for this cluster alone: tls.crt, and tls.key in PKCS #8. Default: a generated CA.
   existingSecret: ""
 
-# The lists of an `ottla apply` file. A user's password comes from passwordSecret: {name, key}. Nothing is deleted.
+# The lists of an `ottla apply` file. A user's password comes from passwordSecret: {name, key}.
+# A user or ACL that you remove from them is revoked. Nothing else is deleted.
 provisioning:
   topics: []
   # groups: []

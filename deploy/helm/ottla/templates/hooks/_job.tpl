@@ -15,6 +15,7 @@ A hook that runs `ottla` commands in order. Takes a dict:
   env     more variables
   data    files in /run/ottla-hook. With dataIsEnv, they are the defaults of variables too.
   secret  a Secret to mount at /run/ottla-secret
+  previous  a ConfigMap to mount at /run/ottla-previous, which is empty if there is none
 */}}
 {{- define "ottla.job" -}}
 {{- $root := .root -}}
@@ -37,6 +38,7 @@ A hook that runs `ottla` commands in order. Takes a dict:
   {{- $_ := set $env "OTTLA_COMMAND_CONFIG" "/etc/ottla/client/client.properties" -}}
 {{- end -}}
 {{- if .secret }}{{ $_ := set $mounts "ottla-secret" "/run/ottla-secret" }}{{ end }}
+{{- if .previous }}{{ $_ := set $mounts "ottla-previous" "/run/ottla-previous" }}{{ end }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -99,6 +101,9 @@ spec:
         {{- include "ottla.authorityVolumes" $root | nindent 8 }}
         {{- else if $clientSecret }}
         - {name: client, secret: {secretName: {{ quote $clientSecret }}}}
+        {{- end }}
+        {{- with .previous }}
+        - {name: ottla-previous, configMap: {name: {{ . }}, optional: true}}
         {{- end }}
         {{- with .secret }}
         - {name: ottla-secret, secret: {secretName: {{ quote . }}}}
