@@ -30,6 +30,19 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longer than any controlled shutdown and any fault that may delay it.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// Lines that would lose data if one node's file could decide.
+const HARMFUL_LINES: &[&str] = &[
+    "log.retention.ms=1\n",
+    "log.retention.bytes=1\n",
+    "log.cleanup.policy=compact,delete\n",
+    "log.cleaner.delete.retention.ms=0\n",
+    "log.flush.interval.messages=1000000\n",
+    "offsets.retention.minutes=1\n",
+    "producer.id.expiration.ms=1\n",
+    "transactional.id.expiration.ms=1\n",
+    "transaction.partition.verification.enable=false\n",
+];
+
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
     /// The machine on which the operator runs commands.
@@ -122,6 +135,8 @@ pub(crate) struct Layout {
     pub(crate) has_host_names: bool,
     /// The number of racks, which may be zero. Brokers and controllers each take them in turn, so a fourth broker shares one.
     pub(crate) racks: i32,
+    /// The last broker's file has some of the [`HARMFUL_LINES`].
+    pub(crate) has_harmful_file: bool,
 }
 
 impl Layout {
@@ -130,6 +145,7 @@ impl Layout {
         is_combined: true,
         has_host_names: false,
         racks: 0,
+        has_harmful_file: false,
     };
 }
 
@@ -183,7 +199,11 @@ impl Cluster {
         };
         for node in &cluster.nodes {
             let journal = node.journal_volume.as_ref().map(JournalVolume::setting);
-            let properties = cluster.properties(node) + &journal.unwrap_or_default() + settings;
+            let mut properties = cluster.properties(node) + &journal.unwrap_or_default() + settings;
+            if layout.has_harmful_file && node.id == layout.brokers {
+                properties.extend(HARMFUL_LINES.iter().copied().filter(|_| rng.random_bool(0.7)));
+                tracing::info!("the file of {}:\n{properties}", node.name);
+            }
             std::fs::write(node.config_path(), properties).expect("the root disk never fails");
             cluster.format_node(node, "").await;
         }

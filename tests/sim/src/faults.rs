@@ -1,6 +1,9 @@
 //! The faults of machines, disks and the network. Each one ends by itself.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use futures::future::join_all;
 use rand::{
@@ -17,6 +20,13 @@ use crate::{
     journal_volume,
     os::{CrashTrap, DiskFaults, DiskOperation, Outage, kernel},
 };
+
+static HAS_FILLED_DISK: AtomicBool = AtomicBool::new(false);
+
+/// Whether this run has had a [`Fault::FullDisk`].
+pub(crate) fn has_filled_disk() -> bool {
+    HAS_FILLED_DISK.load(Ordering::Relaxed)
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -206,6 +216,7 @@ impl Fault {
             Self::FullDisk => {
                 let free = [0, 20 << 10, 1 << 20, 500 << 20][rng.random_range(0..4)];
                 let _excuse = node.excuse_failures();
+                HAS_FILLED_DISK.store(true, Ordering::Relaxed);
                 kernel(|kernel| kernel.disk(disk).fill(Some(free)));
                 sleep(duration).await;
                 kernel(|kernel| kernel.disk(disk).fill(None));

@@ -20,14 +20,17 @@ use crate::{
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs `ottla doctor`. It warns for a day of a table's differences from its topic, which [`crate::tables`] checks instead.
+/// It also warns of a broker's harmful file, which nobody corrects.
 pub(crate) async fn doctor(cluster: &Cluster) -> Result<(), String> {
     let Err(output) = cluster.command("doctor").await else {
         return Ok(());
     };
     let texts = [
         " lacks records that were deleted before ",
+        " lacks records that compaction removed before ",
         " has rows that the topic has lost ",
         " compaction may have removed tombstones ",
+        "The cluster applies ",
     ];
     let (differences, rest): (Vec<_>, Vec<_>) = output
         .lines()

@@ -85,6 +85,8 @@ pub(crate) fn run(seed: u64, choices: &Choices) {
             } else {
                 [3, 2, 0][((seed + seed / 10) % 3) as usize]
             },
+            // The doctor then always looks twice, which would make the scripts with many health checks slow.
+            has_harmful_file: [0, 3, 7, 8, 9].contains(&kind) && (seed / 10).is_multiple_of(3),
         };
         let store = [3, 8, 9].contains(&kind).then(tiering::add_store);
         let further = match kind {

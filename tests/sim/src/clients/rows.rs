@@ -28,12 +28,14 @@ impl fmt::Display for Row {
 }
 
 impl History {
-    /// Checks that `rows`, in ascending order, are the topic's committed records, except in the `differences`.
+    /// Checks that `rows`, in ascending order, are the topic's committed records, except in the `differences`. With
+    /// `from_first_record`, those include every record that retention or compaction has removed.
     pub(crate) fn compare_table(
         &self,
         topic: &str,
         rows: &[Row],
         differences: &[TableDifference],
+        from_first_record: bool,
     ) -> anyhow::Result<()> {
         let (ledger, mut rest) = (&mut *self.reader.ledger(), rows);
         for (index, id) in (0..).zip(self.reader.shared.of_topic(topic)) {
@@ -43,8 +45,15 @@ impl History {
                 .iter()
                 .filter(|found| found.partition == index)
                 .collect();
-            compare(ledger, id, &self.contents[id], own, &differences)
-                .with_context(|| format!("partition {index}"))?;
+            compare(
+                ledger,
+                id,
+                &self.contents[id],
+                own,
+                &differences,
+                from_first_record,
+            )
+            .with_context(|| format!("partition {index}"))?;
         }
         ensure!(rest.is_empty(), "it has {}", rest[0]);
         Ok(())
@@ -117,8 +126,9 @@ fn compare(
     contents: &Contents,
     rows: &[Row],
     differences: &[&TableDifference],
+    from_first_record: bool,
 ) -> anyhow::Result<()> {
-    use TableDifferenceKind::{Missed, Truncated};
+    use TableDifferenceKind::{Compacted, Missed, Truncated};
     let kind = ledger.logs[id].kind;
     let is_in = |kind, offset| {
         let mut ranges = differences.iter().filter(|found| found.kind() == kind);
@@ -152,6 +162,11 @@ fn compare(
                 offsets.end <= ledger.logs[id].deletion_requested,
                 "the offsets {offsets:?} were not deleted"
             );
+        } else if found.kind() == Compacted {
+            ensure!(
+                kind == TopicKind::Compacted,
+                "the offsets {offsets:?} were not compacted"
+            );
         } else {
             ensure!(
                 lost.range(offsets.clone()).next().is_some(),
@@ -159,10 +174,12 @@ fn compare(
             );
         }
     }
-    // A table begins at the log start offset that its writer finds first. From there on, it has deleted records too.
-    let first = rows
-        .first()
-        .map_or(contents.start, |row| row.offset.min(contents.start));
+    // A late table begins at the log start offset that its writer finds first. From there on, it has deleted records too.
+    let first = match rows.first() {
+        _ if from_first_record => 0,
+        Some(row) => row.offset.min(contents.start),
+        None => contents.start,
+    };
     let placed = ledger.logs[id]
         .items
         .range(first..)
@@ -171,7 +188,11 @@ fn compare(
             _ => None,
         });
     for (offset, value) in placed.chain(in_log) {
-        let may_be_compacted = || kind == TopicKind::Compacted && ledger.may_be_compacted(value);
+        let may_be_compacted = || {
+            kind == TopicKind::Compacted
+                && (!from_first_record || is_in(Compacted, offset))
+                && ledger.may_be_compacted(value)
+        };
         ensure!(
             in_table.contains(&(offset, value)) || is_in(Missed, offset) || may_be_compacted(),
             "it lacks value {value} at offset {offset}"

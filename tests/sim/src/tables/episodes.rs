@@ -15,7 +15,8 @@ use super::{
 use crate::{
     clients::{Probe, Row},
     cluster::{CONTROLLER_PORT, Cluster, Node},
-    episodes::{command, shuffled_brokers},
+    episodes::{command, expire_records, shuffled_brokers},
+    os::{DiskId, kernel},
     recovery,
     report::{self, fail},
 };
@@ -24,17 +25,18 @@ const TOPIC: &str = "probe";
 const CONFIGS: &[(&str, &str)] = &[MODE, (TARGET_LAG, "100")];
 
 /// Each script creates the same topic again, which must start a new table.
-pub(super) async fn exercise(cluster: &Cluster, rng: &mut StdRng) {
+pub(super) async fn exercise(cluster: &Cluster, store: DiskId, rng: &mut StdRng) {
     let probe = &mut Probe::new(cluster, rng);
-    for script in 0..3 {
+    for script in 0..4 {
         recovery::expect_healthy(cluster).await;
         let (replicas, table) = (shuffled_brokers(rng), &mut Table::new(TOPIC));
         probe.create(&replicas, CONFIGS).await;
         probe.write(replicas[0], -1, 100).await;
         expect_records(table, cluster.broker(replicas[0]), probe).await;
         match script {
-            0 => depose_writer(cluster, replicas, probe, table).await,
-            1 => undelete(cluster, replicas, probe, table).await,
+            0 => expire_during_outage(cluster, replicas, probe, table, store).await,
+            1 => depose_writer(cluster, replicas, probe, table).await,
+            2 => undelete(cluster, replicas, probe, table).await,
             _ => truncate(cluster, replicas, probe, table, rng).await,
         }
         recovery::expect_healthy(cluster).await;
@@ -42,6 +44,21 @@ pub(super) async fn exercise(cluster: &Cluster, rng: &mut StdRng) {
         expect_purge(table).await;
         report::count("table episodes", 1);
     }
+}
+
+/// Records expire while the store is down. They must wait for the table.
+async fn expire_during_outage(
+    cluster: &Cluster,
+    [leader, ..]: [i32; 3],
+    probe: &mut Probe,
+    table: &mut Table,
+    store: DiskId,
+) {
+    kernel(|kernel| kernel.disk(store).faults.error_rate = 1.0);
+    probe.write(leader, -1, 100).await;
+    expire_records(cluster).await;
+    kernel(|kernel| kernel.disk(store).faults.error_rate = 0.0);
+    expect_records(table, cluster.broker(leader), probe).await;
 }
 
 /// A writer's commit is held up on its way to the controller, until its successor has made others.

@@ -14,7 +14,7 @@ use crate::{
     clients::{History, LogEnds, Topic, TopicKind, Workload},
     cluster::Cluster,
     episodes::command,
-    faults::random_duration,
+    faults::{self, random_duration},
     os::DiskId,
     scenario, tiering,
 };
@@ -27,7 +27,7 @@ const SCAN_TIME: Duration = Duration::from_millis(950);
 
 /// A run with tables and without tiered topics.
 pub(crate) async fn exercise(cluster: &Cluster, store: DiskId, rng: &mut StdRng) {
-    episodes::exercise(cluster, rng).await;
+    episodes::exercise(cluster, store, rng).await;
     let mut workload = Workload::choose(rng).with_retention(rng);
     let mut tables = Tables::choose(cluster, &mut workload, rng);
     let (rounds, mut own) = (rng.random_range(1..=2), StdRng::seed_from_u64(rng.random()));
@@ -59,6 +59,7 @@ impl<'a> Tables<'a> {
         let table = |topic: &Topic| {
             let mut table = Table::new(&topic.name);
             table.may_be_truncated = topic.kind == TopicKind::PageCache;
+            table.may_lack_records = topic.kind == TopicKind::Trimmed;
             table.keeps_latest_rows = topic.configs.iter().any(|(key, _)| key == LATEST_ROWS.0);
             table
         };
@@ -93,7 +94,9 @@ impl<'a> Tables<'a> {
                     .push((LATEST_ROWS.0.to_owned(), LATEST_ROWS.1.to_owned()));
                 tables.all[index].keeps_latest_rows = true;
             }
-            if tables.late.as_ref() != Some(&topic.name) {
+            if tables.late.as_ref() == Some(&topic.name) {
+                tables.all[index].may_lack_records = true;
+            } else {
                 topic.configs.push((MODE.0.to_owned(), MODE.1.to_owned()));
             }
         }
@@ -119,7 +122,7 @@ impl<'a> Tables<'a> {
     /// Waits until each table of an old primary has the new primary's records. No record may have become a row twice.
     pub(crate) async fn check_failed_back(&mut self, history: &History, failover: &LogEnds) {
         for table in &mut self.all {
-            table.may_be_truncated = true;
+            (table.may_be_truncated, table.may_lack_records) = (true, true);
             let compare =
                 |rows: &[_], table: &Table| history.compare_failed_back_table(&table.topic, rows, failover);
             table.expect_rows(self.cluster.broker(1), compare).await;
@@ -131,7 +134,11 @@ impl<'a> Tables<'a> {
         for topic in topics {
             enable(restored, &topic.name).await;
         }
-        Tables::new(restored, topics, &mut self.rng).check(history).await;
+        let mut tables = Tables::new(restored, topics, &mut self.rng);
+        for table in &mut tables.all {
+            table.may_lack_records = true;
+        }
+        tables.check(history).await;
     }
 
     /// Scans the tables about once a second, until `work` is done.
@@ -176,9 +183,10 @@ impl<'a> Tables<'a> {
             table
                 .expect_rows(self.cluster.broker(1), |rows, table| {
                     if table.keeps_latest_rows {
-                        history.compare_latest_rows(&topic, rows, table.may_miss_tombstones)
+                        let has_excuse = table.may_lack_records || faults::has_filled_disk();
+                        history.compare_latest_rows(&topic, rows, table.may_miss_tombstones && has_excuse)
                     } else {
-                        history.compare_table(&topic, rows, &table.differences)
+                        history.compare_table(&topic, rows, &table.differences, !table.may_lack_records)
                     }
                 })
                 .await;

@@ -7,7 +7,8 @@ use std::{
 
 use bytes::Bytes;
 use protocol::grpc::v1::{
-    DescribeTablesRequest, TableDifference, TableNoticeKind, TableStatus, admin_client::AdminClient,
+    DescribeTablesRequest, TableDifference, TableDifferenceKind, TableNoticeKind, TableStatus,
+    admin_client::AdminClient,
 };
 use tokio::time::{Instant, sleep, timeout};
 
@@ -15,7 +16,7 @@ use super::files::{self, MANIFEST_LIST, METADATA, RowCache, Version};
 use crate::{
     clients::Row,
     cluster::{CLIENT_PORT, Node},
-    recovery,
+    faults, recovery,
     report::{self, fail},
 };
 
@@ -29,6 +30,9 @@ pub(super) struct Table {
     pub(super) topic: String,
     /// Whether the topic may lose committed records, after which the table has their offsets twice.
     pub(super) may_be_truncated: bool,
+    /// Whether records may be gone without cleanup having overtaken the table: it is younger than its topic, or a client
+    /// calls DeleteRecords.
+    pub(super) may_lack_records: bool,
     /// Whether it has `ottla.iceberg.rows=latest`.
     pub(super) keeps_latest_rows: bool,
     /// Whether it has reported that compaction may have removed tombstones first.
@@ -38,7 +42,7 @@ pub(super) struct Table {
     pub(super) location: String,
     /// The newest version that a broker has named.
     pub(super) version: Version,
-    /// Every difference that the table has reported. It remembers only the last ones itself.
+    /// Every difference that the table has reported. It merges the older ones itself.
     pub(super) differences: Vec<TableDifference>,
     stored: BTreeSet<String>,
     cache: RowCache,
@@ -81,7 +85,14 @@ impl Table {
                 report::count(format!("table differences {:?}", found.kind()), 1);
                 self.differences.push(*found);
             }
+            if found.kind() != TableDifferenceKind::Truncated && !self.may_lack_records {
+                self.expect_low_disk(found);
+            }
         }
+        status
+            .released
+            .iter()
+            .for_each(|found| self.expect_low_disk(found));
         let mut notices = status.contents.iter().flat_map(|contents| &contents.notices);
         self.may_miss_tombstones |= notices.any(|notice| notice.kind() == TableNoticeKind::MissedTombstones);
         let stored = files::list(&self.location);
@@ -106,6 +117,16 @@ impl Table {
             }
         }
         is_current && sequence >= known
+    }
+
+    /// Cleanup may overtake a table only to free a disk.
+    fn expect_low_disk(&self, found: &TableDifference) {
+        if !faults::has_filled_disk() {
+            let (topic, kind) = (&self.topic, found.kind());
+            let detail =
+                format_args!("no disk was full, but the table of {topic} reports {kind:?}: {found:?}");
+            fail("table-overtaken", detail);
+        }
     }
 
     fn advance(&mut self, next: Version) {
