@@ -94,6 +94,7 @@ pub use fs::durable_file::{
 pub use fs::name_collision::{NameCollision, ignores_case};
 pub use fs::paced_file::IncrementallySyncedFile;
 pub use fs::pending_writes::{longest_pending_write, since_slow_write};
+pub use fs::permissions::close_to_others;
 pub use fs::read::{FileContents, read_verifiable};
 pub use fs::sync_times::{DirectorySyncTotals, LongSyncShares, SyncTotals};
 pub use journal::kept::{KeptJournalReplay, replay_kept_journals};

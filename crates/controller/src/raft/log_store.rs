@@ -483,6 +483,7 @@ pub(super) fn lock(directory: &Path) -> Result<File, LogStoreError> {
         directory: directory.to_owned(),
         source,
     })?;
+    storage::close_to_others(directory);
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(file),
         Err(Errno::WOULDBLOCK) => Err(LogStoreError::InUse {

@@ -117,6 +117,7 @@ impl TargetDir {
     /// Creates, locks and marks the directory. The lock lasts until the returned file is dropped.
     pub(super) fn claim(&self) -> Result<Option<File>> {
         files::create_dir(&self.path)?;
+        storage::close_to_others(&self.path);
         let (resolved, _) = files::resolve(&self.path)?;
         resolved.parent().map_or(Ok(()), files::sync)?;
         files::write(&self.path.join(files::LOCK_FILE), [])?;

@@ -4,14 +4,16 @@
 pub(crate) mod power_loss;
 
 use std::{
-    fs::{DirEntry, File, OpenOptions},
+    fs::{DirBuilder, DirEntry, File, OpenOptions},
     io::{self, IoSlice, Write},
     ops::Range,
     os::unix::fs::FileExt,
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::Path,
 };
 
 use super::pending_writes::track;
+use super::permissions::{DIRECTORY_MODE, FILE_MODE};
 use crate::error::StorageError;
 use crate::fs::{durable_file, read};
 
@@ -32,7 +34,12 @@ pub(crate) fn list(dir: &Path) -> Result<Vec<DirEntry>, StorageError> {
 pub(crate) fn create(path: &Path) -> Result<File, StorageError> {
     let created = step("create", path).and_then(|()| {
         let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(true);
+        options
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(FILE_MODE);
         track(|| options.open(path))
     });
     created.map_err(StorageError::io("create", path))
@@ -185,7 +192,7 @@ pub(crate) fn rename_dir(from: &Path, to: &Path) -> Result<(), StorageError> {
 /// Creates a directory that is not there.
 pub(crate) fn create_dir(path: &Path) -> Result<(), StorageError> {
     step("create", path)
-        .and_then(|()| track(|| std::fs::create_dir(path)))
+        .and_then(|()| track(|| DirBuilder::new().mode(DIRECTORY_MODE).create(path)))
         .map_err(StorageError::io("create", path))
 }
 

@@ -12,6 +12,7 @@ mod long_syncs;
 pub(crate) mod name_collision;
 pub(crate) mod paced_file;
 pub(crate) mod pending_writes;
+pub(crate) mod permissions;
 mod process_state;
 pub(crate) mod read;
 pub(crate) mod sync_times;

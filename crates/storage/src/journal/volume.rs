@@ -77,6 +77,7 @@ impl JournalVolume {
             return reject(reason);
         }
         let lock = acquire_lock(folder)?;
+        crate::close_to_others(folder);
         let absolute = std::path::absolute(log_dir).map_err(StorageError::io("resolve", log_dir))?;
         disk::replace_durably(&folder.join(LOG_DIRECTORY_FILE), absolute.as_os_str().as_bytes())?;
         let device_of = |path: &Path| {

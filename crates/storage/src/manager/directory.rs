@@ -236,6 +236,7 @@ impl DataDirectory {
             Some(identity) => identity.verify(path, cluster_id, node_id)?,
             None => reject_unless_empty(path)?,
         }
+        crate::close_to_others(path);
         let new = identity.is_none();
         let identity = identity.unwrap_or_else(|| MetaProperties {
             cluster_id: None,
