@@ -40,11 +40,11 @@ impl Dialer {
         let resolved = resolved
             .filter(|_| !destination.host.last_lookup_failed())
             .ok_or(ConnectFailure::Unresolved)?;
-        let steps = async {
+        let steps = || async {
             // Try all addresses concurrently, so that one that drops packets does not use up the timeout.
             let attempts = resolved
-                .into_iter()
-                .map(|to| Box::pin(TcpStream::connect(destination.with_port(to))));
+                .iter()
+                .map(|&to| Box::pin(TcpStream::connect(destination.with_port(to))));
             let (stream, _) = select_ok(attempts).await?;
             let login = self.route.login.as_deref();
             match &self.route.tls {
@@ -52,7 +52,7 @@ impl Dialer {
                 None => without_tls(login, stream).await.map(|()| None),
             }
         };
-        timeout_at(deadline, steps)
+        timeout_at(deadline, self.route.with_either_password(steps))
             .await
             .unwrap_or(Err(ConnectFailure::TimedOut))
     }

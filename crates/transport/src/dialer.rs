@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -50,6 +51,9 @@ pub(crate) struct OutgoingSaslLogin {
     pub(crate) credentials: InterNodeSaslCredentials,
     /// Whether a listener without SASL is acceptable too.
     is_optional: bool,
+    /// Whether the next attempt uses the previous password. Each rejection changes this. One flag serves all peers, because at
+    /// every stage of a replacement they all accept one of the two passwords.
+    uses_previous: AtomicBool,
     last_warning: Mutex<Option<Instant>>,
 }
 
@@ -214,6 +218,24 @@ impl OutgoingConnectionSecurity {
         }
     }
 
+    /// Runs `connect`, and runs it once more if it has failed and the login has changed to its other password.
+    pub(crate) async fn with_either_password<T, E, F>(&self, connect: impl Fn() -> F) -> Result<T, E>
+    where
+        F: Future<Output = Result<T, E>>,
+    {
+        let choice = || {
+            self.login
+                .as_ref()
+                .map(|login| login.uses_previous.load(Ordering::Relaxed))
+        };
+        let before = choice();
+        match connect().await {
+            Err(_) if choice() != before => {}
+            result => return result,
+        }
+        connect().await
+    }
+
     /// Whether connections of both would have the same identity.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         let identity = |route: &Self| {
@@ -232,13 +254,31 @@ impl OutgoingSaslLogin {
         Arc::new(Self {
             credentials,
             is_optional,
+            uses_previous: AtomicBool::new(false),
             last_warning: Mutex::new(None),
         })
     }
 
     pub(crate) async fn run(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
-        let login = node_login::log_in(stream, &self.credentials, self.is_optional);
-        timeout(STEP_TIMEOUT, login).await?
+        let previous = self.credentials.previous();
+        let uses_previous = self.uses_previous.load(Ordering::Relaxed);
+        let credentials = previous
+            .as_ref()
+            .filter(|_| uses_previous)
+            .unwrap_or(&self.credentials);
+        let result = timeout(
+            STEP_TIMEOUT,
+            node_login::log_in(stream, credentials, self.is_optional),
+        )
+        .await?;
+        if previous.is_some()
+            && result
+                .as_ref()
+                .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
+        {
+            self.uses_previous.store(!uses_previous, Ordering::Relaxed);
+        }
+        result
     }
 
     /// Logs a failed login. Callers see only tonic's generic "transport error" and retry, so the reason would otherwise

@@ -161,6 +161,7 @@ mod tests {
             mechanism,
             user: "node".to_owned(),
             password: Secret::new("MARKER"),
+            previous_password: None,
             is_generated: false,
         };
         let result = log_in(&mut client, &login, is_optional).await;

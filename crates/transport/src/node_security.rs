@@ -212,7 +212,7 @@ impl NodeSecurity {
             _ => false,
         };
         self.dialer.to_controllers().route.login.is_some_and(|login| {
-            login.credentials.password.expose() == BITNAMI_DEFAULT_PASSWORD
+            login.credentials.has_published_password()
                 || [login.credentials.user.as_str(), "controller_user"]
                     .into_iter()
                     .any(|user| is_listed(user) || scram::is_password(stored, user, BITNAMI_DEFAULT_PASSWORD))

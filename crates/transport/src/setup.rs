@@ -40,6 +40,12 @@ impl Destination {
     /// Returns the first connection that is ready. It fails as soon as every address has failed. A new attempt never
     /// cancels an earlier one. `on_silence` is called after each [`RETRY_INTERVAL`] in which no address accepts.
     pub(crate) async fn open(&self, on_silence: impl Fn()) -> io::Result<(IpAddr, Box<dyn Stream>)> {
+        self.route
+            .with_either_password(|| self.open_once(&on_silence))
+            .await
+    }
+
+    async fn open_once(&self, on_silence: impl Fn()) -> io::Result<(IpAddr, Box<dyn Stream>)> {
         let mut lookups = self.host.subscribe();
         let mut known = self.host.look_up(LOOKUP_GRACE).await?;
         let mut untried = VecDeque::from(known.clone());

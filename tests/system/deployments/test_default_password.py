@@ -75,16 +75,16 @@ class CombinedNode(unittest.TestCase):
 
 @pytest.mark.release
 class DefaultPassword(unittest.TestCase):
-    def test_rolling_restarts_replace_a_plain_password_after_an_upgrade(self) -> None:
-        # Two voters have a quorum only while they accept each other.
-        with Bitnami("PLAIN", controllers=2) as cluster:
-            cluster.roll("accept", {JAAS_KEY: f'{PLAIN_LOGIN} password="bitnami" user_controller_user="new";'})
-            wait_for("doctor", cluster.is_reported)
-            cluster.roll("send", {JAAS_KEY: f'{PLAIN_LOGIN} password="new" user_controller_user="bitnami";'})
-            self.assertTrue(cluster.accepts("bitnami"))
-            cluster.variables["KAFKA_CONTROLLER_PASSWORD"] = "new"
-            cluster.roll("retire", {})
-            cluster.expect_default(is_accepted=False)
+    def test_two_rolling_restarts_replace_the_password_beginning_with_an_upgrade(self) -> None:
+        for mechanism in ("PLAIN", "SCRAM-SHA-512"):
+            # Two voters have a quorum only while they accept each other.
+            with self.subTest(mechanism), Bitnami(mechanism, controllers=2) as cluster:
+                cluster.variables |= {"KAFKA_CONTROLLER_PASSWORD": "new", "KAFKA_CONTROLLER_PREVIOUS_PASSWORD": "bitnami"}
+                cluster.roll("both", {})
+                wait_for("doctor", cluster.is_reported)
+                del cluster.variables["KAFKA_CONTROLLER_PREVIOUS_PASSWORD"]
+                cluster.roll("retire", {})
+                cluster.expect_default(is_accepted=False)
 
     def test_a_stored_credential_is_reported_after_an_upgrade_until_it_is_replaced(self) -> None:
         with Bitnami("SCRAM-SHA-512", controllers=1) as cluster:

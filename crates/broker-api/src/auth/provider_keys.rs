@@ -250,6 +250,7 @@ mod tests {
             issuer: None,
             audience: None,
             subject_claim: "sub".to_owned(),
+            reserved_names: security::sasl::ReservedNames::default(),
             clock_skew: Duration::ZERO,
         }
     }

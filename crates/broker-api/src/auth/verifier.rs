@@ -13,8 +13,8 @@ use rand::distr::Alphanumeric;
 use security::delegation::DelegationTokenKey;
 use security::kerberos::{KerberosError, SecurityContext};
 use security::sasl::{
-    CredentialLookupRequest, CredentialLookupResult, DelegationTokenLogin, PasswordCheckResult, SaslSettings,
-    Token, TokenError, verify_token,
+    CredentialLookupRequest, CredentialLookupResult, DelegationTokenLogin, KeySet, OAuthBearerSettings,
+    PasswordCheckResult, SaslSettings, Token, TokenError, verify_token,
 };
 use security::{Secret, scram};
 use server::login_failures::LoginFailures;
@@ -200,7 +200,7 @@ impl CredentialVerifier {
         let (Some(keys), Some(settings)) = (&self.keys, &self.settings.oauth) else {
             return Err(TokenError::UnknownKey(None));
         };
-        match verify_token(token.expose(), &keys.current(), settings, wall_time()) {
+        match self.verify(token, &keys.current(), settings) {
             // The provider may have begun to sign with another key.
             Err(TokenError::UnknownKey(_)) => {
                 let keys = keys.newest().await.map_err(|cause| {
@@ -210,7 +210,7 @@ impl CredentialVerifier {
                         None => "`ottla doctor` and the broker's log have the cause".to_owned(),
                     })
                 })?;
-                verify_token(token.expose(), &keys, settings, wall_time())
+                self.verify(token, &keys, settings)
             }
             verified => verified,
         }
@@ -219,9 +219,19 @@ impl CredentialVerifier {
     /// Whether a previously accepted token is still valid. Does not wait for the identity provider.
     pub(super) fn is_token_still_valid(&self, token: &Secret) -> bool {
         let both = self.keys.as_ref().zip(self.settings.oauth.as_ref());
-        both.is_some_and(|(keys, settings)| {
-            verify_token(token.expose(), &keys.current(), settings, wall_time()).is_ok()
-        })
+        both.is_some_and(|(keys, settings)| self.verify(token, &keys.current(), settings).is_ok())
+    }
+
+    fn verify(
+        &self,
+        token: &Secret,
+        keys: &KeySet,
+        settings: &OAuthBearerSettings,
+    ) -> Result<Token, TokenError> {
+        let token = verify_token(token.expose(), keys, settings, wall_time())?;
+        let users = &self.images.current().scram_credentials;
+        settings.reserved_names.check(&token.subject, users)?;
+        Ok(token)
     }
 }
 

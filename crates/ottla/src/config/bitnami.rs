@@ -28,7 +28,7 @@ const IDENTIFYING_VARIABLES: [&str; 9] = [
 
 /// The Bitnami variables that do not map to a Kafka configuration key, without their `KAFKA_` prefix. Each may also be
 /// given as a file, with the suffix `_FILE`.
-const OWN_VARIABLES: [&str; 15] = [
+const OWN_VARIABLES: [&str; 17] = [
     "BROKER_PASSWORD",
     "BROKER_USER",
     "CERTIFICATE_PASSWORD",
@@ -38,9 +38,11 @@ const OWN_VARIABLES: [&str; 15] = [
     "CLIENT_SASL_MECHANISM",
     "CLIENT_USERS",
     "CONTROLLER_PASSWORD",
+    "CONTROLLER_PREVIOUS_PASSWORD",
     "CONTROLLER_USER",
     "ENABLE_KRAFT",
     "INTER_BROKER_PASSWORD",
+    "INTER_BROKER_PREVIOUS_PASSWORD",
     "INTER_BROKER_USER",
     // The directory of log4j's files.
     "LOG_DIR",
@@ -325,14 +327,13 @@ impl BitnamiVariables {
             }
             let own = own.map(|(login, _)| login);
             // Nodes accept each other's login without its being a user, so clients cannot use the default password.
-            let own_user = own.filter(|_| {
-                allows_defaults
-                    || has_password(if is_controller {
-                        "CONTROLLER"
-                    } else {
-                        "INTER_BROKER"
-                    })
-            });
+            let role = if is_controller {
+                "CONTROLLER"
+            } else {
+                "INTER_BROKER"
+            };
+            let own_user = own.filter(|_| allows_defaults || has_password(role));
+            let previous_password = self.get(&format!("{role}_PREVIOUS_PASSWORD"));
             // A node that no other can reach generates a login instead.
             let own = if is_alone(draft) { own_user } else { own };
             for mechanism in mechanisms(draft, &prefix) {
@@ -347,7 +348,7 @@ impl BitnamiVariables {
                 };
                 users.retain(|(user, _)| own_user.is_none_or(|(own, _)| own != *user));
                 users.extend(own_user);
-                if let Some(entry) = jaas_entry(&mechanism, own, &users) {
+                if let Some(entry) = jaas_entry(&mechanism, own, previous_password, &users) {
                     draft.set_default(&key, &entry, SOURCE);
                     in_use.extend(users.into_iter().chain(own));
                     if is_controller && mechanism == own_mechanism && own.is_some() && own_user.is_none() {
@@ -434,6 +435,7 @@ fn mechanisms(draft: &UnvalidatedNodeConfig, prefix: &str) -> Vec<String> {
 fn jaas_entry(
     mechanism: &str,
     own: Option<UsernameAndPassword<'_>>,
+    previous_password: Option<&str>,
     users: &[UsernameAndPassword<'_>],
 ) -> Option<String> {
     let (module, users) = match mechanism {
@@ -441,9 +443,13 @@ fn jaas_entry(
         scram if scram.starts_with("SCRAM-") => ("scram.ScramLoginModule", &[][..]),
         _ => return None,
     };
+    let previous = own
+        .and(previous_password)
+        .map(|password| ("previous_password".to_owned(), password));
     let own = own
         .into_iter()
-        .flat_map(|(user, password)| [("username".to_owned(), user), ("password".to_owned(), password)]);
+        .flat_map(|(user, password)| [("username".to_owned(), user), ("password".to_owned(), password)])
+        .chain(previous);
     let users = users
         .iter()
         .map(|&(user, password)| (format!("user_{user}"), password));

@@ -9,7 +9,7 @@ use transport::ListenerStores;
 
 use super::node::delegation_token_key;
 use super::reader::ConfigReader;
-use super::sasl::sasl;
+use super::sasl::{reserve_super_user_names, sasl};
 use super::{ControllerSettings, NodeConfig};
 
 /// The largest request that the active controller accepts.
@@ -26,7 +26,7 @@ impl NodeConfig {
             &self.node_security.controllers,
         );
         // Nodes need only passwords, so the listener may lack the settings of other mechanisms that are enabled node-wide.
-        let sasl = own.sasl.as_ref().map(|of_nodes| {
+        let mut sasl = own.sasl.as_ref().map(|of_nodes| {
             sasl(&reader.of_listener(&own.name)).unwrap_or_else(|error| {
                 tracing::info!(
                     "admin clients of listener {} can log in only with passwords: {error:#}",
@@ -35,6 +35,15 @@ impl NodeConfig {
                 of_nodes.clone()
             })
         });
+        let for_clients = self.broker.iter().flat_map(|broker| &broker.listeners);
+        let mut for_clients: Vec<_> = for_clients.filter_map(|listener| listener.sasl.clone()).collect();
+        let listeners = for_clients.iter_mut().chain(&mut sasl);
+        reserve_super_user_names(
+            &reader,
+            self.authorizer.as_deref(),
+            &self.node_security,
+            listeners,
+        );
         let security_protocol = match (&own.tls, &sasl) {
             (None, None) => SecurityProtocol::Plaintext,
             (Some(_), None) => SecurityProtocol::Ssl,

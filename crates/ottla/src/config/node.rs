@@ -27,6 +27,7 @@ use super::{
     own_host::{own_host, resolves_to_this_machine},
     reader::ConfigReader,
     released::keeps_broker_listeners,
+    sasl::reserve_super_user_names,
     security::authorizer,
 };
 
@@ -111,7 +112,7 @@ impl NodeConfig {
         } else {
             None
         };
-        let (broker, inter_broker) = if roles.broker {
+        let (mut broker, inter_broker) = if roles.broker {
             let own = listeners
                 .iter()
                 .filter(|listener| !controller_names.contains(&listener.name));
@@ -139,6 +140,10 @@ impl NodeConfig {
         };
         let mut with_notices = properties.clone();
         let node_security = node_security(&reader, &protocols, node, &mut with_notices.notices)?;
+        let authorizer = authorizer(&reader)?.map(Arc::new);
+        let for_clients = broker.iter_mut().flat_map(|broker| &mut broker.listeners);
+        let for_clients = for_clients.flat_map(|listener| &mut listener.sasl);
+        reserve_super_user_names(&reader, authorizer.as_deref(), &node_security, for_clients);
         Ok(Self {
             node_id,
             voters,
@@ -146,7 +151,7 @@ impl NodeConfig {
             controller,
             broker,
             node_security,
-            authorizer: authorizer(&reader)?.map(Arc::new),
+            authorizer,
             kafka_metric_names: reader.flag(node_keys::OTTLA_METRICS_KAFKA_NAMES_ENABLE)?,
             metrics_max_bytes: reader.number(node_keys::OTTLA_METRICS_MAX_BYTES)?,
             properties: with_notices,
@@ -567,6 +572,57 @@ mod tests {
 
     use super::*;
     use crate::config::ConfigLayers;
+
+    #[test]
+    fn a_token_cannot_have_the_name_of_a_super_user_whose_password_a_listener_accepts() {
+        use security::scram::{ScramCredential, ScramCredentials, ScramMechanism};
+
+        let credential = ScramCredential::decoy(ScramMechanism::Sha512, "", None);
+        let stored =
+            ["admin", "billing"].map(|name| ((name.to_owned(), ScramMechanism::Sha512), credential.clone()));
+        let stored: ScramCredentials = stored.into_iter().collect();
+        let refused = |mechanisms: &str, more: (&str, &str)| {
+            let settings = [
+                (
+                    "listeners",
+                    "SASL_PLAINTEXT://127.0.0.1:9092,INTERNAL://127.0.0.1:19092",
+                ),
+                ("authorizer.class.name", "kafka.security.authorizer.AclAuthorizer"),
+                ("super.users", "User:admin;User:alice;User:ops;User:ANONYMOUS"),
+                ("ottla.oidc.issuer", "https://idp.example"),
+                ("ottla.oidc.client.id", "ottla"),
+                ("sasl.enabled.mechanisms", mechanisms),
+                more,
+            ];
+            let broker = node(&settings).expect("valid").broker.expect("a broker");
+            let mut listeners = broker.listeners.into_iter();
+            let names = listeners
+                .find_map(|each| each.sasl?.oauth)
+                .expect("OAUTHBEARER")
+                .reserved_names;
+            let all = ["admin", "alice", "billing", "ops", "ANONYMOUS"].into_iter();
+            all.filter(|name| names.check(name, &stored).is_err())
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
+        let allowed = "ottla.sasl.oauthbearer.allowed.super.users";
+        assert_eq!(
+            refused("OAUTHBEARER,SCRAM-SHA-512", (allowed, "")),
+            "admin ANONYMOUS"
+        );
+        assert_eq!(refused("OAUTHBEARER,PLAIN", (allowed, "")), "admin ANONYMOUS");
+        assert_eq!(
+            refused("OAUTHBEARER,SCRAM-SHA-512", (allowed, "admin")),
+            "ANONYMOUS"
+        );
+        // The stored password opens nothing here, so its user would be locked out.
+        assert_eq!(refused("OAUTHBEARER,SCRAM-SHA-256", (allowed, "")), "ANONYMOUS");
+        let in_file = (
+            "listener.name.sasl_plaintext.plain.sasl.jaas.config",
+            "org.apache.kafka.common.security.plain.PlainLoginModule required user_ops=\"secret\";",
+        );
+        assert_eq!(refused("OAUTHBEARER,PLAIN", in_file), "ops ANONYMOUS");
+    }
 
     fn node(extra: &[(&str, &str)]) -> anyhow::Result<NodeConfig> {
         let mut settings = vec![

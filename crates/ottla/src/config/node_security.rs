@@ -307,6 +307,7 @@ fn login(
             mechanism,
             user: user.expose().to_owned(),
             password: password.clone(),
+            previous_password: option("previous_password").cloned(),
             is_generated: false,
         }),
         None if is_standalone => Ok(InterNodeSaslCredentials::generate()),

@@ -6,9 +6,10 @@ use anyhow::{Context, bail, ensure};
 use metadata::configs::node_keys;
 use security::{
     Secret,
+    acl::Authorizer,
     jaas::LoginModule,
-    node::{NodeSaslMechanism, listener_settings},
-    sasl::{OAuthBearerSettings, SaslMechanism, SaslSettings, oidc::OidcSettings},
+    node::{NodeSaslMechanism, NodeSecuritySettings, listener_settings},
+    sasl::{OAuthBearerSettings, ReservedNames, SaslMechanism, SaslSettings, oidc::OidcSettings},
 };
 
 use super::{
@@ -43,6 +44,29 @@ pub(super) fn sasl(reader: &ConfigReader<'_>) -> anyhow::Result<SaslSettings> {
         failure_delay: reader.millis(node_keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS)?,
         mechanisms,
     })
+}
+
+/// Tells the `listeners` that accept tokens which user names those may not have. That depends on all of the node's listeners.
+pub(super) fn reserve_super_user_names<'a>(
+    reader: &ConfigReader<'_>,
+    authorizer: Option<&Authorizer>,
+    nodes: &NodeSecuritySettings,
+    listeners: impl Iterator<Item = &'a mut SaslSettings>,
+) {
+    let allowed = reader.list(node_keys::OTTLA_SASL_OAUTHBEARER_ALLOWED_SUPER_USERS.name);
+    let super_users = authorizer
+        .into_iter()
+        .flat_map(|authorizer| &authorizer.super_users);
+    let super_users = super_users.filter(|user| {
+        !allowed
+            .iter()
+            .any(|name| name == user.name() || name == user.as_str())
+    });
+    let listeners: Vec<_> = listeners.collect();
+    let names = ReservedNames::new(super_users, listeners.iter().map(|each| &**each), nodes);
+    for oauth in listeners.into_iter().flat_map(|each| &mut each.oauth) {
+        oauth.reserved_names.clone_from(&names);
+    }
 }
 
 /// Reads a listener's SASL settings as they apply to logins by other cluster nodes, which use only password mechanisms.
@@ -225,6 +249,7 @@ fn oauth(reader: &ConfigReader<'_>) -> anyhow::Result<OAuthBearerSettings> {
         issuer,
         audience: (!audience.is_empty()).then_some(audience),
         subject_claim: reader.or_default(node_keys::SASL_OAUTHBEARER_SUB_CLAIM_NAME.name)?,
+        reserved_names: ReservedNames::default(),
         clock_skew: Duration::from_secs(reader.number(node_keys::SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS)?),
     })
 }

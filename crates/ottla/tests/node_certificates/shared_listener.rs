@@ -191,6 +191,7 @@ fn logging_in(dialer: &Dialer, mechanism: NodeSaslMechanism, user: &str, passwor
         mechanism,
         user: user.to_owned(),
         password: Secret::new(password),
+        previous_password: None,
         is_generated: false,
     })
 }

@@ -9,6 +9,7 @@ mod login;
 pub mod oidc;
 mod plain;
 mod reason;
+mod reserved_names;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -22,5 +23,6 @@ pub use login::{
 };
 pub use plain::PlainMessage;
 pub use reason::LoginFailureReason;
+pub use reserved_names::ReservedNames;
 pub use settings::{OAuthBearerSettings, SaslMechanism, SaslSettings};
-pub use token::{InvalidJwksError, KeySet, Token, TokenError, verify as verify_token};
+pub use token::{InvalidJwksError, KeySet, Token, TokenError, unverified_issuer, verify as verify_token};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use subtle::ConstantTimeEq;
 
-use super::PasswordCheckResult;
 use super::oidc::OidcSettings;
+use super::{PasswordCheckResult, ReservedNames};
 use crate::Secret;
 use crate::kerberos::KerberosSettings;
 use crate::scram::{self, ScramCredentials, ScramMechanism};
@@ -97,6 +97,8 @@ pub struct OAuthBearerSettings {
     pub audience: Option<Vec<String>>,
     /// `sasl.oauthbearer.sub.claim.name`.
     pub subject_claim: String,
+    /// The user names that no token may have.
+    pub reserved_names: ReservedNames,
     /// `sasl.oauthbearer.clock.skew.seconds`.
     pub clock_skew: Duration,
 }

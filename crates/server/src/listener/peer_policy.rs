@@ -20,7 +20,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use metadata::ClusterImage;
 use protocol::{IncarnationId, Offset};
 use security::acl::{AclResource, AclSubject, Authorizer, CLUSTER, NoAclPolicy, Operation, ResourceType};
-use security::node::{BITNAMI_DEFAULT_PASSWORD, InterNodeLoginVerifier};
+use security::node::{InterNodeLoginVerifier, InterNodeSaslCredentials};
 use security::sasl::PasswordCheckResult;
 use security::scram::ScramCredentials;
 use security::{Principal, Secret};
@@ -213,7 +213,7 @@ impl InterNodeAccessPolicy {
             return CallerKind::Member;
         }
         let own_login = self.users().and_then(|users| users.own_login(principal));
-        if own_login.is_some_and(|login| login.password.expose() == BITNAMI_DEFAULT_PASSWORD) {
+        if own_login.is_some_and(InterNodeSaslCredentials::has_published_password) {
             return CallerKind::Client;
         }
         let is_certified = self.listener.has_node_certificate()

@@ -79,7 +79,7 @@ impl BrokerDiagnostics {
     }
 
     fn listeners(&self, config: &BrokerConfig) -> Vec<ListenerDiagnosis> {
-        let (image, signing_keys) = (self.images.current(), self.signing_keys.lock());
+        let signing_keys = self.signing_keys.lock();
         let listeners = config.advertised.iter().map(|endpoint| {
             let tls = self.client_tls.get(&endpoint.listener);
             ListenerDiagnosis {
@@ -87,11 +87,7 @@ impl BrokerDiagnostics {
                 signing_keys: signing_keys
                     .get(&endpoint.listener)
                     .map(|status| status.borrow().clone()),
-                claim_that_can_name_a_super_user: super_user_names::risky_claim(
-                    config,
-                    &endpoint.listener,
-                    &image.scram_credentials,
-                ),
+                claim_that_can_name_a_super_user: super_user_names::risky_claim(config, &endpoint.listener),
                 falls_back_to_localhost: falls_back_to_localhost(endpoint, &config.listeners_without_host),
                 certificate_seconds_left: tls.map(|tls| seconds_left(&tls.certificate())),
             }

@@ -1,28 +1,24 @@
-//! Finds out whether an account of an identity provider could have the name of a super user who logs in by other means.
+//! Finds out whether an account of an identity provider could have the name of a super user who logs in with a certificate or
+//! with Kerberos. Unlike a password, neither shows on the broker that such a user exists, so its name cannot be reserved.
 
 use std::collections::BTreeSet;
 
 use security::Principal;
-use security::scram::{ScramCredentials, ScramMechanism};
 use security::tls::ClientAuth;
 
 use crate::config::{BrokerConfig, ListenerConfig};
 
 /// The listener's `sasl.oauthbearer.sub.claim.name`, if that claim could hold the name of such a super user.
-pub(super) fn risky_claim(config: &BrokerConfig, listener: &str, users: &ScramCredentials) -> Option<String> {
+pub(super) fn risky_claim(config: &BrokerConfig, listener: &str) -> Option<String> {
     let own = config.listeners.iter().find(|each| each.name == listener)?;
     let claim = &own.sasl.as_ref()?.oauth.as_ref()?.subject_claim;
-    let has_password = |name: &str| {
-        let is_stored = |mechanism| users.contains_key(&(name.to_owned(), mechanism));
-        let mut listed = config
-            .listeners
-            .iter()
-            .filter_map(|each| each.sasl.as_ref()?.plain_users.as_ref());
-        ScramMechanism::ALL.into_iter().any(is_stored) || listed.any(|plain| plain.contains_key(name))
-    };
     let has_unlisted_users = config.listeners.iter().any(admits_unlisted_names);
-    let may_log_in = |name: &str| has_unlisted_users || has_password(name);
-    can_name_one(claim, &config.authorizer.as_ref()?.super_users, may_log_in).then(|| claim.clone())
+    can_name_one(
+        claim,
+        &config.authorizer.as_ref()?.super_users,
+        has_unlisted_users,
+    )
+    .then(|| claim.clone())
 }
 
 /// Whether Kerberos or the mapping of certificates can produce any short name. The broker has no list of these users.
@@ -35,7 +31,7 @@ fn admits_unlisted_names(listener: &ListenerConfig) -> bool {
 }
 
 /// A super user who cannot log in by other means is taken to be the provider's account on purpose.
-fn can_name_one(claim: &str, super_users: &BTreeSet<Principal>, may_log_in: impl Fn(&str) -> bool) -> bool {
+fn can_name_one(claim: &str, super_users: &BTreeSet<Principal>, has_unlisted_users: bool) -> bool {
     let fits_claim = |name: &str| match claim {
         // The provider assigns these ids. `oid` is that of Entra ID.
         "sub" | "oid" => false,
@@ -44,7 +40,7 @@ fn can_name_one(claim: &str, super_users: &BTreeSet<Principal>, may_log_in: impl
     };
     super_users.iter().any(|user| {
         let name = user.name();
-        fits_claim(name) && (may_log_in(name) || name.contains('=') || *user == Principal::anonymous())
+        fits_claim(name) && (has_unlisted_users || name.contains('='))
     })
 }
 
@@ -95,14 +91,13 @@ mod tests {
         for (claim, super_user, expected) in [
             ("preferred_username", "admin", true),
             ("preferred_username", "CN=broker", true),
-            ("preferred_username", "ANONYMOUS", true),
             ("preferred_username", "alice", false),
             ("sub", "admin", false),
             ("email", "admin", false),
             ("email", "admin@example.com", true),
         ] {
             let super_users = [Principal::user(super_user)].into();
-            let found = can_name_one(claim, &super_users, |name| name.starts_with("admin"));
+            let found = can_name_one(claim, &super_users, super_user.starts_with("admin"));
             assert_eq!(found, expected, "{claim}, {super_user}");
         }
     }

@@ -70,6 +70,10 @@ config_keys! {
     /// an alternative to `sasl.oauthbearer.expected.audience`.
     OTTLA_OIDC_SERVICE_CLIENT_IDS: NoDefault = list("ottla.oidc.service.client.ids");
 
+    /// The names of super users who may log in both with a password and with an OAUTHBEARER token, such as `admin`. Other tokens
+    /// that have the name of a super user with a password are refused.
+    OTTLA_SASL_OAUTHBEARER_ALLOWED_SUPER_USERS: NoDefault = list("ottla.sasl.oauthbearer.allowed.super.users");
+
     /// The `http:` URLs from which OAUTHBEARER keys may be fetched without TLS, or `*` for any. The default is the JVM
     /// option `-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls`.
     OTTLA_SASL_OAUTHBEARER_ALLOWED_URLS: NoDefault = list("ottla.sasl.oauthbearer.allowed.urls");
@@ -85,7 +89,8 @@ config_keys! {
     /// The users and passwords for SASL/PLAIN. Set it as `listener.name.NAME.plain.sasl.jaas.config`, in the form
     /// `org.apache.kafka.common.security.plain.PlainLoginModule required user_NAME="PASSWORD";`. If it is not set,
     /// PLAIN authenticates against the cluster's SCRAM users. On the inter-broker and controller listeners, `username`
-    /// and `password` are the node's own login, for PLAIN or SCRAM. For GSSAPI,
+    /// and `password` are the node's own login, for PLAIN or SCRAM, and `previous_password` is valid too while that
+    /// password is replaced. For GSSAPI,
     /// `listener.name.NAME.gssapi.sasl.jaas.config` is a `Krb5LoginModule` with `keyTab` and `principal`.
     SASL_JAAS_CONFIG: NoDefault = password("sasl.jaas.config");
 

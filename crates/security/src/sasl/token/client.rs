@@ -33,15 +33,24 @@ pub(super) fn check(claims: &Map<String, Value>, clients: &[String]) -> Result<(
     if !audience.is_empty() && !audience.iter().any(is_accepted) {
         return Err(TokenError::Audience(audience));
     }
-    // An ID token may lack the groups that an ACL denies. Keycloak's has `azp`, so its type is checked.
-    let is_id_token = text("typ") == Some("ID");
     match client {
         Some(client) if !clients.iter().any(|accepted| accepted == client) => {
             Err(TokenError::Client(client.to_owned()))
         }
-        Some(_) if !is_id_token => Ok(()),
+        Some(_) if !is_id_token(claims) => Ok(()),
         _ => Err(TokenError::NotAccessToken),
     }
+}
+
+/// An ID token may name its client too, and may lack the groups that an ACL denies.
+fn is_id_token(claims: &Map<String, Value>) -> bool {
+    let text = |name: &str| claims.get(name).and_then(Value::as_str);
+    let has_any = |names: &[&str]| names.iter().any(|name| claims.contains_key(*name));
+    // Keycloak and Cognito state the type. Before version 25, Keycloak put the nonce into access tokens too.
+    text("typ") == Some("ID")
+        || text("token_use") == Some("id")
+        || has_any(&["at_hash", "c_hash"])
+        || (has_any(&["nonce"]) && !has_any(&["scope", "scp"]))
 }
 
 #[cfg(test)]
@@ -91,6 +100,23 @@ mod tests {
                 Some(TokenError::NotAccessToken),
             ),
             (json!({"aud": "ottla"}), Some(TokenError::NotAccessToken)),
+            (
+                json!({"azp": "ottla", "at_hash": "a"}),
+                Some(TokenError::NotAccessToken),
+            ),
+            (
+                json!({"azp": "ottla", "c_hash": "a"}),
+                Some(TokenError::NotAccessToken),
+            ),
+            (
+                json!({"azp": "ottla", "token_use": "id"}),
+                Some(TokenError::NotAccessToken),
+            ),
+            (
+                json!({"azp": "ottla", "nonce": "a"}),
+                Some(TokenError::NotAccessToken),
+            ),
+            (json!({"azp": "ottla", "nonce": "a", "scope": "openid"}), None),
         ] {
             let result = check(
                 claims.as_object().expect("an object"),

@@ -74,12 +74,24 @@ pub enum TokenError {
         "the token is an ID token or names no client; send an access token, or set sasl.oauthbearer.expected.audience"
     )]
     NotAccessToken,
+    /// The token's user name is that of a super user who logs in by other means.
+    #[error(
+        "the token's user {0:?} has the name of a super user who logs in without a token; if both are the same person or \
+         service, list the name in ottla.sasl.oauthbearer.allowed.super.users"
+    )]
+    ReservedName(String),
     /// The token's key is unknown, and the provider's keys cannot be loaded. The token may be valid, so the client should retry.
     #[error(
         "this broker cannot check the token, because it could not load the signing keys of the identity provider ({0}): retry, \
          or use another broker"
     )]
     Unverifiable(String),
+}
+
+/// The issuer that a token names, for a client that holds the token. Nothing is verified.
+pub fn unverified_issuer(token: &str) -> Option<String> {
+    let claims: serde_json::Value = jsonwebtoken::dangerous::insecure_decode_claims(token).ok()?;
+    claims.get("iss")?.as_str().map(str::to_owned)
 }
 
 /// Validates a token. `now` is the time since the Unix epoch.

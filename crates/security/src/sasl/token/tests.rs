@@ -50,6 +50,7 @@ fn settings() -> OAuthBearerSettings {
         issuer: Some("https://issuer".to_owned()),
         audience: Some(vec!["ottla".to_owned()]),
         subject_claim: "sub".to_owned(),
+        reserved_names: crate::sasl::ReservedNames::default(),
         clock_skew: Duration::from_secs(30),
     }
 }

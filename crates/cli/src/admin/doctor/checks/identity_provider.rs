@@ -28,7 +28,7 @@ pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
         subject: format!("listener {}", Vec::from_iter(listeners).join(", ")),
         problem: format!(
             "User names come from the token claim {claim}, and super.users has a name that can belong to another kind of login, \
-             such as a password. An account of the identity provider with the same name is also a super user."
+             such as a certificate. An account of the identity provider with the same name is also a super user."
         ),
         next_step: "Remove sasl.oauthbearer.sub.claim.name and write ACLs for groups, or make sure that no account of the \
                     provider can have a name in super.users."
