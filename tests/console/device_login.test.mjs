@@ -172,6 +172,21 @@ test("a login is private, and serves gRPC, HTTP and Kafka requests to its own ad
   assert.match(await ottla(`topics list -b localhost:${port}`, 1), /no login is configured/);
 });
 
+test("a login is not sent to another cluster that now has its address", async () => {
+  const path = `${logins}/${files()[0]}`;
+  const setClient = (fields) => {
+    const record = JSON.parse(readFileSync(path, "utf8"));
+    writeFileSync(path, JSON.stringify({ ...record, client: { ...record.client, ...fields } }));
+  };
+  for (const other of [{ issuer: tlsProvider.issuer }, { issuer: provider.issuer, id: "staging" }]) {
+    setClient(other);
+    assert.match(await ottla("topics list", 1), /is for another cluster.*no login is configured/s);
+  }
+  // 0.6.0 stored no issuer.
+  setClient({ issuer: undefined, id: provider.clientId });
+  assert.match(await ottla("topics list"), /orders/);
+});
+
 test("concurrent commands renew an expired token without reusing a refresh token", async () => {
   const { headers, body } = await expiry();
   assert.match(body.message, /expired/);

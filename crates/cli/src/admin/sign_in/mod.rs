@@ -1,29 +1,24 @@
 //! `ottla login` and `ottla logout`: single sign-on with the OAuth device flow.
 
+mod discovery;
 mod provider;
 mod selection;
 mod store;
 
 use std::process::ExitCode;
 
-use anyhow::{Context, anyhow, ensure};
-use http_body_util::{BodyExt, Limited};
+use anyhow::{Context, ensure};
 use protocol::grpc::v1::DescribeListenerRequest;
-use security::sasl::oidc::{LOGIN_PATH, OidcSettings};
-use tonic::Status;
-use tonic::body::Body;
-use tonic::codegen::Service;
-use tonic::codegen::http::{Request, StatusCode};
 
 use super::login::{LoginCredentials, bearer};
-use super::{ClientConfig, ConnectionArgs, OutputTable, admin_client, block_on, no_response, response_of};
+use super::{ClientConfig, ConnectionArgs, OutputTable, admin_client, block_on, response_of};
 use crate::printable::eprint_line;
 pub(super) use selection::without_sasl;
 use selection::{ClusterAddress, has_other_login};
 pub(crate) use store::StoredLogin;
 use store::{LoginRecord, LoginStore};
 
-/// The largest response of the provider, and of a broker's [`LOGIN_PATH`].
+/// The largest response of the provider, and of a broker that is asked for its provider.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// The arguments of `ottla login` and `ottla logout`.
@@ -45,7 +40,10 @@ impl SignInArgs {
         );
         let cluster = ClusterAddress::of(&self.target, &properties)?;
         let mut config = ClientConfig::of(&without_sasl(properties)?)?;
-        let oidc = block_on(self.oidc_settings(config.clone()))??;
+        let oidc = block_on(discovery::oidc_settings(&self.target, &cluster, &config))??.context(
+            "this port has no single sign-on: its listener needs the mechanism OAUTHBEARER, ottla.oidc.issuer and \
+             ottla.oidc.client.id",
+        )?;
         let (client, tokens) = provider::sign_in(&oidc)?;
 
         config.login = LoginCredentials::Header(bearer(&tokens.access)?, None);
@@ -95,30 +93,5 @@ impl SignInArgs {
         }
         rows.print(self.target.output);
         Ok(code)
-    }
-
-    /// Asks a broker where its users sign in.
-    async fn oidc_settings(&self, config: ClientConfig) -> anyhow::Result<OidcSettings> {
-        const NOT_CONFIGURED: &str = "this port has no single sign-on: its listener needs the mechanism OAUTHBEARER, \
-            ottla.oidc.issuer and ottla.oidc.client.id";
-        let mut channel = self.target.channel_with(config).await?;
-        let request = Request::get(LOGIN_PATH).body(Body::empty())?;
-        let response = channel
-            .call(request)
-            .await
-            .map_err(|error| no_response(&error, &error.to_string()))?;
-        ensure!(
-            response.status() != StatusCode::SERVICE_UNAVAILABLE,
-            "the broker is not ready: retry, or use another broker"
-        );
-        // The channel reports a 401 as a gRPC status.
-        let is_success =
-            response.status().is_success() && Status::from_header_map(response.headers()).is_none();
-        ensure!(is_success, NOT_CONFIGURED);
-        let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES)
-            .collect()
-            .await;
-        let body = body.map_err(|error| anyhow!("the response did not arrive: {error}"))?;
-        serde_json::from_slice(&body.to_bytes()).context(NOT_CONFIGURED)
     }
 }

@@ -9,6 +9,7 @@ use anyhow::{Context, anyhow, bail};
 use protocol::wall_ms;
 use reqwest::{Url, header};
 use security::sasl::oidc::{OidcSettings, ProviderMetadata, code_challenge};
+use security::sasl::unverified_issuer;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use transport::http_client::{self, Authorities, Route};
@@ -82,6 +83,8 @@ fn refusal_code(error: &anyhow::Error) -> Option<&str> {
 /// The client and endpoints of a login. They are stored with it, so that a broker cannot redirect a refresh token.
 #[derive(Serialize, Deserialize)]
 pub(super) struct ProviderClient {
+    /// Absent in the logins that 0.6.0 and earlier releases stored.
+    issuer: Option<String>,
     id: String,
     scope: String,
     token_endpoint: String,
@@ -89,6 +92,13 @@ pub(super) struct ProviderClient {
 }
 
 impl ProviderClient {
+    /// Whether a cluster with these settings is one for which the provider issued `tokens`.
+    pub(super) fn is_for(&self, oidc: &OidcSettings, tokens: &Tokens) -> bool {
+        let issuer = self.issuer.clone().or_else(|| unverified_issuer(&tokens.access));
+        issuer.as_ref() == Some(&oidc.issuer)
+            && (self.id == oidc.client_id || oidc.command_line_client_id.as_ref() == Some(&self.id))
+    }
+
     pub(super) fn renew(&self, tokens: &Tokens) -> anyhow::Result<Tokens> {
         let refresh = tokens
             .refresh
@@ -158,6 +168,7 @@ impl ProviderClient {
 pub(super) fn sign_in(oidc: &OidcSettings) -> anyhow::Result<(ProviderClient, Tokens)> {
     let provider = ProviderMetadata::parse(&fetch(&oidc.discovery_url(), None)?, &oidc.issuer)?;
     let client = ProviderClient {
+        issuer: Some(oidc.issuer.clone()),
         id: oidc
             .command_line_client_id
             .as_ref()

@@ -1,6 +1,9 @@
 //! Decides whether a command uses a stored login, and adds that login to the command's client properties.
 
 use std::collections::BTreeSet;
+use std::panic::resume_unwind;
+use std::sync::Once;
+use std::thread;
 
 use anyhow::{Context, ensure};
 use properties::address::parse_address;
@@ -9,8 +12,10 @@ use properties::client_file::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::store::{LoginStore, StoredLogin};
-use crate::admin::ConnectionArgs;
+use super::discovery::oidc_settings;
+use super::store::{LoginRecord, LoginStore, StoredLogin};
+use crate::admin::{ClientConfig, ConnectionArgs, block_on};
+use crate::printable::eprint_line;
 
 /// How a command reaches its cluster.
 #[derive(Debug, Serialize, Deserialize)]
@@ -37,6 +42,10 @@ impl ClusterAddress {
             "--bootstrap-server names no broker: expected host:port"
         );
         Ok(Self { servers, tls })
+    }
+
+    pub(super) fn addresses(&self) -> impl Iterator<Item = &String> {
+        self.servers.iter()
     }
 
     /// The addresses in alphabetical order, separated by commas.
@@ -95,7 +104,8 @@ impl ConnectionArgs {
         if !has_other_login(&properties)
             && let Ok(cluster) = ClusterAddress::of(self, &properties)
             && let Ok(store) = LoginStore::of_user()
-            && let Some(login) = store.find(&cluster)
+            && let Some((login, record)) = store.find(&cluster)
+            && self.reaches_cluster_of(&record, &cluster, &properties)?
         {
             // A renewal at this point does not count against the timeout of a call.
             login.access_token()?;
@@ -105,6 +115,35 @@ impl ConnectionArgs {
             properties.insert(StoredLogin::PROPERTY.to_owned(), login.property_value());
         }
         Ok(properties)
+    }
+
+    /// Whether the addresses still lead to the cluster of this login. A forwarded port often leads to another one by now.
+    fn reaches_cluster_of(
+        &self,
+        record: &LoginRecord,
+        cluster: &ClusterAddress,
+        properties: &ClientProperties,
+    ) -> anyhow::Result<bool> {
+        let config = ClientConfig::of(&without_sasl(properties.clone())?)?;
+        // The caller may be inside a runtime, whose thread cannot start another one.
+        let asked = thread::scope(|scope| {
+            scope
+                .spawn(|| block_on(oidc_settings(self, cluster, &config)))
+                .join()
+        });
+        let oidc = asked.unwrap_or_else(|panic| resume_unwind(panic))??;
+        let is_same = oidc.is_some_and(|oidc| record.client.is_for(&oidc, &record.tokens));
+        if !is_same {
+            static NOTICE: Once = Once::new();
+            NOTICE.call_once(|| {
+                eprint_line!(
+                    "ottla: the stored login is not used, because it is for another cluster than the one that is now at {}: \
+                     run `ottla login` or `ottla logout`",
+                    cluster.servers()
+                );
+            });
+        }
+        Ok(is_same)
     }
 }
 

@@ -40,9 +40,9 @@ impl LoginStore {
         Ok(Self(directory.join("logins")))
     }
 
-    pub(super) fn find(&self, cluster: &ClusterAddress) -> Option<StoredLogin> {
+    pub(super) fn find(&self, cluster: &ClusterAddress) -> Option<(StoredLogin, LoginRecord)> {
         let mut logins = self.readable().into_iter();
-        logins.find_map(|(login, record)| record.cluster.covers(cluster).then_some(login))
+        logins.find(|(_, record)| record.cluster.covers(cluster))
     }
 
     /// Replaces the logins for the same addresses. The file gets a new name, so that a running command never continues with
