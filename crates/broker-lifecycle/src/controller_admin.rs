@@ -7,6 +7,7 @@ use broker::clients::quotas::ClientQuotas;
 use broker::control_plane::controller_client::{ControllerClient, ControllerLocator};
 use broker::control_plane::session::MetadataImageStore;
 use broker::monitoring::audit_queue::AuditQueue;
+use broker::node_authorizer::NodeAuthorizer;
 use broker::serving_node::{ControllerAdminConfig, ControllerContext, KnownQuorum, ServingNode};
 use broker_api::auth::CredentialVerifier;
 use broker_kafka::listener::KafkaConnectionHandler;
@@ -41,6 +42,7 @@ pub fn service(
         log_limiter: LogRateLimiter::new(),
         open: watch::channel(true).1,
         node: ServingNode::Controller(Arc::new(ControllerContext {
+            authorizer: NodeAuthorizer::of_controller(config.node_id, config.authorizer.clone()),
             controller: ControllerClient::new(locator, images.clone()),
             quotas: ClientQuotas::new(images.clone()),
             memory: ClientMemoryPool::new(MEMORY_BYTES),

@@ -59,6 +59,7 @@ use broker::monitoring::stats::BrokerStatsCache;
 use broker::monitoring::stray_logs;
 use broker::monitoring::topic_traffic::TopicTraffic;
 use broker::monitoring::user_series::UserSeries;
+use broker::node_authorizer::NodeAuthorizer;
 use broker::partitions::append::ProduceAppender;
 use broker::partitions::fetch_session::FetchSessionCache;
 use broker::peers::PeerConnections;
@@ -361,6 +362,7 @@ impl CoreBrokerComponents {
         };
         let tiering = Arc::clone(&replicas.tiering);
         let context = Arc::new(BrokerContext {
+            authorizer: NodeAuthorizer::of_broker(self.config.node_id, self.config.authorizer.clone()),
             rejected_creations: broker::clients::rejected_creations::RejectedCreationLog::default(),
             tiering,
             tables: Arc::default(),

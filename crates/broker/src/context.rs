@@ -40,6 +40,8 @@ use crate::tiered_storage::CommitHold;
 pub struct BrokerContext {
     /// The static configuration.
     pub config: Arc<BrokerConfig>,
+    /// The authorizer's settings that are in effect.
+    pub authorizer: Arc<crate::node_authorizer::NodeAuthorizer>,
     /// The broker's current metadata image.
     pub images: MetadataImageStore,
     /// The logs in this broker's directories.

@@ -39,6 +39,7 @@ pub mod log_levels;
 pub mod metric_names;
 pub mod mirroring;
 pub mod monitoring;
+pub mod node_authorizer;
 pub mod partitions;
 pub mod peers;
 pub mod relay;

@@ -23,6 +23,7 @@ use crate::context::BrokerContext;
 use crate::control_plane::controller_client::ControllerClient;
 use crate::control_plane::session::MetadataImageStore;
 use crate::monitoring::audit_queue::AuditQueue;
+use crate::node_authorizer::NodeAuthorizer;
 
 /// How long a controller relies on its ACLs and users after the active controller has confirmed them.
 const CONFIRMED_FOR: Duration = Duration::from_secs(3);
@@ -62,6 +63,8 @@ pub struct KnownQuorum {
 pub struct ControllerContext {
     /// The static configuration.
     pub config: ControllerAdminConfig,
+    /// The authorizer's settings that are in effect.
+    pub authorizer: Arc<NodeAuthorizer>,
     /// The committed metadata.
     pub images: MetadataImageStore,
     /// The client for the active controller.
@@ -105,9 +108,18 @@ impl ServingNode {
         either!(self, |node| &node.images)
     }
 
-    /// The authorizer, if one is configured.
-    pub fn authorizer(&self) -> Option<&Arc<Authorizer>> {
-        either!(self, |node| node.config.authorizer.as_ref())
+    /// The authorizer's settings that are in effect now, if there is one.
+    pub fn authorizer(&self) -> Option<Arc<Authorizer>> {
+        self.node_authorizer().at(&self.images().current())
+    }
+
+    pub(crate) fn node_authorizer(&self) -> &Arc<NodeAuthorizer> {
+        either!(self, |node| &node.authorizer)
+    }
+
+    /// The metadata with everything that is committed, if the active controller confirms that in time.
+    pub async fn committed_image(&self) -> Option<Arc<metadata::ClusterImage>> {
+        self.controller().current_image().await.ok()
     }
 
     /// Client quotas.

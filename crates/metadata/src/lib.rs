@@ -24,6 +24,7 @@ mod image_apply;
 mod internal_replication;
 mod leader_counts;
 pub mod mirrors;
+pub mod protection;
 pub mod rack_spread;
 mod record_kind;
 pub mod records;

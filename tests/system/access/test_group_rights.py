@@ -126,18 +126,41 @@ def test_a_group_acl_gives_warnings_until_the_claim_is_set(tmp_path: Path) -> No
 
 
 @pytest.mark.slow
-def test_a_link_copies_the_denial_of_another_group() -> None:
+def test_a_link_copies_the_claim_and_the_denial_of_another_group() -> None:
     with Site(users=["eve"]) as east, Site(users=["eve"]) as west:
         east.create("orders")
         for command in (SET_CLAIM, ALLOW_STAFF, DENY_INTERNS):
             east.ottla(*command)
         west.link(east, "--topics", "orders")
-        west.wait_for_status(CLAIM_KEY)
-        west.ottla(*SET_CLAIM)
         intern = (*EXPLAIN, "--principal=User:eve", "--member-of=staff", "--member-of=interns")
         assert west.ottla(*intern, "--topic=orders").startswith("yes")
         assert west.ottla(*intern, "--topic=salaries").startswith("no")
         wait_for("the warning to end", lambda: CLAIM_KEY not in west.mirror("status"))
+
+
+@pytest.mark.slow
+def test_a_link_that_cannot_copy_the_claim_withholds_what_the_denial_limits() -> None:
+    with Site(users=["eve"]) as east, Site(users=["eve"]) as west:
+        east.create("salaries")
+        for command in (SET_CLAIM, ("acls", "add", "--principal=User:*", "--operation=read", "--topic=salaries"), DENY_INTERNS):
+            east.ottla(*command)
+        west.ottla(*ALLOW_STAFF)
+        west.mirror("create", "--source-servers", east.address)
+        west.wait_for_status("ALLOWs are withheld")
+        read = (*EXPLAIN, "--principal=User:eve", "--topic=salaries")
+        assert west.ottla(*read).startswith("no")
+        west.ottla(*SET_CLAIM)
+        wait_for("the ALLOW", lambda: west.ottla(*read).startswith("yes"))
+
+
+def test_a_denial_that_would_match_nobody_is_refused(team: TeamCluster, tmp_path: Path) -> None:
+    assert "would match nobody" in team.ottla(*DELETE_CLAIM, check=False).stderr
+    file, acl = tmp_path / "acls.yaml", {"resourceType": "topic", "name": "salaries", "operations": ["read"]}
+    file.write_text(json.dumps({"acls": [acl | {"principal": "User:*"}, acl | {"principal": "Group:interns", "permission": "deny"}]}))
+    with Site(users=["eve"]) as site:
+        for command in (DENY_INTERNS, ("apply", "-f", file, "--yes")):
+            assert "would deny nothing" in site.ottla(*command, succeeds=False)
+        assert "salaries" not in site.ottla("acls", "list")
 
 
 @pytest.mark.slow

@@ -196,10 +196,9 @@ def test_a_failover_and_a_failback_keep_every_kind_of_state(drill: Drill) -> Non
     unfinished = begin(east, "jobs", "never committed")
 
     named = drill.follow("Prepare a standby")
-    for difference in ("ottla.acl.groups.claim is groups", 'user "shop"', "schema.validation=true", "ottla.iceberg.mode=key_value"):
+    for difference in ('user "shop"', "schema.validation=true", "ottla.iceberg.mode=key_value"):
         assert difference in named
     # The warnings give these steps. The tables and the validation are left for the failover.
-    west.ottla("configs", "alter", "--cluster", "--set", CLAIM)
     assert west.run(["users", "set-password", "shop"], west.address, "secret\n").returncode == 0
     check = ("apply", "-f", drill.file, "--check", "--prune", "topics,groups,users,acls,quotas")
     west.ottla(*check)

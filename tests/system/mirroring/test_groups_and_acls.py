@@ -240,17 +240,26 @@ class GroupsAndAcls(MirrorTest):
         east.create("news")
         add_administrator(west)
         west.link(east)
-        west.turn("reverse", east)
+        west.turn("reverse", east, "--accept-new-readers")
         east.mirror("promote")
         self.assertNotIn("User:admin", east.ottla("acls", "list"))
         self.assertIn("placeholder", east.ottla("acls", "list"))
+
+    def test_a_more_open_cluster_gets_a_copy_only_if_the_operator_accepts_new_readers(self) -> None:
+        everyone = {"allow.everyone.if.no.acl.found": "true"}
+        for west, key in ((self.site(), "authorizer.class.name"), (self.site(everyone, users=["eve"]), *everyone)):
+            # This user may not even list the source's ACLs.
+            for source in (["--source-servers", self.east.address], ["--source-config", self.east.client_file("eve")]):
+                self.assertRegex(west.mirror("create", *source, succeeds=False), f"{key}.*--accept-new-readers")
+            west.link(self.east, "--accept-new-readers")
+            west.link(self.east)
 
     def test_a_narrowed_denial_keeps_its_topics_closed_without_any_other_acl(self) -> None:
         east, west = self.east, self.site({"allow.everyone.if.no.acl.found": "true"}, users=["eve"])
         east.create("news")
         add_administrator(west)
         east.ottla("acls", "add", *read_acl("*", "ord"), "--prefixed", "--deny")
-        west.link(east)
+        west.link(east, "--accept-new-readers")
         west.mirror("promote")
         west.mirror("delete")
         west.ottla("acls", "remove", "--principal", "User:admin", "--operation", "all", "--topic=*")

@@ -203,7 +203,7 @@ class RecordsTest(MirrorTest):
         self.east.produce("t", ["first"], key="copied")
         for resource in ("--cluster", "--topic=t"):
             self.east.ottla("acls", "add", "--principal=User:link", "--operation=all", resource)
-        self.west.mirror("create", "--source-config", self.east.client_file("link"))
+        self.west.mirror("create", "--accept-new-readers", "--source-config", self.east.client_file("link"))
         self.west.mirror("status", "--wait-for-lag", 0)
         reading = ("--principal=User:link", "--operation=read", "--topic=t")
         self.east.ottla("acls", "add", *reading, "--deny")
@@ -328,7 +328,7 @@ class RecordsTest(MirrorTest):
         self.east.ottla(*allow, "all", "--cluster")
         for operation in ("Describe", "DescribeConfigs"):
             self.east.ottla(*allow, operation, "--topic=t")
-        self.west.mirror("create", "--source-config", self.east.client_file("link"), "--own-retention")
+        self.west.mirror("create", "--accept-new-readers", "--source-config", self.east.client_file("link"), "--own-retention")
         self.west.wait_for_status("rejects the fetch")
         self.delete_before(4)
         self.east.ottla(*allow, "Read", "--topic=t")

@@ -16,7 +16,8 @@ class TopicsTest(MirrorTest):
             east.ottla("acls", "add", "--principal", "User:link", "--operation", "all", resource)
         source = ("--source-config", east.client_file("link"))
         outputs = [west.ottla("mirror", "check", *source, succeeds=False)]
-        west.mirror("create", *source)
+        create = ("create", "--accept-new-readers", *source)
+        west.mirror(*create)
         outputs.append(west.mirror("status", "--wait-for-lag", 0, succeeds=False))
         outputs.append(west.ottla("mirror", "verify", *source, succeeds=False))
         for output in outputs:
@@ -25,8 +26,8 @@ class TopicsTest(MirrorTest):
         self.assertIn("secret", west.mirror("promote", "--dry-run", succeeds=False))
 
         selection = ("--topics", ".*|__.*", "--exclude-topics", "secret")
-        west.mirror("create", "--replace", *source, *selection)
-        self.assertIn("not repeated: --topics, --exclude-topics", west.mirror("create", "--replace", "--dry-run", *source))
+        west.mirror(*create, "--replace", *selection)
+        self.assertIn("not repeated: --topics, --exclude-topics", west.mirror(*create, "--replace", "--dry-run"))
         self.assertIn("__tool", west.mirror("promote"))
         self.assertIn("2 equal", west.ottla("mirror", "verify", *source, *selection))
 

@@ -15,6 +15,7 @@ from confluent_kafka import (
 from confluent_kafka.admin import AdminClient
 
 from support.cluster import Cluster
+from support.site import Site
 from support.waiting import TIMEOUT, wait_for
 
 
@@ -234,6 +235,19 @@ class TieredStorage(unittest.TestCase):
 
 @pytest.mark.slow
 class Authorization(unittest.TestCase):
+    def test_a_team_cannot_pass_its_partition_limit_by_undeleting(self):
+        with Site(users=["team"]) as site:
+            site.ottla("acls", "add", "--principal=User:team", "--operation=all", "--topic=pay-", "--prefixed")
+            site.ottla("policies", "set", "pay-", "partitions.max=1")
+            site.create("pay-old")
+            site.delete("pay-old")
+            site.create("pay-new")
+            undelete = ("topics", "undelete", "pay-old")
+            refusal = site.run([*undelete, "--command-config", site.client_file("team")], site.sasl_address)
+            self.assertIn("partitions.max is 1", refusal.stderr)
+            site.ottla(*undelete)
+            self.assertIn("pay-old", site.topics())
+
     def test_restoring_needs_create_and_delete_on_the_name(self):
         settings = {
             "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",

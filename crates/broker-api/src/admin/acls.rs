@@ -56,6 +56,7 @@ pub(super) async fn add(
         acls: sent.map(acl_to_wire).collect(),
         timeout_ms,
         policy: None,
+        is_restore: false,
     };
     let (error, results) = match service.create_acls(create, deadline).await {
         Ok(results) => {

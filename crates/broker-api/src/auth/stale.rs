@@ -76,7 +76,7 @@ impl StaleMetadataGuard {
     pub fn new(node: &ServingNode, verifier: Option<&CredentialVerifier>) -> Self {
         Self {
             images: node.images().clone(),
-            authorizer: node.authorizer().cloned(),
+            authorizer: node.authorizer(),
             uses_cluster_users: verifier.is_some_and(|verifier| verifier.settings().uses_cluster_users()),
         }
     }

@@ -100,6 +100,7 @@ async fn create(request: RequestContext, message: CreateAclsRequest) -> CreateAc
         acls: message.creations.into_iter().map(to_wire).collect(),
         timeout_ms,
         policy: None,
+        is_restore: false,
     };
     let results = match request.service.create_acls(create, deadline).await {
         Ok(results) => results.into_iter().map(created).collect(),

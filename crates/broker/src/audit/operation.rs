@@ -56,6 +56,7 @@ operations! {
 
     // Access
     CreateAcls "create ACLs",
+    DisableAcls "disable ACLs",
     DeleteAcls "delete ACLs",
     AlterScramCredentials "alter SCRAM credentials",
     RemoveUser "remove user",

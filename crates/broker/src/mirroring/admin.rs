@@ -76,7 +76,17 @@ impl MirrorManager {
                 "the link cannot be promoted until the source is upgraded: {error}"
             ));
         }
-        let existed = self.image().mirrors.links.contains_key(&request.name);
+        let old = self
+            .image()
+            .mirrors
+            .links
+            .get(&request.name)
+            .map(|link| Arc::clone(&link.settings));
+        let existed = old.is_some();
+        // Repeating the command for an existing link changes nothing.
+        if !request.accept_new_readers && old.as_deref() != Some(&settings) {
+            self.check_new_readers(&client, &source).await?;
+        }
         let low_ids = has_issued_low_producer_ids(&self.image()).then(|| LOW_PRODUCER_IDS.to_owned());
         let not_copied = not_copied(&self.image(), &settings);
         let change = Change::CreateLink(CreateLinkChange {

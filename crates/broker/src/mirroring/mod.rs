@@ -17,6 +17,7 @@ mod leader_duties;
 mod link;
 mod promoted_offsets;
 mod promotion;
+mod protection;
 mod routing;
 mod source;
 mod sync;

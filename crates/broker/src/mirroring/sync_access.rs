@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use kafka_client::ClusterMetadata;
-use metadata::configs::{node_keys, node_setting};
+use kafka_client::{ClientError, ClusterMetadata};
 use mirror::link::differences::describe_differences;
 use mirror::link::{LinkNotes, abridged, access};
 use protocol::grpc::v1::{AccessAdoption, MirrorDifferences};
-use security::acl::NoAclPolicy;
 use tokio::time::{Instant, timeout_at};
 
 use super::link::RunningLink;
@@ -89,17 +87,17 @@ impl LinkSync<'_> {
         let link = &self.link.name;
         let mut plans = Vec::new();
         if !settings.skip_acls {
-            let is_open: bool = node_setting(
-                &image,
-                &self.manager.broker.node_defaults,
-                node_keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND,
-            );
-            let without_acl = if is_open {
-                NoAclPolicy::Allow
-            } else {
-                NoAclPolicy::Reject
+            let without_acl = self.manager.without_acl().unwrap_or_default();
+            let listed = async {
+                let mut acls = self.client.acls().await?;
+                notes
+                    .problems
+                    .extend(self.keep_group_denials(source, &mut acls).await?);
+                Ok::<_, ClientError>(acls)
             };
-            let listed = self.client.acls().await;
+            let listed = listed.await;
+            // This image has a claim that was just copied.
+            let image = self.manager.image();
             if listed.as_ref().is_ok_and(|acls| !acls.has_authorizer)
                 && image.mirrors.has_demoted_topics(link)
                 && image.acls.iter().next().is_some()

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use kafka_client::{ClientError, ClusterMetadata, ConfigEntry, ConfiguredResource, Overrides};
+use kafka_client::{ClientError, ClusterMetadata, ConfigEntry, ConfiguredResource, KafkaClient, Overrides};
 use metadata::ClusterImage;
 use mirror::link::LinkNotes;
 use mirror::link::differences::{Differences, describe_differences};
@@ -191,7 +191,7 @@ impl LinkSync<'_> {
         differences: &mut Differences,
     ) {
         let image = self.manager.image();
-        match self.broker_settings(source).await {
+        match broker_settings(&self.client, source).await {
             Ok(settings) => {
                 differences.compare_brokers(&image, &self.manager.broker.node_defaults, &settings);
             }
@@ -244,12 +244,15 @@ impl LinkSync<'_> {
         });
         policies.collect()
     }
+}
 
-    /// The settings of the source's live broker with the lowest id.
-    async fn broker_settings(&self, source: &ClusterMetadata) -> Result<Vec<ConfigEntry>, ClientError> {
-        match source.brokers.keys().next() {
-            Some(&broker) => self.client.broker_configs(broker).await,
-            None => Ok(Vec::new()),
-        }
+/// The settings of the source's live broker with the lowest id.
+pub(super) async fn broker_settings(
+    client: &KafkaClient,
+    source: &ClusterMetadata,
+) -> Result<Vec<ConfigEntry>, ClientError> {
+    match source.brokers.keys().next() {
+        Some(&broker) => client.broker_configs(broker).await,
+        None => Ok(Vec::new()),
     }
 }

@@ -17,6 +17,7 @@ use super::{ChangedNames, MissingPermission};
 use crate::audit::{AuditedOperation, LOG_TARGET, MAX_ITEMS};
 use crate::clients::caller::{Caller, CallerIdentity};
 use crate::context::BrokerContext;
+use crate::node_authorizer::NodeAuthorizer;
 use crate::serving_node::ServingNode;
 
 /// The broker's operations, each authorized and charged to quotas for one client. Request handlers reach the broker
@@ -29,10 +30,10 @@ pub struct CallerScopedBrokerService {
     changed: Option<ChangedNames>,
 }
 
-/// The authorizer, if configured, and the caller that it checks.
+/// The node's authorizer, and the caller that it checks.
 #[derive(Clone, Debug)]
 struct CallerAuthorizer {
-    authorizer: Option<Arc<Authorizer>>,
+    authorizer: Arc<NodeAuthorizer>,
     caller: Caller,
     /// Where to record the permission that was denied, so that the error response can name it.
     missing_permission: Option<MissingPermission>,
@@ -77,9 +78,9 @@ impl CallerScopedBrokerService {
 
     /// Creates the service of a broker or a controller.
     pub fn on(node: ServingNode, caller: Caller) -> Self {
-        let authorizer = node.authorizer().cloned();
+        let authorizer = Arc::clone(node.node_authorizer());
         let caller_authorizer = CallerAuthorizer {
-            missing_permission: authorizer.is_some().then(MissingPermission::default),
+            missing_permission: authorizer.is_configured().then(MissingPermission::default),
             authorizer,
             caller,
         };
@@ -142,7 +143,7 @@ impl CallerScopedBrokerService {
 
     /// Whether there is an authorizer.
     pub fn has_authorizer(&self) -> bool {
-        self.caller_authorizer.authorizer.is_some()
+        self.caller_authorizer.authorizer.is_configured()
     }
 
     /// Authorizes an operation. A denial is written to the audit log.
@@ -265,7 +266,7 @@ impl CallerAuthorizer {
     /// Whether the client passes `check`. It is not checked if there is no authorizer, or if another broker forwarded the
     /// request and has already authorized it.
     fn passes(&self, image: &ClusterImage, check: impl FnOnce(&Authorizer, AclSubject<'_>) -> bool) -> bool {
-        let Some(authorizer) = self.authorizer.as_deref() else {
+        let Some(authorizer) = self.authorizer.at(image) else {
             return true;
         };
         let connection = &self.caller.connection;
@@ -277,7 +278,7 @@ impl CallerAuthorizer {
                     groups: &connection.groups(image),
                     address: connection.address.ip(),
                 };
-                check(authorizer, client)
+                check(&authorizer, client)
             }
         }
     }
@@ -531,7 +532,7 @@ impl AuthorizedMetadataView {
             quota_policy: crate::clients::caller::QuotaViolationPolicy::Reject,
         };
         let caller_authorizer = CallerAuthorizer {
-            authorizer: None,
+            authorizer: NodeAuthorizer::of_broker(BrokerId(0), None),
             caller,
             missing_permission: None,
         };

@@ -3,8 +3,10 @@
 use std::process::ExitCode;
 
 use anyhow::ensure;
+use metadata::configs::stored::STORED_AUTHORIZER_KEY;
 use protocol::grpc::v1::{
-    AddAclsRequest, AdminAcl, AdminAclFilter, ExplainAccessRequest, ListAclsRequest, RemoveAclsRequest,
+    AddAclsRequest, AdminAcl, AdminAclFilter, AdminAlterConfigsRequest, AdminConfigScope,
+    ExplainAccessRequest, ListAclsRequest, RemoveAclsRequest,
 };
 use security::acl::{CLUSTER, Operation, PatternType, Permission, ResourceType};
 
@@ -84,6 +86,15 @@ enum AclsCommand {
         dry_run: bool,
         #[command(flatten)]
         who: AclFilterArgs,
+    },
+    /// Allow nodes without an authorizer, so that ACLs can be turned off.
+    ///
+    /// A cluster whose nodes have all enforced ACLs refuses a node without authorizer.class.name. After this command, remove
+    /// that key in a rolling restart. From the first restart on, every client can do everything. The ACLs stay stored.
+    Disable {
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
     },
     /// Show whether a principal may perform an operation, and which ACL decides it.
     #[command(
@@ -261,6 +272,7 @@ impl AclsArgs {
                 }
                 remove(&self.target, filter)
             }
+            AclsCommand::Disable { yes } => disable(&self.target, yes),
             AclsCommand::Explain {
                 principal,
                 member_of,
@@ -384,6 +396,27 @@ fn remove(target: &ConnectionArgs, filter: AdminAclFilter) -> anyhow::Result<Exi
             eprint_line!("ottla: these ACLs were removed:");
         }
         print(reply.removed, target.output);
+        Ok(ExitCode::SUCCESS)
+    })
+}
+
+fn disable(target: &ConnectionArgs, yes: bool) -> anyhow::Result<ExitCode> {
+    eprint_line!(
+        "ottla: the cluster will admit nodes without an authorizer, through which every client can do everything"
+    );
+    super::confirm_change(yes)?;
+    target.run(async |mut client| {
+        let request = AdminAlterConfigsRequest {
+            scope: AdminConfigScope::Cluster.into(),
+            set: [(STORED_AUTHORIZER_KEY.to_owned(), String::new())].into(),
+            ..AdminAlterConfigsRequest::default()
+        };
+        check(response_of(client.admin_alter_configs(request).await)?.error.as_ref())?;
+        target.output.print_result("released");
+        eprint_line!(
+            "ottla: each node enforces ACLs until it restarts without authorizer.class.name. To undo this command, run `ottla \
+             configs alter --cluster --delete {STORED_AUTHORIZER_KEY}`"
+        );
         Ok(ExitCode::SUCCESS)
     })
 }

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use metadata::ClusterImage;
+use metadata::configs::stored;
 use protocol::features::{KRAFT_VERSION, VOTERS_CHANGE};
 use protocol::grpc::v1::{
     AddVoterReply, AddVoterRequest, ControllerReplyHeader, KafkaError, ProbeReply, RemoveVoterReply,
@@ -198,6 +199,10 @@ fn validate(
         .check_responder(hello)
         .map_err(|rejected| rejected.to_string())?;
     let (node_id, directory_id) = (peer.node_id, peer.directory_id);
+    if let Some(file) = &reply.file_settings {
+        stored::check_authorizer(image, stored::ReadBy::Controllers, node_id, file)
+            .map_err(|why| why.to_string())?;
+    }
     if let Some(wanted) = DirectoryId::from_slice(&request.directory_id)
         && wanted != directory_id
         && !wanted.is_zero()

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use metadata::{ClusterImage, access};
+use metadata::{ClusterImage, access, protection};
 use protocol::{
     features::ACCESS_CONTROL,
     grpc::v1::{Acl, CreateAclsRequest, DeleteAclsRequest, DeletedAcls, KafkaError},
@@ -43,6 +43,7 @@ pub fn create_acls(
     let acls = request.acls.iter();
     let acls: Vec<_> = acls
         .map(|requested_change| checked.clone().and_then(|()| valid(view.image, requested_change)))
+        .map(|acl| acl.and_then(|acl| effective(view.image, acl, request.is_restore)))
         .collect();
     let guard = request.policy.as_ref().map(AdminLockoutGuard::new);
     let lockout = guard.and_then(|guard| guard.check_acls(view.image, acls.iter().flatten(), []).err());
@@ -72,6 +73,19 @@ fn valid(image: &ClusterImage, requested_change: &Acl) -> Result<AclBinding, Acc
         Err(security::acl::InvalidBinding::Host(_)) if is_stored_name => Ok(acl),
         Err(error) => Err(AccessControlChangeError::Invalid(error.to_string())),
     }
+}
+
+/// Rejects a new DENY that would deny nothing, because its author would believe the resource to be protected.
+fn effective(
+    image: &ClusterImage,
+    acl: AclBinding,
+    is_restore: bool,
+) -> Result<AclBinding, AccessControlChangeError> {
+    if !is_restore && !image.acls.contains(&acl) {
+        protection::check_denial(&acl, image.groups_claim().is_some())
+            .map_err(AccessControlChangeError::Invalid)?;
+    }
+    Ok(acl)
 }
 
 /// Deletes the ACLs that match the filters. An ACL that matches two filters appears in both results. If the deletion

@@ -57,7 +57,7 @@ pub struct RegistrationResult {
 /// replicas' logs are compared.
 ///
 /// A broker whose binary does not support a finalized feature level is rejected, because it would misread the metadata
-/// log.
+/// log. So is a broker that would not enforce the cluster's ACLs.
 ///
 /// A broker process (incarnation) that is already registered keeps its broker epoch and its leaderships.
 /// `connected_elsewhere` means that another process with this broker id has a live session, in which case the new
@@ -72,6 +72,9 @@ pub fn register(
     let id = registration.id;
     let levels = request.hello.as_ref().map_or(&[][..], |hello| &hello.features);
     check_levels(view.image, levels).map_err(|why| RegisterError::FeatureLevel { broker: id, why })?;
+    if let Some(file) = &request.file_settings {
+        stored::check_authorizer(view.image, stored::ReadBy::Brokers, id, file)?;
+    }
     let known = view.image.brokers.get(&id);
     let file_records = |epoch| {
         let file = request.file_settings.as_ref();
@@ -335,7 +338,7 @@ pub fn unregister(view: DecisionContext<'_>, broker: BrokerId) -> Result<Control
     };
     let mut new_records: Vec<_> = partitions_of(view, broker).filter_map(leaves).collect();
     new_records.extend(marker_after_unregistration(view.image, registration));
-    new_records.extend(stored::unregistered_file_record(view.image, broker));
+    new_records.extend(stored::records_for_unregistered_broker(view.image, broker));
     new_records.push(records::record(Record::UnregisterBroker(
         UnregisterBrokerRecord {
             broker_id: broker.get(),

@@ -226,14 +226,26 @@ fn alter(
         uncover_min_isr(view, &mut new);
         new.remove(audit_topic::ID_KEY);
     }
+    // The brokers' key stands for the controllers' too.
+    let release = new
+        .remove(stored::STORED_AUTHORIZER_KEY)
+        .filter(|_| resource == ConfigResource::ClusterDefault);
     let made = new
         .iter()
         .filter(|(key, value)| old.get(*key) != value.as_ref())
         .map(|(key, value)| records::config_record(&resource, key, value.as_deref()))
+        .chain(
+            release
+                .into_iter()
+                .flat_map(|value| stored::release_records(value.is_some())),
+        )
         .collect();
     let mut changed = with_consequences(view, &resource, with_stored_values(view.image, &resource, made)?)?;
     check_cleaner(view.image, &changed.0, &resource)?;
     metadata::configs::check_groups_claim(&changed.0)?;
+    if policies.is_some() {
+        check_claim_stays(view.image, &changed.0)?;
+    }
     metadata::configs::check_turned_away(&changed.0)?;
     match &resource {
         ConfigResource::Broker(id) => {
@@ -280,6 +292,25 @@ fn alter(
         ConfigResource::Broker(_) => metadata::configs::check_connection_overrides(&changed.0, &resource)?,
     }
     Ok(changed)
+}
+
+/// Rejects the removal of the groups claim while a DENY depends on it.
+fn check_claim_stays(before: &ClusterImage, after: &ClusterImage) -> Result<(), ConfigError> {
+    if before.groups_claim().is_none() || after.groups_claim().is_some() {
+        return Ok(());
+    }
+    match after
+        .acls
+        .iter()
+        .filter(metadata::protection::denies_group)
+        .count()
+    {
+        0 => Ok(()),
+        count => Err(ConfigError::Conflict(format!(
+            "without {}, a DENY for a group would match nobody, and the cluster has {count}; remove them first with `ottla acls remove`",
+            metadata::configs::GROUPS_CLAIM_KEY
+        ))),
+    }
 }
 
 /// Returns a topic's removed keys to their pinned defaults. Those are validated, because a client may have written the list.
@@ -365,6 +396,14 @@ fn changed_value(
     let value = match op {
         // Any key may be deleted, even an unknown one, as in Kafka.
         ConfigOp::Delete => return Ok(None),
+        // This is the request of `ottla acls disable`. No other value of an internal key can be set.
+        ConfigOp::Set
+            if *resource == ConfigResource::ClusterDefault
+                && change.key == stored::STORED_AUTHORIZER_KEY
+                && given()?.is_empty() =>
+        {
+            return Ok(Some(String::new()));
+        }
         ConfigOp::Set => given()?.to_owned(),
         ConfigOp::Append | ConfigOp::Subtract => {
             if config_kind(scope, &change.key)? != ConfigType::List {

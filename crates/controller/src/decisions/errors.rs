@@ -52,6 +52,9 @@ pub enum RegisterError {
         /// A message that names the feature level that the broker does not support, and the remedy.
         why: String,
     },
+    /// The broker would not enforce the cluster's ACLs.
+    #[error(transparent)]
+    Authorizer(#[from] metadata::configs::stored::MissingAuthorizer),
 }
 
 /// Why a leader election fails.
@@ -511,6 +514,7 @@ impl ToKafkaErrorCode for RegisterError {
             Self::Duplicate { .. } => ErrorCode::DuplicateBrokerRegistration,
             Self::Malformed(_) => ErrorCode::InvalidRequest,
             Self::FeatureLevel { .. } => ErrorCode::UnsupportedVersion,
+            Self::Authorizer(_) => ErrorCode::PolicyViolation,
         }
     }
 }

@@ -44,8 +44,7 @@ fn acl(topic: &str, operation: i32) -> Acl {
 fn create(cluster: &mut Cluster, acls: Vec<Acl>) -> Vec<ErrorCode> {
     let request = CreateAclsRequest {
         acls,
-        timeout_ms: 0,
-        policy: None,
+        ..CreateAclsRequest::default()
     };
     let outcome = decisions::create_acls(cluster.view(), &request);
     codes(&cluster.commit(outcome))

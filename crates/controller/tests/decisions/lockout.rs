@@ -59,8 +59,8 @@ impl Secured {
     fn create(&mut self, acls: Vec<Acl>) -> Vec<ErrorCode> {
         let request = CreateAclsRequest {
             acls,
-            timeout_ms: 0,
             policy: Some(self.policy.clone()),
+            ..CreateAclsRequest::default()
         };
         let outcome = decisions::create_acls(self.cluster.view(), &request);
         self.cluster
@@ -306,6 +306,22 @@ fn the_groups_claim_stays_while_every_administrator_depends_on_it() {
     assert_eq!(secured.configure(Vec::new(), true), OK);
     assert_eq!(secured.cluster.image.groups_claim(), Some("groups"));
     assert_eq!(secured.set_claim(None), OK);
-    assert_eq!(secured.create(for_group(Permission::Deny, "ops")), [OK]);
+    // Only an older release or a restore can have stored this DENY.
+    let denial = access::acl_from_wire(&for_group(Permission::Deny, "ops")[0]).unwrap();
+    secured.cluster.commit_records(vec![access::acl_record(&denial)]);
     assert_eq!(secured.set_claim(Some("groups")), REJECTED);
+    assert_eq!(secured.create(for_group(Permission::Deny, "ops")), [OK]);
+}
+
+#[test]
+fn a_denial_for_a_group_never_exists_without_the_claim() {
+    let mut secured = Secured::with_groups();
+    assert_eq!(secured.set_claim(None), OK);
+    assert_eq!(
+        secured.create(for_group(Permission::Deny, "interns")),
+        [ErrorCode::InvalidRequest]
+    );
+    assert_eq!(secured.set_claim(Some("groups")), OK);
+    assert_eq!(secured.create(for_group(Permission::Deny, "interns")), [OK]);
+    assert_eq!(secured.set_claim(None), ErrorCode::InvalidConfig);
 }

@@ -374,3 +374,33 @@ fn a_group_denial_that_ends_adds_readers_only_if_it_had_an_effect() {
         assert_eq!(new_readers(&cluster, tp).concat(), expected);
     }
 }
+
+#[test]
+fn only_an_administrator_restores_a_topic_beyond_the_partition_limit() {
+    let (mut cluster, tp) = with_deleted_topic();
+    cluster.finalize(protocol::features::TOPIC_POLICIES);
+    cluster.create("t2", &[1], &[]);
+    let policy = metadata::ConfigResource::TopicPolicy("t".to_owned());
+    let limit = |value| {
+        vec![metadata::records::config_record(
+            &policy,
+            "partitions.max",
+            Some(value),
+        )]
+    };
+    let restore = |cluster: &mut Cluster, limit_partitions| {
+        undelete(cluster, tp, &[(1, 9), (2, 9), (3, 9)], |change| {
+            change.limit_partitions = limit_partitions;
+        })
+    };
+    cluster.commit_records(limit("1"));
+    let error = restore(&mut cluster, true).unwrap_err();
+    assert!(
+        error.contains("partitions.max is 1") && error.contains("Alter on the cluster"),
+        "{error}"
+    );
+    assert_eq!(restore(&mut cluster, false), Ok(vec![]));
+    delete(&mut cluster, "t");
+    cluster.commit_records(limit("2"));
+    assert_eq!(restore(&mut cluster, true), Ok(vec![]));
+}

@@ -40,12 +40,8 @@ pub fn to_markdown() -> String {
             UpdateMode::Ignored => "at start; a runtime change is accepted and shown, but has no effect",
             UpdateMode::ClusterWide => "at runtime, cluster-wide",
         };
-        let stored = super::stored::read_by(def.name).map(|nodes| {
-            format!(
-                "; [stored](node-reference.md#stored-settings) from the {}s' files",
-                nodes.noun()
-            )
-        });
+        let stored = super::stored::read_by(def.name)
+            .map(|nodes| format!("; [stored](node-reference.md#stored-settings) from the {nodes}s' files"));
         row(
             &mut page,
             def,

@@ -106,7 +106,7 @@ fn check_acls(acls: &AclListing, target: Option<&TargetObservation>, findings: &
             "authorizer",
             ["the target"],
             problem,
-            "Set authorizer.class.name on Ottla's nodes.",
+            "Set authorizer.class.name on Ottla's nodes. Otherwise `ottla mirror create` needs --accept-new-readers.",
         );
     }
     findings.add(

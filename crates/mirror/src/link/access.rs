@@ -10,7 +10,9 @@ use security::quota::{QuotaEntity, QuotaKey};
 
 pub use metadata::access::{acl_from_wire, to_admin_acl};
 
-pub use super::acls::{denial_warnings, link_user_warning, plan_acls, revoked_acls};
+pub use super::acls::{
+    denial_warnings, link_user_warning, plan_acls, revoked_acls, withhold_unlimited_allows,
+};
 
 /// Planned changes, and warnings about what they leave out.
 #[derive(Debug, Default, PartialEq)]

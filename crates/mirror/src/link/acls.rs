@@ -135,6 +135,23 @@ fn limits_any(acl: &AclBinding, allows: &[AclBinding]) -> bool {
         })
 }
 
+/// Takes out of a source's ACLs the ALLOWs that a DENY for a group may limit, for a cluster in which that DENY would match
+/// nobody. Returns their number.
+pub fn withhold_unlimited_allows(acls: &mut Vec<AclBinding>) -> usize {
+    let denials: Vec<_> = acls
+        .iter()
+        .filter(|acl| metadata::protection::denies_group(acl))
+        .cloned()
+        .collect();
+    let before = acls.len();
+    acls.retain(|acl| {
+        let limits = |deny| (covers(acl, deny) || covers(deny, acl)) && operations_overlap(deny, acl);
+        // An ALLOW for a group matches nobody either.
+        acl.permission == Permission::Deny || acl.principal.is_group() || !denials.iter().any(limits)
+    });
+    before - acls.len()
+}
+
 /// Names the copied DENYs that were narrowed or limit an administrator, and the ACLs for groups if they have no effect here.
 fn review_denials<'a>(image: &ClusterImage, copies: impl Iterator<Item = &'a AclBinding>) -> Vec<String> {
     let allows: Vec<_> = administrator_allows(image).collect();

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use broker::audit::topic::AuditTopicWriter;
+use broker::serving_node::ServingNode;
 use controller::{Controller, ControllerConfig, ControllerHandle};
+use metadata::configs::stored::{MissingAuthorizer, ReadBy, enforces_acls};
 use metadata::configs::{NodeDefaults, node_default, node_keys};
 use protocol::IncarnationId;
 use server::http::{MetricsPage, Readiness};
@@ -25,6 +27,8 @@ pub(super) struct RunningController {
     handle: ControllerHandle,
     port: JoinHandle<()>,
     audit: Option<AuditTopicWriter>,
+    /// Present if the controller has no authorizer.
+    unguarded: Option<ServingNode>,
     stop_port: CancellationToken,
 }
 
@@ -174,7 +178,8 @@ pub(super) async fn start(
     // The quorum must not depend on a keytab or a key file that only admin clients need.
     let admin = controller_admin::start(node, settings, security, &handle)
         .inspect_err(|error| tracing::warn!("this controller serves no admin clients: {error:#}"));
-    let (admin, audit) = admin.ok().unzip();
+    let (admin, parts) = admin.ok().unzip();
+    let (audit, serving) = parts.unzip();
     let port = supervision::spawn_essential(
         "listener",
         listener::serve_with_admin(socket, services, admin, stop_port.clone()),
@@ -184,6 +189,7 @@ pub(super) async fn start(
         handle,
         port,
         audit,
+        unguarded: serving.filter(|_| node.authorizer.is_none()),
         stop_port,
     })
 }
@@ -221,8 +227,39 @@ async fn own_addresses(node: &NodeConfig, settings: &ControllerSettings) -> Vec<
 }
 
 impl RunningController {
-    /// Resolves when the controller's Raft node has stopped permanently.
+    /// Resolves when the controller must not or cannot go on.
     pub(super) async fn failed(&self) -> anyhow::Error {
+        tokio::select! {
+            why = self.raft_failed() => why,
+            Some(why) = self.refused() => why.into(),
+        }
+    }
+
+    /// Resolves when it is certain that this controller lacks an authorizer that the cluster requires. Its own metadata is not
+    /// enough, because that may be from before `ottla acls disable`.
+    async fn refused(&self) -> Option<MissingAuthorizer> {
+        const RETRY: Duration = Duration::from_millis(200);
+        let (serving, mut images, role) = (
+            self.unguarded.as_ref()?,
+            self.handle.images(),
+            ReadBy::Controllers,
+        );
+        loop {
+            images.wait_for(|image| enforces_acls(image, role)).await.ok()?;
+            if serving
+                .committed_image()
+                .await
+                .is_some_and(|image| enforces_acls(&image, role))
+            {
+                let node = self.handle.identity().node_id;
+                return Some(MissingAuthorizer { role, node });
+            }
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    /// Resolves when the controller's Raft node has stopped permanently.
+    async fn raft_failed(&self) -> anyhow::Error {
         let mut active = self.handle.active();
         match active.wait_for(|view| view.failed.is_some()).await {
             Ok(view) => match &view.failed {

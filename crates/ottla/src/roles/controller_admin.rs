@@ -8,7 +8,7 @@ use broker::control_plane::controller_client::ControllerLocator;
 use broker::control_plane::identity::NodeIdentity;
 use broker::control_plane::session::MetadataImageStore;
 use broker::peers::PeerConnections;
-use broker::serving_node::KnownQuorum;
+use broker::serving_node::{KnownQuorum, ServingNode};
 use controller::ControllerHandle;
 use protocol::BrokerId;
 use server::listener::KafkaService;
@@ -23,7 +23,7 @@ pub(super) fn start(
     settings: &ControllerSettings,
     security: &NodeSecurity,
     handle: &ControllerHandle,
-) -> anyhow::Result<(Arc<dyn KafkaService>, AuditTopicWriter)> {
+) -> anyhow::Result<(Arc<dyn KafkaService>, (AuditTopicWriter, ServingNode))> {
     let own = handle.identity();
     let identity = |dialer| {
         let cluster_id = Some(own.cluster_id.clone());
@@ -56,7 +56,7 @@ pub(super) fn start(
         quorum.subscribe(),
     )?;
     let peers = PeerConnections::new(identity(own.dialer.to_brokers()), store.clone());
-    let audit = AuditTopicWriter::start(serving, peers, std::slice::from_ref(&settings.log_dir));
+    let audit = AuditTopicWriter::start(serving.clone(), peers, std::slice::from_ref(&settings.log_dir));
 
     let mut images = handle.images();
     images.mark_changed();
@@ -90,5 +90,5 @@ pub(super) fn start(
             }
         }
     });
-    Ok((service, audit))
+    Ok((service, (audit, serving)))
 }

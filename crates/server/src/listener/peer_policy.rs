@@ -18,8 +18,11 @@ use axum::response::IntoResponse;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use metadata::ClusterImage;
+use metadata::configs::stored::{ReadBy, no_acl_policy};
 use protocol::{IncarnationId, Offset};
-use security::acl::{AclResource, AclSubject, Authorizer, CLUSTER, NoAclPolicy, Operation, ResourceType};
+use security::acl::{
+    AclResource, AclSubject, AuthorizationDecision, Authorizer, CLUSTER, NoAclPolicy, Operation, ResourceType,
+};
 use security::node::{InterNodeLoginVerifier, InterNodeSaslCredentials};
 use security::sasl::PasswordCheckResult;
 use security::scram::ScramCredentials;
@@ -270,7 +273,7 @@ impl InterNodeAccessPolicy {
     fn is_administrator(&self, peer: &Peer) -> bool {
         self.authorizer.as_ref().is_some_and(|authorizer| {
             authorizer.super_users.contains(&peer.principal)
-                || (authorizer.without_acl == NoAclPolicy::Reject
+                || (self.without_acl(authorizer) == NoAclPolicy::Reject
                     && self.is_allowed(&peer.principal, peer.address, Operation::Alter))
         })
     }
@@ -319,8 +322,23 @@ impl InterNodeAccessPolicy {
             resource_type: ResourceType::Cluster,
             name: CLUSTER,
         };
-        let decision = authorizer.decide(&image.acls, client, operation, cluster);
-        decision.is_allowed()
+        match authorizer.decide(&image.acls, client, operation, cluster) {
+            AuthorizationDecision::NoAcl(_) => self.without_acl(authorizer) == NoAclPolicy::Allow,
+            decision => decision.is_allowed(),
+        }
+    }
+
+    /// The cluster's `allow.everyone.if.no.acl.found`. The super users stay those of the file, because a node must be able to
+    /// admit the nodes from which it gets the metadata.
+    fn without_acl(&self, own: &Authorizer) -> NoAclPolicy {
+        let role = if self.broker.is_some() {
+            ReadBy::Brokers
+        } else {
+            ReadBy::Controllers
+        };
+        self.image().map_or(own.without_acl, |image| {
+            no_acl_policy(&image, role, own.without_acl)
+        })
     }
 
     fn is_own_certificate(&self, principal: &Principal) -> bool {

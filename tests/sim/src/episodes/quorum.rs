@@ -79,6 +79,7 @@ pub(super) async fn lose_quorum_with_authorizer(cluster: &Cluster, probe: &mut P
     }
     drop(are_down);
     probe.expect_write(&replicas, scaled(FAILOVER_TIME)).await;
+    command(cluster, "acls disable --yes").await;
     restart_with(cluster, |settings| settings.replace(AUTHORIZER, "")).await;
     probe.expect_records("lost-write").await;
 }

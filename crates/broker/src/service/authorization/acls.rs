@@ -128,7 +128,7 @@ impl CallerScopedBrokerService {
     }
 
     /// The authorizer. Without one, ACLs are not enforced and ACL requests fail with `SECURITY_DISABLED`.
-    fn authorizer(&self, grant: AuthorizationGrant) -> ServiceResult<&Arc<Authorizer>> {
+    fn authorizer(&self, grant: AuthorizationGrant) -> ServiceResult<Arc<Authorizer>> {
         let authorizer = self.node(grant).authorizer();
         authorizer.ok_or_else(|| {
             ServiceError::Rejected(

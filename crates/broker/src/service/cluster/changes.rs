@@ -5,10 +5,12 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
+use metadata::configs::stored;
 use metadata::configs::{node_keys, node_setting};
 use metadata::{ConfigResource, config_warnings, records};
 use protocol::ApiKey;
 use protocol::ErrorCode;
+use protocol::grpc::v1::ConfigOp;
 use protocol::grpc::v1::{
     AlterConfigsReply, AlterConfigsRequest, AlterConfigsResource, AlterConfigsResult,
     AlterPartitionReassignmentsReply, AlterPartitionReassignmentsRequest, CreatePartitionsReply,
@@ -337,6 +339,13 @@ impl CallerScopedBrokerService {
                 resources.map(|resource| resource.resource_name.as_str()),
             );
         }
+        let mut changes = request.resources.iter().flat_map(|resource| &resource.configs);
+        if !request.validate_only
+            && changes
+                .any(|change| change.key == stored::STORED_AUTHORIZER_KEY && change.op() == ConfigOp::Set)
+        {
+            self.audit_change(AuditedOperation::DisableAcls, [stored::STORED_AUTHORIZER_KEY]);
+        }
         let node = self.node(AuthorizationGrant::FREE);
         let names_groups_claim = request
             .resources
@@ -391,9 +400,11 @@ impl CallerScopedBrokerService {
             Ok(parsed) => {
                 let grant = self.authorize_configs(Operation::AlterConfigs, &parsed)?;
                 self.authorize_dead_letters(&parsed, resource)?;
-                // The claim decides whom ACLs match, so it needs the same permission as they do.
+                // These keys decide whom ACLs apply to, so they need the same permission as ACLs do.
                 let mut keys = resource.configs.iter().map(|config| config.key.as_str());
-                if keys.any(|key| key == metadata::configs::GROUPS_CLAIM_KEY) {
+                if keys.any(|key| {
+                    key == metadata::configs::GROUPS_CLAIM_KEY || stored::is_stored_access_key(key)
+                }) {
                     self.authorize_cluster(Operation::Alter)?;
                 }
                 Ok(grant)
@@ -415,7 +426,6 @@ impl CallerScopedBrokerService {
         resource: &AlterConfigsResource,
     ) -> Result<(), ErrorCode> {
         use metadata::configs::{DEAD_LETTER_COPY_KEY, DEAD_LETTER_TOPIC_KEY};
-        use protocol::grpc::v1::ConfigOp;
 
         if !matches!(parsed, ConfigResource::Group(_)) {
             return Ok(());

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use metadata::protection::OriginalProtection;
 use metadata::tiering::READ_ONLY_STORE;
 use protocol::ErrorCode;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{
-    AdoptTieredObjectsRequest, AlterClientQuota, AlterClientQuotasRequest, AlterQuotaValue,
+    AdoptTieredObjectsRequest, AlterClientQuota, AlterClientQuotasRequest, AlterQuotaValue, ClusterBackup,
     CreateAclsRequest, CreateTopicsRequest, ImportedGroup, ImportedOffset, KafkaError,
     RestoreAccessRulesRequest, RestoreAccessRulesResponse, RestoreGroupOffsetsRequest,
     RestoreGroupOffsetsResponse, RestoreTopicRequest, RestoreTopicResponse, TierBackup, TierClaimMode,
@@ -126,16 +127,17 @@ impl CallerScopedBrokerService {
         Ok(response)
     }
 
-    /// Fails if a backup's ACLs for groups had an effect, and would have none here. The setting is not restored, because this
+    /// Fails if a backup's ACLs had an effect, and would have none here. The groups claim is not restored, because this
     /// cluster may have another identity provider.
-    fn check_groups_claim(&self, in_backup: Option<&str>) -> Result<(), String> {
-        match in_backup {
-            Some(claim) if !self.group_acls_apply() => Err(format!(
-                "the backup has ACLs for the groups in the claim {claim:?}, but {}",
-                metadata::access::GROUP_ACLS_IGNORED
-            )),
-            _ => Ok(()),
-        }
+    fn check_protection(&self, backup: &ClusterBackup) -> Result<(), String> {
+        let protection = OriginalProtection {
+            enforces_acls: !backup.acls.is_empty(),
+            // A backup does not record `allow.everyone.if.no.acl.found`.
+            closes_unlisted: false,
+            groups_claim: backup.groups_claim.as_deref(),
+        };
+        let authorizer = self.node(AuthorizationGrant::FREE).authorizer();
+        protection.check_copy("the backup", &self.image(), authorizer.map(|own| own.without_acl))
     }
 
     /// Adds a backup's ACLs and quotas, with the checks and permissions of adding them by hand.
@@ -151,13 +153,14 @@ impl CallerScopedBrokerService {
         let acls = if has_acls { &[][..] } else { &backup.acls[..] };
         let quotas = if has_quotas { &[][..] } else { &backup.quotas[..] };
         if !has_acls {
-            self.check_groups_claim(backup.groups_claim.as_deref())
+            self.check_protection(&backup)
                 .map_err(ServiceError::FailedPrecondition)?;
         }
         for acls in acls.chunks(CHANGES_PER_REQUEST) {
             let request = CreateAclsRequest {
                 acls: acls.to_vec(),
                 timeout_ms: VISIBLE_MS,
+                is_restore: true,
                 ..CreateAclsRequest::default()
             };
             check_all(self.create_acls(request, Instant::now() + TIMEOUT).await?)?;
@@ -328,11 +331,8 @@ impl CallerScopedBrokerService {
         if request.topic_id.is_empty() {
             let backup = backups.cluster_backup(&request.source).await?;
             let is_left = |step| !backups.is_finished(&format!("{}/{step}", request.source));
-            if !backup.acls.is_empty() && is_left("acls") && !self.has_authorizer() {
-                "the backup has ACLs, and this cluster has no authorizer; set authorizer.class.name"
-                    .clone_into(&mut response.access_rules_error);
-            } else if is_left("acls")
-                && let Err(error) = self.check_groups_claim(backup.groups_claim.as_deref())
+            if is_left("acls")
+                && let Err(error) = self.check_protection(&backup)
             {
                 response.access_rules_error = error;
             } else if !backup.quotas.is_empty()

@@ -216,7 +216,7 @@ impl TableHost for BrokerTableHost {
                 topic: topic.clone(),
                 registry,
                 image: self.image(),
-                authorizer: self.broker.config.authorizer.clone(),
+                authorizer: self.broker.authorizer.at(&self.image()),
             });
             Ok(schemas)
         })

@@ -199,6 +199,7 @@ impl CallerScopedBrokerService {
             reports,
             replaced_topic_id: replaced.map(TopicId::to_vec).unwrap_or_default().into(),
             accept_data_loss: request.accept_data_loss,
+            limit_partitions: !self.view().may_with_cluster(Operation::Alter),
         };
         let incomplete_partitions = self.alter_deleted(grant, id, Change::Undelete(change)).await?;
         self.charge_changes(deleted.topic.partitions.len());

@@ -140,6 +140,10 @@ pub(super) async fn describe(
                 host: acl.host,
             })?);
         }
+        // The cluster would reject such a DENY, but only after it has stored the ALLOWs that the DENY is meant to limit.
+        for acl in desired.acls.keys().filter(|acl| !state.acls.contains(*acl)) {
+            metadata::protection::check_denial(acl, response.group_acls_apply).map_err(anyhow::Error::msg)?;
+        }
     }
     if !desired.quotas.is_empty() || prune.contains(&ResourceKind::Quotas) {
         for quotas in response_of(client.list_quotas(ListQuotasRequest::default()).await)

@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use futures::future::{OptionFuture, join_all};
+use metadata::configs::node_keys::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, AUTHORIZER_CLASS_NAME};
 use protocol::grpc::v1::{
-    AdminDescribeBalanceRequest, AdminDescribeQuorumRequest, BrokerNode, DescribeHealthRequest,
-    DescribeListenerRequest, DiagnoseBrokerRequest, ListBrokersRequest, ListGroupLagRequest,
-    ListReassignmentsRequest,
+    AdminConfigScope, AdminDescribeBalanceRequest, AdminDescribeQuorumRequest, BrokerNode,
+    DescribeConfigsRequest, DescribeHealthRequest, DescribeListenerRequest, DiagnoseBrokerRequest,
+    ListBrokersRequest, ListGroupLagRequest, ListReassignmentsRequest,
 };
 use protocol::{BrokerId, wall_ms};
+use security::acl::NoAclPolicy;
 
 use super::observation::{
     ClockOffset, CollectedClusterDiagnostics, CollectedDiagnostics, ProbeOutcome, ProbedAddress,
@@ -29,6 +31,7 @@ pub(super) async fn gather(
     config: &ClientConfig,
     addresses: &[String],
     by_cause: bool,
+    before_restart: bool,
 ) -> CollectedDiagnostics {
     let attempts = join_all(addresses.iter().map(|address| attempt(config, address))).await;
     let usable = attempts
@@ -37,7 +40,9 @@ pub(super) async fn gather(
             Some((rank(contact)?, contact, client.as_ref()?))
         });
     let cluster = match usable.min_by_key(|(rank, ..)| *rank) {
-        Some((_, entry, client)) => Some(cluster(config, entry, client, &attempts, by_cause).await),
+        Some((_, entry, client)) => {
+            Some(cluster(config, entry, client, &attempts, by_cause, before_restart).await)
+        }
         None => None,
     };
     CollectedDiagnostics {
@@ -91,6 +96,7 @@ async fn cluster(
     client: &AuthenticatedAdminClient,
     bootstrap: &[ConnectionAttempt],
     by_cause: bool,
+    before_restart: bool,
 ) -> CollectedClusterDiagnostics {
     let brokers = call(client.clone().list_brokers(ListBrokersRequest {}))
         .await
@@ -156,6 +162,16 @@ async fn cluster(
     // A diagnosis may find removed files, which the health report then lists.
     let (diagnoses, lags) = tokio::join!(join_all(diagnoses), lags);
     let (health, balance, quorum, reassignments) = tokio::join!(health, balance, quorum, reassignments);
+    let running = diagnoses
+        .iter()
+        .filter(|(_, diagnosis)| before_restart && diagnosis.is_ok());
+    let authorizers = running.map(async |&(id, _)| {
+        (
+            id,
+            authorizer(direct.get(&id).copied().unwrap_or(client).clone(), id).await,
+        )
+    });
+    let authorizers = join_all(authorizers).await.into_iter().collect();
     let contacts = advertised
         .into_iter()
         .map(|(id, attempt)| (id, attempt.map(|attempt| attempt.contact)));
@@ -170,7 +186,34 @@ async fn cluster(
         reassignments: reassignments.map(|listed| listed.reassignments),
         group_lags: lags.unwrap_or_default().groups,
         diagnoses: diagnoses.into_iter().collect(),
+        authorizers,
     }
+}
+
+/// What a broker does about a resource without ACLs, or `None` if it has no authorizer.
+async fn authorizer(
+    mut client: AuthenticatedAdminClient,
+    id: BrokerId,
+) -> Result<Option<NoAclPolicy>, CallError> {
+    let request = DescribeConfigsRequest {
+        scope: AdminConfigScope::Broker.into(),
+        name: id.to_string(),
+    };
+    let described = call(client.describe_configs(request)).await?;
+    if let Some(error) = described.error.filter(|error| error.code != 0) {
+        return Err(CallError::Other(error.message));
+    }
+    let value = |key: &str| {
+        let found = described.configs.iter().find(|config| config.name == key);
+        found.map_or("", |config| config.value.trim())
+    };
+    let is_open = value(ALLOW_EVERYONE_IF_NO_ACL_FOUND.name).eq_ignore_ascii_case("true");
+    let without_acl = if is_open {
+        NoAclPolicy::Allow
+    } else {
+        NoAclPolicy::Reject
+    };
+    Ok((!value(AUTHORIZER_CLASS_NAME.name).is_empty()).then_some(without_acl))
 }
 
 fn advertised_addresses(entry: &ProbedAddress, registered: &[BrokerNode]) -> Vec<(BrokerId, Option<String>)> {

@@ -99,16 +99,18 @@ impl DoctorArgs {
         block_on(async {
             if self.before_restart {
                 // A cached diagnosis starts no test writes. Wait until any that predates this command has ended and expired.
-                gather(&config, &addresses, by_cause).await;
+                gather(&config, &addresses, by_cause, self.before_restart).await;
                 tokio::time::sleep(DIAGNOSIS_CACHE_TIME).await;
             }
-            let first = gather(&config, &addresses, by_cause).await;
+            let first = gather(&config, &addresses, by_cause, self.before_restart).await;
             let report = validate(&first);
             let Some(pause) = self.pause_after(report.verdict()) else {
                 return report;
             };
             tokio::time::sleep(pause).await;
-            let second = gather(&config, &addresses, by_cause).await.after(&first);
+            let second = gather(&config, &addresses, by_cause, self.before_restart)
+                .await
+                .after(&first);
             validate(&second).confirmed_by(&report)
         })
     }

@@ -7,6 +7,7 @@ use protocol::grpc::v1::{
     AdminDescribeQuorumResponse, BrokerNode, DescribeHealthResponse, DescribeListenerResponse,
     DiagnoseBrokerResponse, GroupLagSummary, Reassignment, StuckReplica,
 };
+use security::acl::NoAclPolicy;
 use transport::ConnectFailure;
 
 use crate::admin::bootstrap::CallError;
@@ -61,6 +62,9 @@ pub(super) struct CollectedClusterDiagnostics {
     /// Empty if the call failed, because lag never affects the verdict.
     pub(super) group_lags: Vec<GroupLagSummary>,
     pub(super) diagnoses: BTreeMap<BrokerId, Result<DiagnoseBrokerResponse, CallError>>,
+    /// What each running broker does about a resource without ACLs, or `None` if it has no authorizer. It is read only before a
+    /// restart, because it needs DescribeConfigs.
+    pub(super) authorizers: BTreeMap<BrokerId, Result<Option<NoAclPolicy>, CallError>>,
 }
 
 impl CollectedDiagnostics {

@@ -6,6 +6,7 @@ mod replicas;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use metadata::configs::policies::{PolicyCheck, PolicyRejection};
 use metadata::records::record;
 use metadata::undelete::{self, RestorableTopic};
 use metadata::{ClusterImage, tiering};
@@ -50,6 +51,8 @@ enum UndeleteError {
     Incomplete { count: usize, first: String },
     #[error("no broker that could lead the topic's partitions has responded; try again")]
     NoBroker,
+    #[error("{0}. An administrator with Alter on the cluster can restore it regardless of the limit")]
+    Policy(#[from] PolicyRejection),
     #[error(transparent)]
     Topic(#[from] TopicError),
 }
@@ -60,7 +63,7 @@ impl ToKafkaErrorCode for UndeleteError {
             Self::UnknownChange => ErrorCode::InvalidRequest,
             Self::Unknown(_) => ErrorCode::UnknownTopicId,
             Self::Restored(_) | Self::NameTaken(_) => ErrorCode::TopicAlreadyExists,
-            Self::LinkGone { .. } => ErrorCode::PolicyViolation,
+            Self::LinkGone { .. } | Self::Policy(_) => ErrorCode::PolicyViolation,
             Self::Incomplete { .. } | Self::NoBroker => ErrorCode::ReplicaNotAvailable,
             Self::Topic(error) => error.code(),
         }
@@ -128,6 +131,14 @@ fn restore(
     let mut records = Vec::from_iter(free_name(view, name, change)?);
     let freed = view.image.speculate(&records).map_err(TopicError::from)?;
     topics::check_name(&freed, view.defaults, name, false)?;
+    // As for any other change, a prefix that is over its limit may stay there.
+    let replaced = view
+        .image
+        .topic(name.as_str())
+        .map_or(0, |topic| topic.partitions.len());
+    if change.limit_partitions && deleted.topic.partitions.len() > replaced {
+        PolicyCheck::check_total(&freed, name, deleted.topic.partitions.len())?;
+    }
 
     let reports = ReplicaReports::new(view, deleted, &change.reports);
     let (mut restored, mut incomplete) = (deleted.clone(), Vec::new());

@@ -37,6 +37,10 @@ impl<'a> TopicState<'a> {
     }
 }
 
+fn total_partitions(policy: TopicPolicy<'_>, image: &ClusterImage) -> usize {
+    policy.topics(image).map(|topic| topic.partitions.len()).sum()
+}
+
 /// Checks the changes of one request in their order. The partitions of accepted changes count for the later ones.
 #[derive(Debug)]
 pub struct PolicyCheck<'a> {
@@ -74,12 +78,7 @@ impl<'a> PolicyCheck<'a> {
             policies.filter(|policy| added > 0 && policy.config.contains_key(TOTAL_PARTITIONS_KEY))
         };
         for policy in limited() {
-            let count = || {
-                policy
-                    .topics(before.image)
-                    .map(|topic| topic.partitions.len())
-                    .sum()
-            };
+            let count = || total_partitions(*policy, before.image);
             let total = self.totals.entry(policy.prefix.to_owned()).or_insert_with(count);
             found.extend(policy.total_violation(*total, added));
         }
@@ -93,6 +92,25 @@ impl<'a> PolicyCheck<'a> {
             *self.totals.entry(policy.prefix.to_owned()).or_default() += added;
         }
         Ok(())
+    }
+
+    /// Checks only `partitions.max`, for a deleted topic that returns with its `partitions`. `image` does not have it yet.
+    pub fn check_total(
+        image: &ClusterImage,
+        topic: &TopicName,
+        partitions: usize,
+    ) -> Result<(), PolicyRejection> {
+        let violations = TopicPolicy::matching(image, topic)
+            .into_iter()
+            .filter_map(|policy| policy.total_violation(total_partitions(policy, image), partitions));
+        let reasons: Vec<_> = violations.map(|violation| violation.message).collect();
+        if reasons.is_empty() {
+            return Ok(());
+        }
+        Err(PolicyRejection {
+            topic: topic.clone(),
+            reasons,
+        })
     }
 
     /// The violations of a topic that has `shape` in `image`, unless each partition had them before, or worse ones.

@@ -6,12 +6,15 @@
 //! A file that is seen for the first time may have been in effect before, as after an upgrade. If it disagrees, the safer value
 //! is stored. The same holds for brokers that join a cluster without topics, so that the order of their first starts does not
 //! matter.
+//!
+//! [`access`] has the exceptions for the authorizer's keys.
 
 use std::collections::BTreeMap;
 
 use protocol::grpc::v1::{FileSettings, MetadataRecord};
 use protocol::{BrokerEpoch, BrokerId};
 
+use super::access;
 use super::files::{self, BROKER_FILE, CONTROLLER_FILE, Lines, UNKNOWN};
 use super::settings::{ReadBy, SETTINGS, StoredSetting};
 use crate::{ClusterImage, ConfigResource, records};
@@ -61,11 +64,14 @@ pub fn records_for_broker_file(
     made
 }
 
-/// The record that forgets the file of a broker that is unregistered.
-pub fn unregistered_file_record(image: &ClusterImage, id: BrokerId) -> Option<MetadataRecord> {
-    let resource = ConfigResource::Broker(id);
+/// The records that forget the file of a broker that is unregistered. It may have been the last one without an authorizer.
+pub fn records_for_unregistered_broker(image: &ClusterImage, id: BrokerId) -> Vec<MetadataRecord> {
+    let (resource, mut all) = (ConfigResource::Broker(id), files::all(image, ReadBy::Brokers));
+    all.remove(&id);
+    let mut made = value_records(image, ReadBy::Brokers, &all, &[]);
     let file = image.config(&resource, BROKER_FILE);
-    file.map(|_| records::config_record(&resource, BROKER_FILE, None))
+    made.extend(file.map(|_| records::config_record(&resource, BROKER_FILE, None)));
+    made
 }
 
 /// The records that follow from the answers of all `voters`. There are none unless a file or the set of voters has changed.
@@ -130,10 +136,13 @@ fn value_records(
     let changed = settings.filter_map(|setting| {
         let stored = setting.stored(image);
         let value = match stored {
-            Some(stored) => changes.iter().fold(stored.to_owned(), |value, &(before, file)| {
-                next_value(setting, value, before, file, all)
-            }),
-            None => {
+            _ if setting.name() == access::AUTHORIZER => access::next_authorizer(image, setting, all)?,
+            Some(stored) if setting.applies(image) => {
+                changes.iter().fold(stored.to_owned(), |value, &(before, file)| {
+                    next_value(setting, value, before, file, all)
+                })
+            }
+            _ => {
                 let known = all.values().flatten().map(|&file| setting.lines_in(file));
                 known.reduce(|a, b| setting.safer(Lines(&a), Lines(&b)))?
             }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::BrokerId;
 
+use super::access::AUTHORIZER;
 use super::files::{self, Lines};
 use super::settings::{ReadBy, SETTINGS};
 use crate::ClusterImage;
@@ -27,7 +28,9 @@ pub struct FileDisagreement {
 
 /// Lists the stored settings that are in effect, and from which a known file differs.
 pub fn file_disagreements(image: &ClusterImage) -> Vec<FileDisagreement> {
-    let in_effect = SETTINGS.iter().filter(|setting| !setting.is_overridden(image));
+    let in_effect = SETTINGS.iter().filter(|setting| {
+        !setting.is_overridden(image) && (setting.applies(image) || setting.name() == AUTHORIZER)
+    });
     let found = in_effect.filter_map(|setting| {
         let stored = Lines(setting.stored(image)?);
         let lines = |file| {

@@ -3,7 +3,7 @@
 //! A file is an internal key of the node, with one `key=value` on each line. A broker's begins with a line that has the broker
 //! epoch, so that it counts only for that registration. A controller of 0.6.0 registers brokers without updating it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::grpc::v1::{FileSetting, FileSettings};
 use protocol::{BrokerEpoch, BrokerId};
@@ -36,15 +36,21 @@ impl<'a> Lines<'a> {
             .find(|(name, _)| *name == key)
             .map(|(_, value)| value)
     }
+
+    /// The principals that `key` lists.
+    pub(super) fn principals(self, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.value(key).unwrap_or_default().split_terminator(';')
+    }
 }
 
 /// What a node reports about its static configuration.
 pub fn file_settings(node: &NodeDefaults) -> FileSettings {
     let keys = SETTINGS.iter().flat_map(|setting| setting.keys);
-    let entries = keys.filter_map(|synonym| {
+    let keys: BTreeSet<_> = keys.map(|synonym| synonym.key).collect();
+    let entries = keys.into_iter().filter_map(|key| {
         Some(FileSetting {
-            key: synonym.key.to_owned(),
-            value: node.value(synonym.key)?.to_owned(),
+            key: key.to_owned(),
+            value: node.value(key)?.to_owned(),
         })
     });
     FileSettings {
@@ -55,14 +61,28 @@ pub fn file_settings(node: &NodeDefaults) -> FileSettings {
 /// The valid entries of a report that are read by nodes of this kind, in the order of their keys.
 pub(super) fn to_lines(reported: &FileSettings, read_by: ReadBy) -> String {
     let entries = reported.entries.iter().filter(|entry| {
-        StoredSetting::of_key(&entry.key).is_some_and(|setting| setting.read_by == read_by)
+        StoredSetting::of_nodes(&entry.key, read_by).is_some()
             && node_keys::node_def(&entry.key).is_some_and(|def| def.check(&entry.value).is_ok())
     });
-    // No stored setting has a value in which white space matters.
     let entries: BTreeMap<&str, String> = entries
-        .map(|entry| (entry.key.as_str(), entry.value.split_whitespace().collect()))
+        .filter_map(|entry| Some((entry.key.as_str(), normalized(entry)?)))
         .collect();
     Lines::join(entries.iter().map(|(key, value)| (*key, value.as_str())))
+}
+
+/// An entry's value on one line, or `None` if it means the same as a missing key.
+fn normalized(entry: &FileSetting) -> Option<String> {
+    let value: String = if entry.key == node_keys::SUPER_USERS.name {
+        // Only here does white space matter, as in a certificate's subject.
+        let names = entry.value.split(';').map(str::trim);
+        let names: BTreeSet<_> = names
+            .filter(|name| !name.is_empty() && !name.contains('\n'))
+            .collect();
+        Vec::from_iter(names).join(";")
+    } else {
+        entry.value.split_whitespace().collect()
+    };
+    (!value.is_empty() || !super::access::KEYS.contains(&entry.key.as_str())).then_some(value)
 }
 
 /// The value of [`BROKER_FILE`].

@@ -7,6 +7,7 @@
 //! The stored values and the nodes' files are internal configuration keys, which 0.6.0 keeps and ignores. They therefore need
 //! no feature level.
 
+mod access;
 mod agreement;
 mod disagreement;
 mod files;
@@ -16,9 +17,13 @@ mod tests;
 
 use protocol::{BrokerId, TopicPartition};
 
+pub use access::{
+    MissingAuthorizer, STORED_AUTHORIZER_KEY, authorizer_in_effect, check_authorizer, enforces_acls,
+    is_stored_access_key, no_acl_policy, release_records,
+};
 pub use agreement::{
     ProbedFile, missing_value_records, records_for_broker_file, records_for_controller_files,
-    unregistered_file_record,
+    records_for_unregistered_broker,
 };
 pub use disagreement::{FileDisagreement, file_disagreements};
 pub use files::file_settings;
@@ -39,13 +44,20 @@ pub fn is_stored_key(key: &str) -> bool {
 }
 
 /// Whose files the stored value of a node key follows. `None` if each node reads the key from its own file.
-pub(super) fn read_by(key: &str) -> Option<ReadBy> {
-    StoredSetting::of_key(key).map(|setting| setting.read_by)
+pub(super) fn read_by(key: &str) -> Option<&'static str> {
+    let setting = StoredSetting::of_key(key)?;
+    Some(if setting.is_for_access() {
+        "node"
+    } else {
+        setting.read_by.noun()
+    })
 }
 
 /// The value of a node key in the cluster's files: the stored one if there is one, and otherwise that of the node's own file.
 pub fn file_value<'a>(image: &'a ClusterImage, node: &'a NodeDefaults, key: &str) -> Option<&'a str> {
     let stored = StoredSetting::of_key(key)
+        // A node needs its own authorizer, and honours only super users that its own file lists.
+        .filter(|setting| !setting.is_for_access() || key == access::ALLOW_EVERYONE && setting.applies(image))
         // The stored value may be from before a rollback, and has not been compared with such a broker's file.
         .filter(|setting| {
             setting.read_by == ReadBy::Controllers

@@ -1,5 +1,7 @@
 //! The list of the stored settings, and which of two values keeps more data.
 
+use std::collections::BTreeSet;
+
 use super::files::Lines;
 use crate::configs::def::{BrokerSynonym, list_items};
 use crate::configs::node_keys::{self, node_default};
@@ -42,6 +44,10 @@ enum Safer {
     Word(&'static str),
     /// The policies that both values have.
     CommonPolicies,
+    /// Any value, instead of none.
+    Present,
+    /// The principals that either value has. A node's own file limits them again, so nobody gains or loses a right.
+    AllPrincipals,
 }
 
 /// A setting whose value the metadata stores.
@@ -123,6 +129,19 @@ pub(super) const SETTINGS: &[StoredSetting] = &[
         node_keys::OTTLA_TOPIC_UNDELETE_MS.as_synonyms,
         Safer::LargerOrUnset(NEW_CLUSTER_PERIOD_MS),
     ),
+    // Brokers and controllers both authorize requests, and their files may differ on purpose.
+    of_brokers(node_keys::AUTHORIZER_CLASS_NAME.as_synonyms, Safer::Present),
+    of_controllers(node_keys::AUTHORIZER_CLASS_NAME.as_synonyms, Safer::Present),
+    of_brokers(
+        node_keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.as_synonyms,
+        Safer::Word("false"),
+    ),
+    of_controllers(
+        node_keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.as_synonyms,
+        Safer::Word("false"),
+    ),
+    of_brokers(node_keys::SUPER_USERS.as_synonyms, Safer::AllPrincipals),
+    of_controllers(node_keys::SUPER_USERS.as_synonyms, Safer::AllPrincipals),
 ];
 
 const POLICIES: [&str; 2] = ["compact", "delete"];
@@ -130,6 +149,17 @@ const POLICIES: [&str; 2] = ["compact", "delete"];
 impl StoredSetting {
     pub(super) fn of_key(key: &str) -> Option<&'static Self> {
         SETTINGS.iter().find(|setting| setting.has_key(key))
+    }
+
+    /// The setting that these nodes' files give with `key`.
+    pub(super) fn of_nodes(key: &str, read_by: ReadBy) -> Option<&'static Self> {
+        let mut settings = SETTINGS.iter();
+        settings.find(|setting| setting.read_by == read_by && setting.has_key(key))
+    }
+
+    /// Whether this is one of the authorizer's keys, which [`super::access`] applies.
+    pub(super) fn is_for_access(&self) -> bool {
+        super::access::KEYS.contains(&self.name())
     }
 
     pub(super) fn name(&self) -> &'static str {
@@ -142,12 +172,23 @@ impl StoredSetting {
 
     /// The internal key that holds the stored value.
     pub(super) fn stored_key(&self) -> String {
-        [STORED_PREFIX, self.name()].concat()
+        let is_second = self.read_by == ReadBy::Controllers && self.is_for_access();
+        [
+            STORED_PREFIX,
+            if is_second { "controller." } else { "" },
+            self.name(),
+        ]
+        .concat()
     }
 
     /// The stored lines. They are empty if the files leave the setting at its default.
     pub(super) fn stored<'a>(&self, image: &'a ClusterImage) -> Option<&'a str> {
         image.config(&ConfigResource::ClusterDefault, &self.stored_key())
+    }
+
+    /// Whether nodes use the stored value. Until all of them enforce ACLs, each authorizer has its own file's settings.
+    pub(super) fn applies(&self, image: &ClusterImage) -> bool {
+        !self.is_for_access() || super::access::enforces_acls(image, self.read_by)
     }
 
     /// Whether a value that was set at runtime makes the files irrelevant.
@@ -165,7 +206,10 @@ impl StoredSetting {
 
     /// Whether two files give the same value, perhaps in different units or by leaving the key at its default.
     pub(super) fn is_same(&self, a: Lines<'_>, b: Lines<'_>) -> bool {
-        self.rank(a) == self.rank(b)
+        match self.safer {
+            Safer::AllPrincipals => a.principals(self.name()).eq(b.principals(self.name())),
+            _ => self.rank(a) == self.rank(b),
+        }
     }
 
     /// The lines with which nothing is deleted that either file keeps. Of two equal values, it is the first.
@@ -174,6 +218,13 @@ impl StoredSetting {
             let in_both = |policy: &&str| self.has_policy(a, policy) && self.has_policy(b, policy);
             let common: Vec<_> = POLICIES.into_iter().filter(in_both).collect();
             return Lines::join([(self.name(), common.join(",").as_str())]);
+        }
+        if matches!(self.safer, Safer::AllPrincipals) && !self.is_same(a, b) {
+            let all: BTreeSet<_> = a
+                .principals(self.name())
+                .chain(b.principals(self.name()))
+                .collect();
+            return Lines::join([(self.name(), Vec::from_iter(all).join(";").as_str())]);
         }
         self.lines_in(if self.rank(b) > self.rank(a) { b } else { a })
     }
@@ -201,13 +252,13 @@ impl StoredSetting {
         match self.safer {
             Safer::Longer => number(self.value_in(file)).unwrap_or(i64::MAX).into(),
             Safer::Shorter => -i128::from(number(self.value_in(file)).unwrap_or(i64::MAX)),
-            Safer::LargerOrUnset(unset) => {
-                number(self.set_in(file)).map_or(2 * i128::from(unset) + 1, |number| 2 * i128::from(number))
-            }
+            Safer::LargerOrUnset(unset) => number(self.set_in(file))
+                .map_or_else(|| 2 * i128::from(unset) + 1, |number| 2 * i128::from(number)),
             Safer::Word(word) => {
                 let value = self.value_in(file);
                 value.map_or(1, |value| 2 * i128::from(value.eq_ignore_ascii_case(word)))
             }
+            Safer::Present | Safer::AllPrincipals => self.set_in(file).is_some().into(),
             Safer::CommonPolicies => {
                 let policies = POLICIES.iter();
                 policies.fold(0, |bits, policy| {

@@ -1,3 +1,5 @@
+mod access;
+
 use std::collections::BTreeMap;
 
 use protocol::grpc::v1::metadata_record::Record;
@@ -94,7 +96,7 @@ impl Cluster {
                 broker_epoch: self.image.brokers[&BrokerId(id)].epoch.get(),
             },
         ))];
-        made.extend(unregistered_file_record(&self.image, BrokerId(id)));
+        made.extend(records_for_unregistered_broker(&self.image, BrokerId(id)));
         self.apply(made);
     }
 

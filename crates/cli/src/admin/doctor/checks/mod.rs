@@ -2,6 +2,7 @@
 
 mod addresses;
 mod audit;
+mod authorizers;
 mod balance;
 mod client_state;
 mod clocks;
@@ -37,6 +38,7 @@ pub(super) fn validate(seen: &CollectedDiagnostics) -> DoctorReport {
             clocks::validate(cluster, &mut report);
             versions::validate(cluster, &mut report);
             security::check(cluster, &mut report);
+            authorizers::check(cluster, &mut report);
             identity_provider::check(cluster, &mut report);
             // Runs after the other checks, because it omits problems that they report more precisely.
             health::validate(cluster, &mut report);

@@ -18,7 +18,7 @@ fn check_group_acls(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
         level: FindingSeverity::Note,
         check: CheckKind::Acl,
         subject: "the cluster".to_owned(),
-        problem: format!("ACLs for groups match no client, because ottla.acl.groups.claim is not set. The cluster has {count}."),
+        problem: format!("ACLs for groups match no client, because ottla.acl.groups.claim is not set. The cluster has {count}. A new DENY for a group is refused, and a mirror link withholds the ALLOWs that one limits unless it can copy its source's claim."),
         next_step: "Name the claim of an OAuth token that lists the groups, with `ottla configs alter --cluster --set \
                     ottla.acl.groups.claim=CLAIM`, or remove these ACLs."
             .to_owned(),

@@ -1,5 +1,6 @@
 //! Tests of the doctor's checks. Each changes one thing in the data of a healthy cluster.
 
+mod authorizers;
 mod clocks_and_versions;
 mod connections;
 mod groups;
@@ -98,6 +99,7 @@ fn healthy() -> CollectedClusterDiagnostics {
         reassignments: Ok(Vec::new()),
         group_lags: Vec::new(),
         diagnoses: BROKERS.map(|id| (BrokerId(id), Ok(diagnosis(id)))).into(),
+        authorizers: [].into(),
     }
 }
 

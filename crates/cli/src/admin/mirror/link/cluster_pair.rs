@@ -47,6 +47,9 @@ pub(super) struct PeerArgs {
     /// This cluster's brokers as the source's brokers reach them, if they need neither TLS nor SASL.
     #[arg(long, value_name = "SERVERS", conflicts_with = "reverse_config")]
     reverse_servers: Option<String>,
+    /// Go on even if the link's source lets clients read what this cluster's authorizer keeps from them.
+    #[arg(long)]
+    accept_new_readers: bool,
 }
 
 /// Clients for both clusters of a link.
@@ -60,6 +63,7 @@ pub(super) struct ClusterPair<'a> {
     unfenced: Vec<MirrorTopicDescription>,
     /// The settings of the link in the opposite direction.
     reverse: MirrorLinkSettings,
+    accept_new_readers: bool,
     /// `ottla.clients.turned.away` at the peer.
     pub(super) peer_turns_away: TurnedAway,
     /// Whether the peer has rejected a change of an ACL, a quota or a group setting that was made here.
@@ -140,6 +144,7 @@ impl<'a> ClusterPair<'a> {
             link,
             unfenced,
             reverse,
+            accept_new_readers: arguments.accept_new_readers,
             peer_turns_away: TurnedAway::from_value(&theirs.clients_turned_away),
             peer_lacks_changes: false,
         };
@@ -163,6 +168,7 @@ impl<'a> ClusterPair<'a> {
             validate_only,
             replace: true,
             follow_retention: false,
+            accept_new_readers: self.accept_new_readers,
         };
         let created = response_of(self.peer.create_mirror_link(request).await);
         Ok(created

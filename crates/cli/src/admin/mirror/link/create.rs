@@ -42,6 +42,9 @@ pub(in crate::admin::mirror) struct CreateArgs {
     /// Do not copy ACLs.
     #[arg(long)]
     skip_acls: bool,
+    /// Create the link even if this cluster lets clients read what the source's authorizer keeps from them.
+    #[arg(long)]
+    accept_new_readers: bool,
     /// Do not copy quotas.
     #[arg(long)]
     skip_quotas: bool,
@@ -123,6 +126,7 @@ impl CreateArgs {
             validate_only: self.link.dry_run,
             replace: self.replace,
             follow_retention: self.follow_retention,
+            accept_new_readers: self.accept_new_readers,
         };
         let created = response_of(client.create_mirror_link(request).await)?;
         if !dropped.is_empty() {
