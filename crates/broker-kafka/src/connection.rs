@@ -30,7 +30,7 @@ use broker::clients::caller::{CallerIdentity, ClientConnection};
 use broker::clients::memory::MemoryReservation;
 use broker::metric_names;
 use broker::serving_node::ServingNode;
-use broker_api::auth::{CredentialVerifier, StaleMetadataError, StaleMetadataGuard};
+use broker_api::auth::{CredentialVerifier, Revocation, StaleMetadataError, StaleMetadataGuard};
 use server::listener::{FINISH_TIMEOUT, SniffedStream};
 use server::log_limiter::LogRateLimiter;
 
@@ -81,6 +81,8 @@ enum DisconnectReason {
     Login(#[from] SaslLoginError),
     #[error("the client did not re-authenticate before its session expired")]
     Expired,
+    #[error("the login of {0:?} has ended: {1}")]
+    Revoked(Principal, Revocation),
     #[error(transparent)]
     Stale(#[from] StaleMetadataError),
 }
@@ -186,6 +188,7 @@ async fn run(
     // These stay registered between requests. The timer may fire before `deadline`, which only moves later.
     let (mut idle_timer, mut stopped) = (pin!(sleep_until(deadline)), pin!(stop.cancelled()));
     let mut closing = pin!(gate.closing().fuse());
+    let mut revocation = authenticator.as_ref().map(SaslAuthenticator::revocation);
     let mut is_long_poll = false;
     // Why no further request can be read. The connection ends with this result once the requests in flight are done.
     let mut end_of_requests = None;
@@ -233,6 +236,7 @@ async fn run(
                         return Ok(());
                     }
                     authenticator.identify(Arc::make_mut(&mut client));
+                    revocation = Some(authenticator.revocation());
                     deadline = Instant::now() + idle;
                 }
                 (RequestOrUnsupportedApiVersions::Request(checked), None) => {
@@ -260,6 +264,7 @@ async fn run(
         }
         let responded = in_flight.is_empty();
         let is_between_requests = held.is_none() && starting.is_none();
+        let may_revoke = starting.is_none();
         let may_read = is_between_requests && muted_until.is_none() && end_of_requests.is_none();
         tokio::select! {
             biased;
@@ -316,6 +321,12 @@ async fn run(
                 return Ok(());
             }
             () = &mut closing => {}
+            // This precedes the next read. Appends that have begun get their responses, and a long poll is dropped.
+            Some(why) = OptionFuture::from(revocation.as_mut()), if may_revoke => {
+                (revocation, held) = (None, None);
+                end_of_requests = Some(Err(DisconnectReason::Revoked(principal.clone(), why)));
+                finish_by.get_or_insert_with(|| Instant::now() + FINISH_TIMEOUT);
+            }
             Some(()) = OptionFuture::from(muted_until.map(sleep_until)) => {
                 muted_until = None;
                 deadline = Instant::now() + idle;

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt};
 use kafka_protocol::messages::{
     ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
     SaslHandshakeResponse,
@@ -31,8 +32,9 @@ use super::frames::FrameReader;
 use super::handlers::api_versions;
 use super::request::{EncodeError, encode};
 use broker::clients::caller::{CallerIdentity, ClientConnection};
+use broker::control_plane::session::PasswordLogin;
 use broker::metric_names;
-use broker_api::auth::CredentialVerifier;
+use broker_api::auth::{CredentialVerifier, RevocableLogin, Revocation};
 
 /// The timeout for a whole SASL exchange. `connections.max.idle.ms` applies instead if it is shorter.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -84,6 +86,17 @@ pub(super) struct SaslAuthenticator {
     idle: Duration,
     /// The id of the delegation token whose SCRAM proof is awaited, and the time of its lookup.
     challenged_token: Option<(String, std::time::Instant)>,
+    basis: LoginBasis,
+}
+
+/// The part of the cluster's metadata against which the latest login was checked.
+#[derive(Debug)]
+enum LoginBasis {
+    /// The login uses an OAuth token, Kerberos, or a password in the listener's file.
+    None,
+    /// The user's password as it was before the check. It has no value if the user did not exist then.
+    Password(Option<PasswordLogin>),
+    DelegationToken(String),
 }
 
 /// A message received during authentication.
@@ -130,6 +143,7 @@ impl SaslAuthenticator {
             request_max_bytes,
             idle,
             challenged_token: None,
+            basis: LoginBasis::None,
         }
     }
 
@@ -139,6 +153,21 @@ impl SaslAuthenticator {
         self.login
             .session()
             .is_some_and(|session| session.is_expired(now))
+    }
+
+    /// Returns a future that completes when the login that has just succeeded must end.
+    pub(super) fn revocation(&self) -> BoxFuture<'static, Revocation> {
+        let login = match &self.basis {
+            LoginBasis::None => return std::future::pending().boxed(),
+            LoginBasis::Password(Some(login)) if !login.is_outdated() => {
+                RevocableLogin::Password(login.clone())
+            }
+            // A client that delays its proof gets no grace period. A closed connection, unlike a rejected login, is retried.
+            LoginBasis::Password(_) => return std::future::ready(Revocation::PasswordChanged).boxed(),
+            LoginBasis::DelegationToken(id) => RevocableLogin::DelegationToken(id.clone()),
+        };
+        let verifier = Arc::clone(&self.verifier);
+        async move { verifier.until_revoked(login).await }.boxed()
     }
 
     /// Gives `client` the identity of the latest login.
@@ -278,9 +307,23 @@ impl SaslAuthenticator {
         }
         let mut step = self.login.on_message(message, std::time::Instant::now())?;
         while let LoginAction::LookUp(lookup) = step {
-            if let CredentialLookupRequest::DelegationToken { id, .. } = &lookup {
-                self.challenged_token = Some((id.clone(), std::time::Instant::now()));
-            }
+            let password_of = |user| LoginBasis::Password(self.verifier.images().watch_password(user));
+            self.basis = match &lookup {
+                CredentialLookupRequest::DelegationToken { id, .. } => {
+                    self.challenged_token = Some((id.clone(), std::time::Instant::now()));
+                    LoginBasis::DelegationToken(id.clone())
+                }
+                CredentialLookupRequest::Credential { user, .. } => password_of(user),
+                CredentialLookupRequest::Password { user, .. }
+                    if self
+                        .verifier
+                        .settings()
+                        .checks_cluster_users(SaslMechanism::Plain) =>
+                {
+                    password_of(user)
+                }
+                _ => LoginBasis::None,
+            };
             let finding = self.verifier.resolve_lookup(lookup).await;
             step = self.login.learn(finding, std::time::Instant::now())?;
         }

@@ -27,11 +27,14 @@ pub fn service(
     images: MetadataImageStore,
     quorum: watch::Receiver<KnownQuorum>,
 ) -> Result<(Arc<dyn KafkaService>, ServingNode), StartError> {
-    let verifier = config
-        .listener
-        .sasl
-        .clone()
-        .map(|sasl| CredentialVerifier::new(sasl, images.clone(), config.delegation_token_key.clone()));
+    let verifier = config.listener.sasl.clone().map(|sasl| {
+        CredentialVerifier::new(
+            sasl,
+            images.clone(),
+            config.delegation_token_key.clone(),
+            config.node_defaults.clone(),
+        )
+    });
     let verifier = verifier.transpose().map_err(|error| StartError::Login {
         listener: config.listener.name.clone(),
         why: error.to_string(),

@@ -163,7 +163,9 @@ impl ListenerContext {
             .find(|config| config.name == listener)
             .and_then(|config| config.sasl.clone());
         let token_key = self.context.config.delegation_token_key.clone();
-        let verifier = sasl.map(|sasl| CredentialVerifier::new(sasl, self.context.images.clone(), token_key));
+        let defaults = self.context.config.node_defaults.clone();
+        let verifier =
+            sasl.map(|sasl| CredentialVerifier::new(sasl, self.context.images.clone(), token_key, defaults));
         let verifier = verifier.transpose().map_err(|missing| StartError::Login {
             listener: listener.to_owned(),
             why: missing.to_string(),

@@ -348,7 +348,10 @@ impl CoreBrokerComponents {
         });
         let memory = ClientMemoryPool::new(client_memory);
         let groups = GroupCoordinator::start(groups, self.stop.child_token());
+        let authorizer = NodeAuthorizer::of_broker(me, self.config.authorizer.clone());
         let mirrors = MirrorDependencies {
+            config: Arc::clone(&self.config),
+            authorizer: Arc::clone(&authorizer),
             schemas: Arc::clone(&schemas),
             node_id: me,
             images: self.images.clone(),
@@ -362,7 +365,7 @@ impl CoreBrokerComponents {
         };
         let tiering = Arc::clone(&replicas.tiering);
         let context = Arc::new(BrokerContext {
-            authorizer: NodeAuthorizer::of_broker(self.config.node_id, self.config.authorizer.clone()),
+            authorizer,
             rejected_creations: broker::clients::rejected_creations::RejectedCreationLog::default(),
             tiering,
             tables: Arc::default(),

@@ -217,6 +217,14 @@ impl InterNodeLoginVerifier {
         logins.find(|login| Principal::user(&login.user) == *principal)
     }
 
+    /// Whether `principal` has a password, in `cluster`, in the listener's file or as one of this node's own logins.
+    pub fn has_password(&self, cluster: &ScramCredentials, principal: &Principal) -> bool {
+        let in_file = self.settings.plain_users.as_ref();
+        self.own_login(principal).is_some()
+            || in_file.is_some_and(|users| users.contains_key(principal.name()))
+            || scram::UserCredentials::of(cluster, principal.name()).exist()
+    }
+
     /// Whether the user and password match one of the PLAIN logins that this node itself uses. It is fast, because no
     /// password is hashed.
     pub fn is_own_password(&self, user: &str, password: &Secret) -> bool {

@@ -201,6 +201,17 @@ impl NodeSecurity {
         self.controllers.is_authenticated() || self.dialer.to_controllers().route.login.is_some()
     }
 
+    /// The users as which this node logs in to other nodes with SASL.
+    pub fn login_users(&self) -> Vec<String> {
+        let logins =
+            [self.dialer.to_brokers(), self.dialer.to_controllers()].map(|dialer| dialer.route.login);
+        let configured = logins
+            .into_iter()
+            .flatten()
+            .filter(|login| !login.credentials.is_generated);
+        configured.map(|login| login.credentials.user.clone()).collect()
+    }
+
     /// Whether Bitnami's default password opens the controller listener: as this node's login, as a user of its own
     /// controller listener, or as a credential in `stored`, which outlasts a change of the configuration.
     /// This hashes passwords.

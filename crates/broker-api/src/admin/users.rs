@@ -23,6 +23,7 @@ pub(super) fn list(service: &CallerScopedBrokerService) -> Result<ListUsersRespo
             .map(|login| ScramLogin {
                 mechanism: login.mechanism.name().to_owned(),
                 iterations: login.iterations,
+                salt: users.salt(name, login.mechanism).into(),
             })
             .collect(),
     };
@@ -49,6 +50,16 @@ pub(super) async fn set_password(
             return Err(Status::invalid_argument(why));
         }
     }
+    for keys in request.keys_with_stored_salts {
+        let (mechanism, same) = (mechanism(&keys.mechanism)?, credential(keys));
+        // The stored credential is written again, because this broker may not know of a newer one.
+        if let Some(new) = credentials.get_mut(&mechanism)
+            && new.iterations == same.iterations
+            && service.has_scram_credential(&request.user, mechanism, &same)?
+        {
+            *new = same;
+        }
+    }
     let (timeout_ms, deadline) = timeout(None);
     let replaced: &[_] = if request.keep_other_mechanisms {
         &[]
@@ -65,6 +76,11 @@ pub(super) async fn remove(
     service: &CallerScopedBrokerService,
     request: RemoveUserRequest,
 ) -> Result<RemoveUserResponse, Status> {
+    if request.is_repeated
+        && let error @ Some(_) = service.reason_to_keep_user(&request.user)?
+    {
+        return Ok(RemoveUserResponse { error });
+    }
     let (timeout_ms, deadline) = timeout(None);
     let named = request.mechanisms.iter().map(|name| mechanism(name));
     let named = named.collect::<Result<Vec<_>, _>>()?;

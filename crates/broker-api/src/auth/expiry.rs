@@ -8,12 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use security::Secret;
-use security::scram::{ScramCredentials, ScramMechanism};
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
-use super::CredentialVerifier;
-use broker::control_plane::session::MetadataImageStore;
+use super::{CredentialVerifier, RevocableLogin};
+use broker::control_plane::session::PasswordLogin;
 
 /// The minimum re-authentication interval, which limits the signature checks per stream.
 const MIN_REAUTH: Duration = Duration::from_millis(100);
@@ -21,11 +20,8 @@ const MIN_REAUTH: Duration = Duration::from_millis(100);
 /// The credentials on which a login is based.
 #[derive(Debug)]
 pub(super) enum LoginCredentials {
-    Password {
-        user: String,
-        /// The cluster's SCRAM credentials at the time when the password was checked.
-        users: ScramCredentials,
-    },
+    /// It has no value for a user that only the listener's file knows.
+    Password(Option<PasswordLogin>),
     Token {
         token: Secret,
         checked: Instant,
@@ -37,18 +33,27 @@ pub(super) enum LoginCredentials {
 impl LoginCredentials {
     pub(super) fn group_source(&self) -> security::GroupSource {
         match self {
-            Self::Password { .. } => security::GroupSource::default(),
+            Self::Password(_) => security::GroupSource::default(),
             Self::Token { group_source, .. } => group_source.clone(),
+        }
+    }
+
+    /// The stored password with which the caller has logged in, if it has.
+    pub(super) fn password(&self) -> Option<PasswordLogin> {
+        match self {
+            Self::Password(login) => login.clone(),
+            Self::Token { .. } => None,
         }
     }
 
     /// Completes when the login has become invalid, with the reason.
     pub(super) async fn expired(self, verifier: Arc<CredentialVerifier>) -> Status {
         let why = match self {
-            Self::Password { user, users } => {
-                until_changed(verifier.images(), user, users).await;
-                "the user was removed or its password has changed"
-            }
+            Self::Password(None) => std::future::pending().await,
+            Self::Password(Some(login)) => verifier
+                .until_revoked(RevocableLogin::Password(login))
+                .await
+                .to_string(),
             Self::Token {
                 token,
                 checked,
@@ -57,22 +62,11 @@ impl LoginCredentials {
             } => {
                 let is_accepted = || verifier.is_token_still_valid(&token);
                 until_rejected(checked, valid_for, verifier.settings().max_reauth, is_accepted).await;
-                "the token has expired, or its signing key was withdrawn"
+                "the token has expired, or its signing key was withdrawn".to_owned()
             }
         };
         Status::unauthenticated(format!("{why}: call again with valid credentials"))
     }
-}
-
-async fn until_changed(images: &MetadataImageStore, user: String, before: ScramCredentials) {
-    let keys = ScramMechanism::ALL.map(|mechanism| (user.clone(), mechanism));
-    let mut images = images.subscribe();
-    let changed = images.wait_for(|image| {
-        let now = &image.scram_credentials;
-        keys.iter().any(|key| now.get(key) != before.get(key))
-    });
-    // The store holds the sender, so the channel stays open.
-    let _ = changed.await;
 }
 
 async fn until_rejected(

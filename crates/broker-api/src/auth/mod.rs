@@ -7,12 +7,14 @@ mod interrupt;
 mod kerberos;
 mod provider_keys;
 mod provider_requests;
+mod revocation;
 mod scram_exchanges;
 mod sign_in;
 mod stale;
 mod verifier;
 mod web;
 
+pub use revocation::{RevocableLogin, Revocation};
 pub(crate) use sign_in::ProviderOrigins;
 pub use stale::{StaleMetadataError, StaleMetadataGuard};
 pub use verifier::CredentialVerifier;

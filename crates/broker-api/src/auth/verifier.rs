@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use metadata::DelegationToken;
+use metadata::configs::{NodeDefaults, password_change_grace};
 use protocol::grpc::v1::SigningKeyStatus;
 use protocol::{wall_ms, wall_time};
 use rand::RngExt;
@@ -45,6 +46,7 @@ pub struct CredentialVerifier {
     keys: Option<JwksCache>,
     kerberos: Option<Arc<KerberosAcceptor>>,
     delegation_token_key: Option<DelegationTokenKey>,
+    node_defaults: NodeDefaults,
     failures: LoginFailures,
     /// Limits concurrent password hashing to half of the cores. A hash takes milliseconds, and a burst of logins must
     /// not starve other clients.
@@ -58,6 +60,7 @@ impl CredentialVerifier {
         settings: SaslSettings,
         images: MetadataImageStore,
         delegation_token_key: Option<DelegationTokenKey>,
+        node_defaults: NodeDefaults,
     ) -> Result<Self, VerifierSetupError> {
         let keys = settings.oauth.as_ref().map(JwksCache::new).transpose()?;
         let kerberos = settings.kerberos.as_ref().map(|kerberos| {
@@ -72,6 +75,7 @@ impl CredentialVerifier {
             keys,
             kerberos,
             delegation_token_key,
+            node_defaults,
             failures: LoginFailures::default(),
             hashing: Semaphore::new((cores / 2).max(1)),
         })
@@ -86,8 +90,13 @@ impl CredentialVerifier {
         self.keys.as_ref().map(JwksCache::status)
     }
 
-    pub(crate) fn images(&self) -> &MetadataImageStore {
+    /// The node's metadata.
+    pub fn images(&self) -> &MetadataImageStore {
         &self.images
+    }
+
+    pub(super) fn password_change_grace(&self) -> Duration {
+        password_change_grace(&self.images.current(), &self.node_defaults)
     }
 
     /// Delays the response to a failed login, whatever the cause, to slow down guessing.

@@ -8,11 +8,12 @@ use std::time::Instant;
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Request, State};
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use futures::future::OptionFuture;
 use parking_lot::Mutex;
 use ring::hmac;
 use security::sasl::oidc::TOKEN_REFUSED;
@@ -28,7 +29,8 @@ use super::scram_exchanges::ScramExchanges;
 use super::sign_in::{SignInPages, is_public};
 use super::stale::unverifiable_login;
 use super::verifier::nonce;
-use super::{CredentialVerifier, interrupt};
+use super::{CredentialVerifier, Revocation, interrupt};
+use broker::control_plane::session::PasswordLogin;
 use broker::metric_names;
 use server::log_limiter::LogRateLimiter;
 
@@ -128,8 +130,16 @@ async fn enter(
             request.extensions_mut().insert(principal);
             request.extensions_mut().insert(mechanism);
             request.extensions_mut().insert(evidence.group_source());
+            // A GET changes nothing, and may be a REST consumer that waits for records.
+            let reader = evidence.password().filter(|_| request.method() == Method::GET);
             let expired = evidence.expired(Arc::clone(&authenticator.verifier));
-            let mut response = interrupt::serve_until(request, next, expired).await;
+            let mut response = tokio::select! {
+                biased;
+                Some(()) = OptionFuture::from(reader.as_ref().map(PasswordLogin::removed)) => {
+                    return unauthenticated(&HeaderMap::new(), "", Some(&Revocation::UserRemoved.to_string()));
+                }
+                response = interrupt::serve_until(request, next, expired) => response,
+            };
             if let Some(proof) = server_proof {
                 add_header(&mut response, AUTHENTICATION_INFO, &proof.to_string());
             }
@@ -224,7 +234,11 @@ impl HttpAuthenticator {
         if user.is_empty() || password.is_empty() || text.contains('\0') {
             return Err(shape.to_owned());
         }
-        let users = self.verifier.images().current().scram_credentials.clone();
+        let images = self.verifier.images();
+        let (login, users) = (
+            images.watch_password(user),
+            images.current().scram_credentials.clone(),
+        );
         let principal = match self.passwords.find(credentials, &users) {
             Some(principal) => principal,
             None => {
@@ -242,10 +256,8 @@ impl HttpAuthenticator {
         Ok(AuthorizationHeaderOutcome::Login {
             principal,
             mechanism: LoginMechanism::Basic,
-            evidence: LoginCredentials::Password {
-                user: user.to_owned(),
-                users,
-            },
+            // The user may have been created during the check.
+            evidence: LoginCredentials::Password(login.or_else(|| images.watch_password(user))),
             server_proof: None,
         })
     }
@@ -258,10 +270,11 @@ impl HttpAuthenticator {
         let parameters = AuthHeaderParameters::parse(parameters);
         let AuthHeaderParameters { sid, data } =
             parameters.ok_or("SCRAM authorization must be data=BASE64, with at most 2 KiB")?;
-        let users = self.verifier.images().current().scram_credentials.clone();
+        let images = self.verifier.images();
         let Some(sid) = sid else {
             let server = ScramServer::begin(mechanism, &data).map_err(|error| error.to_string())?;
-            let credential = scram::credential_for(&users, server.user(), mechanism);
+            let credential =
+                scram::credential_for(&images.current().scram_credentials, server.user(), mechanism);
             let challenge = server.challenge(credential.clone(), &nonce());
             let data = challenge.message().to_vec();
             let pending = PendingScramExchange {
@@ -284,7 +297,10 @@ impl HttpAuthenticator {
         let user = pending.challenge.user().to_owned();
         let proof = pending.challenge.prove(&data);
         let data = proof.map_err(|error| format!("{error} (user {user:?})"))?;
-        if users.get(&(user.clone(), mechanism)) != Some(&pending.credential) {
+        let login = images.watch_password(&user);
+        if login.is_none()
+            || images.current().scram_credentials.get(&(user.clone(), mechanism)) != Some(&pending.credential)
+        {
             return Err(format!(
                 "the password of user {user:?} changed during the SCRAM exchange"
             ));
@@ -292,7 +308,7 @@ impl HttpAuthenticator {
         Ok(AuthorizationHeaderOutcome::Login {
             principal: Principal::user(&user),
             mechanism: LoginMechanism::Sasl(SaslMechanism::Scram(mechanism)),
-            evidence: LoginCredentials::Password { user, users },
+            evidence: LoginCredentials::Password(login),
             server_proof: Some(AuthHeaderParameters { sid: Some(sid), data }),
         })
     }

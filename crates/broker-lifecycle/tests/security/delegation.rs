@@ -10,10 +10,8 @@ use kafka_protocol::messages::{
 };
 use metadata::configs::{DEAD_LETTER_COPY_KEY, DEAD_LETTER_TOPIC_KEY};
 use metadata::{ConfigResource, DelegationToken, access, records};
-use prost::Message as _;
 use protocol::ErrorCode;
-use protocol::grpc::v1::controller_message::Message;
-use protocol::grpc::v1::{CommittedEntries, CommittedEntry, MetadataEntry, MetadataRecord};
+use protocol::grpc::v1::MetadataRecord;
 use security::acl::{AclBinding, Authorizer, Operation, PatternType, Permission, ResourceType};
 use security::delegation::DelegationTokenKey;
 use security::scram::{ScramClient, ScramMechanism};
@@ -21,7 +19,7 @@ use security::{Principal, Secret};
 
 use super::client::Client;
 use super::cluster::{Cluster, settings};
-use crate::whole_broker;
+use super::lost_access::commit;
 
 fn key() -> DelegationTokenKey {
     DelegationTokenKey::new(&Secret::new("key"))
@@ -153,8 +151,9 @@ async fn tokens_log_in_and_are_shown_only_to_those_with_a_right_to_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_token_that_expires_between_challenge_and_proof_is_rejected() {
+async fn an_expired_token_loses_its_connections_and_its_unfinished_logins() {
     let mut cluster = start(vec![token("t", "alice", i64::MAX)]).await;
+    let mut open = with_token(&cluster, "t", "t").await.expect("valid");
     let (mut client, mechanism) = (cluster.client().await, ScramMechanism::Sha512);
     client.handshake(1, mechanism.name()).await;
     let password = Secret::new(BASE64.encode(key().hmac("t")));
@@ -163,23 +162,9 @@ async fn a_token_that_expires_between_challenge_and_proof_is_rejected() {
         .prove(&client.authenticate(&scram.message()).await.auth_bytes)
         .expect("a challenge");
 
-    let entry = MetadataEntry {
-        format_version: 1,
-        claim_id: whole_broker::CLAIM.to_vec().into(),
-        records: vec![token("t", "alice", 1)],
-        ..MetadataEntry::default()
-    };
-    let entries = vec![CommittedEntry {
-        offset: 2,
-        epoch: 1,
-        entry: Some(entry.encode_to_vec().into()),
-    }];
-    let session = &mut cluster.session;
-    session
-        .send(1, Message::Entries(CommittedEntries { entries }))
-        .await;
-    session.heartbeat(|heartbeat| heartbeat.applied_offset == 2).await;
+    commit(&mut cluster, vec![token("t", "alice", 1)]).await;
 
+    assert!(open.is_closed().await);
     assert_eq!(
         client.authenticate(proof.message()).await.error_code,
         ErrorCode::SaslAuthenticationFailed.code()

@@ -19,7 +19,7 @@ use protocol::grpc::v1::{
 };
 use security::acl::{Authorizer, NoAclPolicy};
 use security::scram::http::{AUTHENTICATION_INFO, AuthHeaderParameters};
-use security::scram::{ScramClient, ScramMechanism};
+use security::scram::{ScramClient, ScramCredential, ScramMechanism};
 use security::{Principal, Secret};
 use tokio::time::timeout;
 use tonic::transport::Channel;
@@ -106,15 +106,12 @@ async fn list_brokers(
         .0)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_user_loses_its_streams_and_its_cached_password() {
-    let cluster = Cluster::start(settings(), topic()).await;
-    let stream = fetch(&cluster, "alice").await.expect("alice may read");
-    let removals = ScramMechanism::ALL.map(|mechanism| access::credential_record("alice", mechanism, None));
+/// Commits the cluster's first change, and waits until the broker has applied it.
+pub(crate) async fn commit(cluster: &mut Cluster, records: Vec<MetadataRecord>) {
     let entry = MetadataEntry {
         format_version: 1,
         claim_id: whole_broker::CLAIM.to_vec().into(),
-        records: removals.into(),
+        records,
         ..MetadataEntry::default()
     };
     let entries = vec![CommittedEntry {
@@ -122,11 +119,47 @@ async fn a_removed_user_loses_its_streams_and_its_cached_password() {
         epoch: 1,
         entry: Some(entry.encode_to_vec().into()),
     }];
-    cluster
-        .session
+    let session = &mut cluster.session;
+    session
         .send(1, Message::Entries(CommittedEntries { entries }))
         .await;
+    session.heartbeat(|heartbeat| heartbeat.applied_offset == 2).await;
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_changed_password_spares_open_connections_but_not_a_delayed_proof() {
+    let (mut cluster, mechanism) = (Cluster::start(settings(), topic()).await, ScramMechanism::Sha512);
+    let (mut open, mut delayed) = (cluster.client().await, cluster.client().await);
+    assert_eq!(open.log_in("alice", "secret of alice").await, 0);
+    delayed.handshake(1, mechanism.name()).await;
+    let scram = ScramClient::new(mechanism, "alice", Secret::new("secret of alice"), "nonce");
+    let proof = scram
+        .prove(&delayed.authenticate(&scram.message()).await.auth_bytes)
+        .expect("a challenge");
+    let iterations = std::num::NonZeroU32::new(4096).expect("not 0");
+    let other = ScramCredential::from_password(mechanism, b"salt".to_vec(), iterations, "other");
+    commit(
+        &mut cluster,
+        vec![access::credential_record("alice", mechanism, Some(&other))],
+    )
+    .await;
+
+    delayed.authenticate(proof.message()).await;
+    assert!(delayed.is_closed().await);
+    assert!(open.is_served().await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_user_loses_its_connections_its_streams_and_its_cached_password() {
+    let mut cluster = Cluster::start(settings(), topic()).await;
+    let stream = fetch(&cluster, "alice").await.expect("alice may read");
+    let (mut alice, mut bob) = (cluster.client().await, cluster.client().await);
+    assert_eq!(alice.log_in("alice", "secret of alice").await, 0);
+    assert_eq!(bob.log_in("bob", "secret of bob").await, 0);
+    let removals = ScramMechanism::ALL.map(|mechanism| access::credential_record("alice", mechanism, None));
+    commit(&mut cluster, removals.into()).await;
+
+    assert!(alice.is_closed().await && bob.is_served().await);
     assert_eq!(end_of(stream).await.code(), Code::Unauthenticated);
     let again = fetch(&cluster, "alice").await.expect_err("she is gone");
     assert_eq!(again.code(), Code::Unauthenticated);

@@ -24,6 +24,7 @@ mod sync;
 mod sync_access;
 mod sync_groups;
 mod sync_settings;
+mod sync_users;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,6 +56,8 @@ const RECORDS_PER_REQUEST: usize = 10_000;
 #[derive(Debug)]
 pub struct MirrorDependencies {
     pub node_id: BrokerId,
+    pub config: Arc<crate::config::BrokerConfig>,
+    pub authorizer: Arc<crate::node_authorizer::NodeAuthorizer>,
     pub images: MetadataImageStore,
     pub replicas: Arc<ReplicaManager>,
     pub tiering: Arc<tiering::TieredStorage>,

@@ -183,7 +183,8 @@ impl LinkSync<'_> {
             .collect())
     }
 
-    /// Compares the brokers' settings, the SCRAM users, the topic policies and the client metrics subscriptions.
+    /// Compares the brokers' settings, the SCRAM users, the topic policies and the client metrics subscriptions. It
+    /// also removes the users that the source has removed.
     async fn compare_uncopied(
         &self,
         source: &ClusterMetadata,
@@ -191,14 +192,26 @@ impl LinkSync<'_> {
         differences: &mut Differences,
     ) {
         let image = self.manager.image();
+        // In a migration from Kafka, users are removed at the source because their clients have moved here.
+        let mut follows_removals = false;
         match broker_settings(&self.client, source).await {
             Ok(settings) => {
+                let is_ottla = settings.iter().any(|entry| entry.name.starts_with("ottla."));
+                follows_removals = is_ottla && !self.link.settings.skip_acls;
                 differences.compare_brokers(&image, &self.manager.broker.node_defaults, &settings);
             }
             Err(error) => differences.on_unread(Kind::Cluster, "broker settings", &error, last),
         }
+        if !self.link.settings.skip_acls {
+            differences.shared_users.clone_from(&last.shared_users);
+        }
         match self.client.scram_users().await {
-            Ok(users) => differences.compare_users(&image, &users),
+            Ok(users) => {
+                differences.compare_users(&image, &users);
+                if follows_removals {
+                    self.follow_user_removals(&users, differences).await;
+                }
+            }
             Err(error) => differences.on_unread(Kind::User, "SCRAM users", &error, last),
         }
         match self.topic_policies().await {

@@ -1,15 +1,18 @@
 //! `ottla acls`: lists, adds and removes ACLs, and explains authorization decisions.
 
+mod remove;
+
 use std::process::ExitCode;
 
 use anyhow::ensure;
 use metadata::configs::stored::STORED_AUTHORIZER_KEY;
 use protocol::grpc::v1::{
     AddAclsRequest, AdminAcl, AdminAclFilter, AdminAlterConfigsRequest, AdminConfigScope,
-    ExplainAccessRequest, ListAclsRequest, RemoveAclsRequest,
+    ExplainAccessRequest, ListAclsRequest,
 };
 use security::acl::{CLUSTER, Operation, PatternType, Permission, ResourceType};
 
+use self::remove::RemoveArgs;
 use super::{ConnectionArgs, OutputFormat, acl_hints, check, failure, output::OutputTable, response_of};
 use crate::printable::{eprint_line, print_line};
 
@@ -73,20 +76,14 @@ enum AclsCommand {
         #[arg(long)]
         deny: bool,
     },
-    /// Remove all ACLs that match these filters.
-    #[command(after_help = "Example:\n  ottla acls remove --principal User:alice --topic orders")]
-    Remove {
-        #[command(flatten)]
-        resource: ResourceArgs,
-        /// Match ACLs that use the resource name as a prefix.
-        #[arg(long)]
-        prefixed: bool,
-        /// Show the matching ACLs without removing them.
-        #[arg(long)]
-        dry_run: bool,
-        #[command(flatten)]
-        who: AclFilterArgs,
-    },
+    /// Remove all ACLs that match these filters. It takes the options of `add`.
+    ///
+    /// If the filters match both ALLOW and DENY ACLs, nothing is removed until --allow, --deny or both select them.
+    #[command(
+        after_help = "Examples:\n  ottla acls remove --principal User:alice --topic orders\n  \
+                            ottla acls remove --principal User:alice --operation write --topic orders --deny"
+    )]
+    Remove(RemoveArgs),
     /// Allow nodes without an authorizer, so that ACLs can be turned off.
     ///
     /// A cluster whose nodes have all enforced ACLs refuses a node without authorizer.class.name. After this command, remove
@@ -139,7 +136,7 @@ struct ResourceArgs {
     cluster: bool,
 }
 
-/// The resources to add ACLs for.
+/// The resources whose ACLs are added or removed.
 #[derive(Debug, clap::Args)]
 struct ResourceListArgs {
     /// A topic; '*' is every topic.
@@ -212,8 +209,8 @@ impl ResourceListArgs {
 }
 
 impl AclFilterArgs {
-    /// Builds the request's filter. `pattern` is the pattern type of the resource name.
-    fn wire(self, resource: ResourceArgs, pattern: &str) -> AdminAclFilter {
+    /// Builds the filter for the ACLs that apply to `resource`.
+    fn wire(self, resource: ResourceArgs) -> AdminAclFilter {
         let named = resource.named();
         let (resource_type, resource_name) = named.map_or_else(Default::default, |(resource_type, name)| {
             (resource_type.to_string(), name)
@@ -222,7 +219,7 @@ impl AclFilterArgs {
             pattern_type: if resource_name.is_empty() {
                 String::new()
             } else {
-                pattern.to_owned()
+                "MATCH".to_owned()
             },
             resource_type,
             resource_name,
@@ -238,7 +235,7 @@ impl AclsArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         match self.action {
-            AclsCommand::List { resource, who } => list(&self.target, who.wire(resource, "MATCH")),
+            AclsCommand::List { resource, who } => list(&self.target, who.wire(resource)),
             AclsCommand::Add {
                 principals,
                 operations,
@@ -250,28 +247,7 @@ impl AclsArgs {
                 let acls = every_acl(&principals, &operations, &resources.named(), &host, permission);
                 add(&self.target, acls)
             }
-            AclsCommand::Remove {
-                resource,
-                prefixed,
-                dry_run,
-                who,
-            } => {
-                let pattern = if prefixed {
-                    PatternType::Prefixed
-                } else {
-                    PatternType::Literal
-                };
-                let filter = who.wire(resource, pattern.as_str());
-                ensure!(
-                    filter != AdminAclFilter::default(),
-                    "this would remove every ACL: add a filter such as --principal or --topic"
-                );
-                if dry_run {
-                    eprint_line!("ottla: without --dry-run, these ACLs would be removed:");
-                    return list(&self.target, filter);
-                }
-                remove(&self.target, filter)
-            }
+            AclsCommand::Remove(args) => args.run(&self.target),
             AclsCommand::Disable { yes } => disable(&self.target, yes),
             AclsCommand::Explain {
                 principal,
@@ -380,23 +356,6 @@ fn add(target: &ConnectionArgs, acls: Vec<AdminAcl>) -> anyhow::Result<ExitCode>
             print(added, target.output);
         }
         Ok(code)
-    })
-}
-
-fn remove(target: &ConnectionArgs, filter: AdminAclFilter) -> anyhow::Result<ExitCode> {
-    target.run(async |mut client| {
-        let request = RemoveAclsRequest { filter: Some(filter) };
-        let reply = response_of(client.remove_acls(request).await)?;
-        check(reply.error.as_ref())?;
-        if reply.removed.is_empty() {
-            eprint_line!("ottla: there is no such ACL");
-            return Ok(ExitCode::FAILURE);
-        }
-        if target.output == OutputFormat::Table {
-            eprint_line!("ottla: these ACLs were removed:");
-        }
-        print(reply.removed, target.output);
-        Ok(ExitCode::SUCCESS)
     })
 }
 
@@ -539,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn only_add_accepts_several_resources() {
+    fn list_accepts_only_one_resource() {
         let parses = |words: &str| Arguments::try_parse_from(words.split(' ')).is_ok();
         assert!(parses("ottla acls list --topic a --principal User:alice"));
         assert!(!parses("ottla acls list --topic a --group b"));

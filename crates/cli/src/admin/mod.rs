@@ -117,6 +117,7 @@ pub(crate) use topic_summary::latest_schema;
 pub use topics::TopicsArgs;
 pub use transactions::TransactionsArgs;
 pub use users::{ScramUserImport, UsersCommand};
+pub(crate) use users::{password_request, stored_logins};
 
 /// The timeout for connecting to one bootstrap server.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -7,10 +7,11 @@ use std::{
 };
 
 use anyhow::Context;
-use protocol::grpc::v1::{ListUsersRequest, RemoveUserRequest, ScramKeys, SetPasswordRequest};
+use protocol::grpc::v1::{ListUsersRequest, RemoveUserRequest, ScramKeys, ScramLogin, SetPasswordRequest};
+use security::Secret;
 use security::scram::{ITERATIONS, ScramCredential, ScramMechanism};
 
-use super::{ConnectionArgs, check, output::OutputTable, response_of};
+use super::{AuthenticatedAdminClient, ConnectionArgs, check, output::OutputTable, response_of};
 use crate::passwords;
 
 /// The subcommands of `ottla users` that only send requests.
@@ -22,6 +23,7 @@ pub enum UsersCommand {
     /// Create a user, or replace its password. The command prompts for it, or reads one line from standard input.
     ///
     /// The password does not leave this machine. The cluster receives only the SCRAM credentials derived from it.
+    /// Connections that used another password are closed an hour later (ottla.password.change.grace.ms).
     #[command(after_help = "Example:\n  ottla users set-password alice")]
     #[command(visible_alias = "create")]
     SetPassword {
@@ -37,7 +39,7 @@ pub enum UsersCommand {
         #[arg(long, default_value_t = *ITERATIONS.start())]
         iterations: u32,
     },
-    /// Delete a user's SCRAM credentials. Open connections remain until they must reauthenticate.
+    /// Delete a user's SCRAM credentials, close its connections, and expire its delegation tokens.
     #[command(after_help = "Example:\n  ottla users remove alice")]
     Remove {
         /// The user's name.
@@ -60,16 +62,13 @@ impl UsersCommand {
                 let password = passwords::read(password_file.as_deref(), &user)?;
                 let mechanisms =
                     mechanism.map_or_else(|| ScramMechanism::ALL.to_vec(), |mechanism| vec![mechanism]);
-                let keys = mechanisms.into_iter().map(|mechanism| {
-                    let credential = passwords::credential(mechanism, iterations, &password)?;
-                    Ok(scram_keys(mechanism, &credential))
-                });
-                let request = SetPasswordRequest {
-                    user,
-                    keys: keys.collect::<anyhow::Result<_>>()?,
-                    keep_other_mechanisms: false,
-                };
+                let logins: Vec<_> = mechanisms
+                    .into_iter()
+                    .map(|mechanism| (mechanism, iterations))
+                    .collect();
                 target.run(async |mut client| {
+                    let stored = stored_logins(&mut client, &user).await?;
+                    let request = password_request(user, &password, &logins, &stored)?;
                     check(response_of(client.set_password(request).await)?.error.as_ref())?;
                     target.output.print_result("the password is set");
                     Ok(ExitCode::SUCCESS)
@@ -79,6 +78,7 @@ impl UsersCommand {
                 let request = RemoveUserRequest {
                     user: user.clone(),
                     mechanisms: Vec::new(),
+                    is_repeated: false,
                 };
                 check(response_of(client.remove_user(request).await)?.error.as_ref())?;
                 target
@@ -128,7 +128,7 @@ impl ScramUserImport {
                     let request = SetPasswordRequest {
                         user: user.clone(),
                         keys,
-                        keep_other_mechanisms: false,
+                        ..SetPasswordRequest::default()
                     };
                     let response = response_of(client.set_password(request).await)?;
                     check(response.error.as_ref()).with_context(|| format!("cannot import user {user:?}"))?;
@@ -142,7 +142,51 @@ impl ScramUserImport {
     }
 }
 
-pub(super) fn scram_keys(mechanism: ScramMechanism, credential: &ScramCredential) -> ScramKeys {
+/// The user's stored credentials. There are none for a caller who may set passwords without listing the users.
+pub(crate) async fn stored_logins(
+    client: &mut AuthenticatedAdminClient,
+    user: &str,
+) -> anyhow::Result<Vec<ScramLogin>> {
+    let users = match client.list_users(ListUsersRequest {}).await {
+        Err(status) if status.code() == tonic::Code::PermissionDenied => Vec::new(),
+        result => response_of(result)?.users,
+    };
+    let found = users.into_iter().find(|found| found.name == user);
+    Ok(found.map(|found| found.logins).unwrap_or_default())
+}
+
+/// The request that sets `password` for each mechanism and iteration count in `logins`. The `stored` salts let the cluster
+/// recognize a password that has not changed, and leave its connections open.
+pub(crate) fn password_request(
+    user: String,
+    password: &Secret,
+    logins: &[(ScramMechanism, u32)],
+    stored: &[ScramLogin],
+) -> anyhow::Result<SetPasswordRequest> {
+    let mut request = SetPasswordRequest {
+        user,
+        ..SetPasswordRequest::default()
+    };
+    for &(mechanism, iterations) in logins {
+        request.keys.push(scram_keys(
+            mechanism,
+            &passwords::credential(mechanism, iterations, password)?,
+        ));
+        for login in stored
+            .iter()
+            .filter(|login| login.mechanism == mechanism.name() && !login.salt.is_empty())
+        {
+            let credential =
+                passwords::credential_with(mechanism, login.salt.to_vec(), iterations, password)?;
+            request
+                .keys_with_stored_salts
+                .push(scram_keys(mechanism, &credential));
+        }
+    }
+    Ok(request)
+}
+
+fn scram_keys(mechanism: ScramMechanism, credential: &ScramCredential) -> ScramKeys {
     ScramKeys {
         mechanism: mechanism.name().to_owned(),
         salt: credential.salt.clone().into(),

@@ -6,15 +6,19 @@ use anyhow::{Context, bail, ensure};
 use properties::client_file::read_client_properties;
 use protocol::grpc::v1::{
     AdminAlterConfigsRequest, AdminConfigScope, AlterQuotasRequest, DescribeConfigsRequest,
-    ListGroupsRequest, ListQuotasRequest, ListTopicsRequest, ListUsersRequest, RemoveUserRequest, ScramKeys,
+    ListGroupsRequest, ListQuotasRequest, ListTopicsRequest, ListUsersRequest, RemoveUserRequest,
     SetPasswordRequest,
 };
-use security::{Secret, scram::ITERATIONS};
+use security::Secret;
+use security::scram::{ITERATIONS, ScramMechanism};
 
 use super::config_list::parse_config_list;
 use super::connection::{ToolAdminSession, ToolConnectionArgs};
 use super::entities::{EntityFlags, SelectedConfigEntities, SelectedQuotaEntities};
-use crate::admin::{AuthenticatedAdminClient, alter_configs, alter_quotas, check, entity_name, response_of};
+use crate::admin::{
+    AuthenticatedAdminClient, alter_configs, alter_quotas, check, entity_name, password_request, response_of,
+    stored_logins,
+};
 use crate::{passwords, printable::print_line};
 
 /// Describe and alter configurations, quotas and SCRAM credentials.
@@ -255,31 +259,35 @@ async fn alter_credentials(
     user: &str,
     changes: ConfigKeyChanges,
 ) -> anyhow::Result<()> {
-    let keys = changes
-        .set
-        .iter()
-        .map(|(mechanism, value)| scram_keys(mechanism, value));
-    let keys = keys.collect::<anyhow::Result<Vec<_>>>()?;
+    let mut request = SetPasswordRequest {
+        user: user.to_owned(),
+        keep_other_mechanisms: true,
+        ..SetPasswordRequest::default()
+    };
+    let stored = stored_logins(admin, user).await?;
+    for (mechanism, value) in &changes.set {
+        let (login, password) = parse_credential(mechanism, value)?;
+        let one = password_request(user.to_owned(), &password, &[login], &stored)?;
+        request.keys.extend(one.keys);
+        request.keys_with_stored_salts.extend(one.keys_with_stored_salts);
+    }
+    // Setting comes first, so that a user who changes mechanisms is never removed in between.
+    if !request.keys.is_empty() {
+        check(response_of(admin.set_password(request).await)?.error.as_ref())?;
+    }
     if !changes.delete.is_empty() {
         let request = RemoveUserRequest {
             user: user.to_owned(),
             mechanisms: changes.delete,
+            is_repeated: false,
         };
         check(response_of(admin.remove_user(request).await)?.error.as_ref())?;
-    }
-    if !keys.is_empty() {
-        let request = SetPasswordRequest {
-            user: user.to_owned(),
-            keys,
-            keep_other_mechanisms: true,
-        };
-        check(response_of(admin.set_password(request).await)?.error.as_ref())?;
     }
     Ok(())
 }
 
-/// Derives a credential from `iterations=N,password=P`. The password comes last and may contain commas.
-fn scram_keys(mechanism: &str, value: &str) -> anyhow::Result<ScramKeys> {
+/// Parses `iterations=N,password=P`. The password comes last and may contain commas.
+fn parse_credential(mechanism: &str, value: &str) -> anyhow::Result<((ScramMechanism, u32), Secret)> {
     let mechanism = passwords::mechanism(mechanism).map_err(anyhow::Error::msg)?;
     let (iterations, rest) = match value
         .strip_prefix("iterations=")
@@ -297,14 +305,8 @@ fn scram_keys(mechanism: &str, value: &str) -> anyhow::Result<ScramKeys> {
             mechanism.name()
         );
     };
-    let credential = passwords::credential(mechanism, iterations, &Secret::new(password))?;
-    Ok(ScramKeys {
-        mechanism: mechanism.name().to_owned(),
-        salt: credential.salt.into(),
-        iterations,
-        stored_key: credential.stored_key.into(),
-        server_key: credential.server_key.into(),
-    })
+    passwords::checked(iterations)?;
+    Ok(((mechanism, iterations), Secret::new(password)))
 }
 
 async fn describe_entities(

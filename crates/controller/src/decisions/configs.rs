@@ -282,6 +282,7 @@ fn alter(
         ConfigResource::ClusterDefault => {
             metadata::configs::check_leader_racks(&changed.0, &resource)?;
             metadata::configs::check_connection_overrides(&changed.0, &resource)?;
+            metadata::configs::check_password_change_grace(&changed.0, &resource)?;
             let implied = super::audit_topic::creation_records(DecisionContext {
                 image: &changed.0,
                 ..view
@@ -289,7 +290,10 @@ fn alter(
             changed.0 = changed.0.speculate(&implied)?;
             changed.1.extend(implied);
         }
-        ConfigResource::Broker(_) => metadata::configs::check_connection_overrides(&changed.0, &resource)?,
+        ConfigResource::Broker(_) => {
+            metadata::configs::check_connection_overrides(&changed.0, &resource)?;
+            metadata::configs::check_password_change_grace(&changed.0, &resource)?;
+        }
     }
     Ok(changed)
 }

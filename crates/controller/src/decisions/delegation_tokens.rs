@@ -15,7 +15,7 @@ use protocol::{
         alter_delegation_token_request::Change,
     },
 };
-use security::Principal;
+use security::{Principal, scram::UserCredentials};
 
 use super::{ControllerResult, DecisionContext};
 
@@ -105,6 +105,13 @@ fn create(
     new: &NewDelegationToken,
     now_ms: i64,
 ) -> TokenResult {
+    // A broker may have sent the request before it learned of the removal.
+    if new.caller_has_password
+        && !UserCredentials::of(&view.image.scram_credentials, requester.name()).exist()
+    {
+        let why = format!("{requester:?} has been removed");
+        return Err(error(ErrorCode::DelegationTokenRequestNotAllowed, why));
+    }
     let tokens = &view.image.delegation_tokens;
     if id.is_empty() || tokens.contains_key(id) {
         return Err(error(

@@ -6,6 +6,7 @@ use metadata::access;
 use protocol::grpc::v1::{
     AlterScramCredentialsRequest, MetadataRecord, NamedError, ScramCredential, ScramCredentialRecord,
 };
+use security::Principal;
 use security::scram::{ITERATIONS, ScramMechanism};
 
 use super::{
@@ -14,7 +15,8 @@ use super::{
 };
 
 /// Sets and removes credentials. Either all of a user's changes apply or none. Naming a user twice for one mechanism is
-/// rejected as ambiguous. The last administrators' credentials cannot be removed.
+/// rejected as ambiguous. The last administrators' credentials cannot be removed. A user who loses the last credential also
+/// loses the delegation tokens that it owns or has requested, because it knows their HMACs.
 pub fn alter_scram_credentials(
     view: DecisionContext<'_>,
     request: &AlterScramCredentialsRequest,
@@ -41,7 +43,7 @@ pub fn alter_scram_credentials(
         }
         _ => BTreeSet::new(),
     };
-    let mut records = Vec::new();
+    let (mut records, mut removed_users) = (Vec::new(), BTreeSet::new());
     let reply = order
         .into_iter()
         .zip(altered)
@@ -52,6 +54,8 @@ pub fn alter_scram_credentials(
                 }
                 Ok(new_records) => {
                     records.extend(new_records);
+                    removed_users
+                        .extend(removes_user(view, user, &by_user[user]).then(|| Principal::user(user)));
                     success()
                 }
                 Err(error) => kafka_error(&error),
@@ -62,7 +66,19 @@ pub fn alter_scram_credentials(
             }
         })
         .collect();
+    let tokens = view.image.delegation_tokens.values();
+    let revoked = tokens
+        .filter(|token| removed_users.contains(&token.owner) || removed_users.contains(&token.requester));
+    records.extend(revoked.map(|token| token.removal_record()));
     ControllerResult { records, reply }
+}
+
+/// Whether valid `changes` leave the user without a credential.
+fn removes_user(view: DecisionContext<'_>, user: &str, changes: &[&ScramCredentialRecord]) -> bool {
+    let existing = ScramMechanism::ALL
+        .into_iter()
+        .filter(|&mechanism| has_credential(view, user, mechanism));
+    changes.iter().all(|change| change.credential.is_none()) && changes.len() == existing.count()
 }
 
 fn alter(

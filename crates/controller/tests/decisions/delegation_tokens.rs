@@ -5,7 +5,10 @@ use metadata::{DelegationToken, SnapshotReader, snapshot_entries};
 use protocol::{
     ErrorCode,
     features::DELEGATION_TOKENS,
-    grpc::v1::{AlterDelegationTokenRequest, NewDelegationToken, alter_delegation_token_request::Change},
+    grpc::v1::{
+        AlterDelegationTokenRequest, AlterScramCredentialsRequest, NewDelegationToken, ScramCredential,
+        ScramCredentialRecord, alter_delegation_token_request::Change,
+    },
 };
 
 use super::cluster::{Cluster, code};
@@ -24,6 +27,7 @@ fn cluster() -> Cluster {
 fn create(renewers: &[&str], max_lifetime_ms: i64) -> Change {
     Change::Create(NewDelegationToken {
         has_no_groups: true,
+        caller_has_password: false,
         owner: "User:alice".to_owned(),
         renewers: renewers.iter().map(|&renewer| renewer.to_owned()).collect(),
         max_lifetime_ms,
@@ -135,5 +139,64 @@ fn creation_needs_the_feature_level_valid_principals_and_room() {
         cluster.image.delegation_tokens.len(),
         2,
         "expired tokens made room"
+    );
+}
+
+#[test]
+fn a_removed_user_loses_the_tokens_that_it_owns_or_has_requested() {
+    let cluster = &mut cluster();
+    let change_credential = |cluster: &mut Cluster, user: &str, mechanism: i32, exists: bool| {
+        let key = vec![7; 32 * mechanism as usize];
+        let change = ScramCredentialRecord {
+            user: user.to_owned(),
+            mechanism,
+            credential: exists.then(|| ScramCredential {
+                salt: vec![1].into(),
+                stored_key: key.clone().into(),
+                server_key: key.into(),
+                iterations: 4096,
+            }),
+        };
+        let request = AlterScramCredentialsRequest {
+            changes: vec![change],
+            ..AlterScramCredentialsRequest::default()
+        };
+        let outcome = decisions::alter_scram_credentials(cluster.view(), &request);
+        assert_eq!(code(cluster.commit(outcome)[0].error.as_ref()), ErrorCode::None);
+        cluster
+            .image
+            .delegation_tokens
+            .keys()
+            .cloned()
+            .collect::<Vec<_>>()
+    };
+    let with_password = || {
+        Change::Create(NewDelegationToken {
+            owner: "User:alice".to_owned(),
+            renewers: vec!["User:renewer".to_owned()],
+            caller_has_password: true,
+            ..NewDelegationToken::default()
+        })
+    };
+    for (user, mechanism) in [("alice", 1), ("alice", 2), ("service", 1), ("renewer", 1)] {
+        change_credential(cluster, user, mechanism, true);
+    }
+    for (id, requester) in [("own", "alice"), ("requested", "service")] {
+        assert_eq!(alter(cluster, id, requester, with_password(), 0), Ok(100));
+    }
+    assert_eq!(
+        change_credential(cluster, "renewer", 1, false),
+        ["own", "requested"]
+    );
+    assert_eq!(change_credential(cluster, "service", 1, false), ["own"]);
+    assert_eq!(
+        change_credential(cluster, "alice", 1, false),
+        ["own"],
+        "one mechanism is left"
+    );
+    assert_eq!(change_credential(cluster, "alice", 2, false), [""; 0]);
+    assert_eq!(
+        alter(cluster, "late", "alice", with_password(), 0),
+        Err(ErrorCode::DelegationTokenRequestNotAllowed)
     );
 }

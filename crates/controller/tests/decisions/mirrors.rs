@@ -622,6 +622,7 @@ fn the_differences_outlast_a_pause_and_a_replacement() {
     let mut cluster = mirroring();
     let differences = MirrorDifferences {
         entries: vec![MirrorDifference::default()],
+        shared_users: vec!["app".to_owned()],
     };
     let pause = AlterLinkChange {
         paused: Some(true),

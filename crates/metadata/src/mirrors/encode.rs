@@ -226,7 +226,7 @@ pub(crate) fn snapshot_records(image: &ClusterImage) -> impl Iterator<Item = Met
         for ((group, key), value) in &link.group_settings {
             records.push(group_ownership_record(&name, group, key, Some(value)));
         }
-        if !link.differences.entries.is_empty() {
+        if *link.differences != MirrorDifferences::default() {
             records.push(differences_record(&name, &link, &link.differences));
         }
         records

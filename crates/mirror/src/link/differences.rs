@@ -36,6 +36,8 @@ pub struct Differences {
     kept: Vec<MirrorDifference>,
     /// Whether a read has failed with an error that may pass, so that the comparison should be repeated soon.
     pub needs_retry: bool,
+    /// The SCRAM users that the link has seen in both clusters.
+    pub shared_users: Vec<String>,
 }
 
 impl Differences {
@@ -188,7 +190,10 @@ impl Differences {
                 ..MirrorDifference::default()
             }));
         }
-        MirrorDifferences { entries }
+        MirrorDifferences {
+            entries,
+            shared_users: self.shared_users,
+        }
     }
 }
 

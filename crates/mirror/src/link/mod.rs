@@ -16,6 +16,7 @@ pub mod status;
 #[cfg(test)]
 mod tests;
 pub mod topics;
+pub mod users;
 
 pub use selection::{InvalidPattern, LinkSelection, NamePattern, is_internal_topic};
 

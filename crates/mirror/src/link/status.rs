@@ -15,6 +15,7 @@ use super::copy::{CopyFailure, KEYS_UNCHECKED};
 use super::group_settings::changed_group_settings;
 use super::reports::LinkReports;
 use super::reversal::other_topics;
+use super::users::removed_users;
 use super::{GroupedMessages, abridged};
 
 /// Describes a link, in as much detail as the request asks for.
@@ -103,6 +104,11 @@ pub fn describe_link(
         revoked_acls,
         changed_group_settings,
         copied_quotas,
+        removed_users: if request.include_topics {
+            removed_users(image, link)
+        } else {
+            Vec::new()
+        },
         deleted_topics: link
             .deleted_topics
             .iter()

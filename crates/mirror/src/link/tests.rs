@@ -23,6 +23,7 @@ use security::acl::{AclBinding, NoAclPolicy};
 
 mod failback;
 mod settings;
+mod users;
 
 use super::access::plan_acls;
 use super::copy::{CopyFailure, CopyProgress, has_compaction_gap};

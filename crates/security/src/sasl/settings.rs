@@ -155,8 +155,18 @@ impl SaslSettings {
 
     /// Whether some logins are checked against the users in the cluster's metadata.
     pub fn uses_cluster_users(&self) -> bool {
-        let plain = self.mechanisms.contains(&SaslMechanism::Plain) && self.plain_users.is_none();
-        plain || self.scram_mechanisms().next().is_some()
+        self.mechanisms
+            .iter()
+            .any(|&mechanism| self.checks_cluster_users(mechanism))
+    }
+
+    /// Whether a login with `mechanism` is checked against the users in the cluster's metadata.
+    pub fn checks_cluster_users(&self, mechanism: SaslMechanism) -> bool {
+        match mechanism {
+            SaslMechanism::Plain => self.plain_users.is_none(),
+            SaslMechanism::Scram(_) => true,
+            SaslMechanism::OAuthBearer | SaslMechanism::Gssapi => false,
+        }
     }
 
     fn scram_mechanisms(&self) -> impl Iterator<Item = ScramMechanism> {

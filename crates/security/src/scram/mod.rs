@@ -1,5 +1,6 @@
 //! SCRAM (RFC 5802): passwords that are neither sent nor stored.
 
+mod change;
 mod client;
 mod credential;
 mod decoy;
@@ -11,6 +12,7 @@ mod server;
 #[cfg(test)]
 mod tests;
 
+pub use change::{CredentialChange, UserCredentials};
 pub use client::{ScramClient, ScramClientAwaitingServerFinal};
 pub use credential::{ITERATIONS, ScramCredential, ScramMechanism};
 pub use keys::salted_password;

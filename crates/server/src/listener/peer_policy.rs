@@ -187,6 +187,28 @@ impl InterNodeAccessPolicy {
         Ok(rights)
     }
 
+    /// Rejects a call on a connection whose SASL user has been removed since its login. The cluster's own processes are
+    /// exempt, so that a removal cannot cut them off. Controllers prove no process to each other, so Raft is exempt too.
+    pub(super) fn check_user_exists(
+        &self,
+        login: Option<&Principal>,
+        process: Option<IncarnationId>,
+        path: &str,
+    ) -> Result<(), InterNodeAccessError> {
+        let (Some(login), Some(users), Some(image)) = (login, self.users(), self.image()) else {
+            return Ok(());
+        };
+        let is_controller =
+            |broker: &BrokerListenerAccess| process.is_some() && process == *broker.controller.borrow();
+        let is_allowed = users.has_password(&self.cluster_users(), login)
+            || may_be_broker(&image, process)
+            || self
+                .broker
+                .as_ref()
+                .map_or_else(|| path.starts_with("/ottla.v1.Raft/"), is_controller);
+        is_allowed.then_some(()).ok_or(InterNodeAccessError::NoLogin)
+    }
+
     /// Whether an unauthenticated controller listener serves `path` regardless of the ACLs now.
     pub(super) fn is_exempt(&self, path: &str) -> bool {
         self.controller
@@ -523,6 +545,43 @@ mod tests {
         assert_eq!(nodes(Some(NoAclPolicy::Allow), false), ["admin", "own"]);
         assert_eq!(nodes(Some(NoAclPolicy::Allow), true), ["admin", "own", "alice"]);
         assert_eq!(nodes(Some(NoAclPolicy::Reject), true), ["admin"]);
+    }
+
+    #[test]
+    fn a_removed_user_loses_its_calls_unless_it_is_a_node() {
+        let own = InterNodeSaslCredentials {
+            user: "own".to_owned(),
+            ..InterNodeSaslCredentials::generate()
+        };
+        let in_file = Some([("file".to_owned(), Secret::new("secret"))].into());
+        let users =
+            InterNodeLoginVerifier::new(listener_settings(Vec::new(), in_file, Duration::ZERO), [own]);
+        let (mut image, mechanism) = (ClusterImage::default(), security::scram::ScramMechanism::Sha512);
+        image.cluster_id = Some(ClusterId::new("test").expect("valid"));
+        let credential = security::scram::ScramCredential::decoy(mechanism, "stored", None);
+        image
+            .scram_credentials
+            .insert(("stored".to_owned(), mechanism), credential);
+        let policy =
+            policy(NodeAuthentication::Sasl(Arc::new(users)), None).following(Fixed(Arc::new(image)));
+        let admits = |user, path| {
+            policy
+                .check_user_exists(Some(&Principal::user(user)), None, path)
+                .is_ok()
+        };
+        for (user, expected) in [
+            ("own", true),
+            ("file", true),
+            ("stored", true),
+            ("removed", false),
+        ] {
+            assert_eq!(
+                admits(user, "/ottla.v1.Controller/CreateAcls"),
+                expected,
+                "{user}"
+            );
+            assert!(admits(user, APPEND_ENTRIES));
+        }
     }
 
     #[test]

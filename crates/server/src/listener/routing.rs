@@ -84,10 +84,11 @@ impl ConnectionRouter {
     pub(super) fn is_revoked(&self) -> bool {
         let both = self.port.services.nodes.as_ref().zip(self.first_node_call.get());
         both.is_some_and(|(nodes, call)| {
-            let checked = nodes
-                .policy
-                .check_call(&self.peer, call.login.as_ref(), call.process, &call.path);
-            checked.is_err()
+            let (policy, login) = (&nodes.policy, call.login.as_ref());
+            policy.check_user_exists(login, call.process, &call.path).is_err()
+                || policy
+                    .check_call(&self.peer, login, call.process, &call.path)
+                    .is_err()
         })
     }
 
@@ -177,7 +178,8 @@ impl ConnectionRouter {
                 request.extensions_mut().insert(rights);
             })
         };
-        if let Err(denial) = allowed {
+        let exists = policy.check_user_exists(login.as_ref(), process, request.uri().path());
+        if let Err(denial) = allowed.and(exists) {
             if let Some(turn) = self.port.denials.may_log() {
                 let path = request.uri().path();
                 warn!(peer = %peer.address, path, reason = %denial, "a request to the internal port (inter-broker or controller listener) was denied{turn}");

@@ -2,6 +2,7 @@
 
 mod contact;
 mod freshness;
+mod password_logins;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +16,8 @@ use tokio::time::Instant;
 
 use self::contact::ControllerLease;
 use self::freshness::{MetadataFreshness, revokes_access};
+pub use self::password_logins::PasswordLogin;
+use self::password_logins::PasswordLogins;
 use super::SessionTimings;
 
 /// Holds the broker's current metadata image. Clones share the same image.
@@ -27,6 +30,8 @@ pub struct MetadataImageStore {
     published: Arc<watch::Sender<Arc<ClusterImage>>>,
     received: Arc<watch::Sender<Arc<ClusterImage>>>,
     turns_clients_away: watch::Sender<bool>,
+    password_logins: Arc<Mutex<PasswordLogins>>,
+    delegation_token_changes: watch::Sender<()>,
     contact: Arc<ArcSwapOption<ControllerLease>>,
     freshness: Arc<Mutex<MetadataFreshness>>,
     /// When the metadata image becomes stale. This is a copy of the deadline in `freshness`, so that requests can read
@@ -67,6 +72,8 @@ impl MetadataImageStore {
             published: Arc::new(watch::Sender::new(Arc::clone(&image))),
             received: Arc::new(watch::Sender::new(image)),
             turns_clients_away: watch::Sender::new(false),
+            password_logins: Arc::default(),
+            delegation_token_changes: watch::Sender::new(()),
             contact: Arc::default(),
             freshness: Arc::default(),
             stale_at: Arc::default(),
@@ -94,6 +101,17 @@ impl MetadataImageStore {
     /// Subscribes to whether Kafka connections must close. Unlike [`Self::subscribe`], it wakes nobody for other changes.
     pub fn turns_clients_away(&self) -> watch::Receiver<bool> {
         self.turns_clients_away.subscribe()
+    }
+
+    /// Watches the current password of `user`, if it has one. Call it before the password is checked, so that no change can
+    /// fall between the two.
+    pub fn watch_password(&self, user: &str) -> Option<PasswordLogin> {
+        self.password_logins.lock().watch(user)
+    }
+
+    /// Subscribes to changes of the delegation tokens.
+    pub fn delegation_token_changes(&self) -> watch::Receiver<()> {
+        self.delegation_token_changes.subscribe()
     }
 
     /// Waits until the applied metadata image has reached `offset`.
@@ -241,7 +259,14 @@ impl MetadataImageStore {
         let closes = image.turned_away().closes_connections();
         self.turns_clients_away
             .send_if_modified(|closed| std::mem::replace(closed, closes) != closes);
-        self.current.store(Arc::clone(&image));
+        // The lock keeps a login from being checked against one image and watched in another.
+        let mut logins = self.password_logins.lock();
+        let before = self.current.swap(Arc::clone(&image));
+        logins.update(&image.scram_credentials, Instant::now());
+        drop(logins);
+        if !before.delegation_tokens.ptr_eq(&image.delegation_tokens) {
+            self.delegation_token_changes.send_replace(());
+        }
         self.update_freshness(|freshness| freshness.on_applied(image.offset));
         self.published.send_replace(image);
     }

@@ -3,76 +3,90 @@
 
 use std::collections::BTreeSet;
 
+use metadata::ClusterImage;
 use protocol::grpc::v1::AccessPolicy;
-use security::acl::NoAclPolicy;
+use security::acl::{Authorizer, NoAclPolicy};
 use security::sasl::SaslMechanism;
 use security::scram::ScramMechanism;
 use security::tls::ClientAuth;
 use security::{Groups, Principal};
 
 use super::own_permissions::group_names;
-use crate::clients::caller::CallerIdentity;
+use crate::clients::caller::{CallerIdentity, ClientConnection};
+use crate::config::ListenerConfig;
 use crate::service::CallerScopedBrokerService;
 use crate::service::access::AuthorizationGrant;
 
 impl CallerScopedBrokerService {
     pub(in crate::service) fn access_policy(&self, grant: AuthorizationGrant) -> AccessPolicy {
         let (node, connection) = (self.node(grant), &self.caller().connection);
-        let groups = connection.groups(&node.images().current());
-        let mut policy = AccessPolicy {
+        let (image, authorizer) = (node.images().current(), node.authorizer());
+        let groups = connection.groups(&image);
+        AccessPolicy {
             caller_address: connection.address.ip().to_canonical().to_string(),
             caller_principal: connection.identity.to_string(),
             caller_groups: group_names(&groups),
             caller_has_unknown_groups: matches!(groups, Groups::Unknown),
-            ..AccessPolicy::default()
-        };
-        if let Some(authorizer) = node.authorizer() {
-            policy.has_authorizer = true;
-            policy.super_users = authorizer
-                .super_users
-                .iter()
-                .map(|user| user.as_str().to_owned())
-                .collect();
-            policy.allow_everyone_if_no_acl = authorizer.without_acl == NoAclPolicy::Allow;
+            ..listeners_access_policy(authorizer.as_deref(), node.listeners(), &image, Some(connection))
         }
-        let (mut mechanisms, mut others) = (BTreeSet::new(), BTreeSet::new());
-        for listener in node.listeners() {
-            let caller = match &connection.identity {
-                CallerIdentity::Client(principal) if listener.name == *connection.listener => Some(principal),
-                _ => None,
-            };
-            let Some(sasl) = &listener.sasl else {
-                let client_auth = listener
-                    .tls
-                    .as_ref()
-                    .map_or(ClientAuth::None, |tls| tls.client_auth);
-                policy.accepts_certificates |= client_auth != ClientAuth::None;
-                others.extend((client_auth != ClientAuth::Required).then(Principal::anonymous));
-                others.extend(caller.cloned());
-                continue;
-            };
-            for mechanism in &sasl.mechanisms {
-                match (mechanism, &sasl.plain_users) {
-                    (SaslMechanism::Scram(scram), _) => mechanisms.extend([*scram]),
-                    (SaslMechanism::Plain, None) => mechanisms.extend(ScramMechanism::ALL),
-                    (SaslMechanism::Plain, Some(users)) => {
-                        others.extend(users.keys().map(|user| Principal::user(user)));
-                    }
-                    (SaslMechanism::OAuthBearer | SaslMechanism::Gssapi, _) => {
-                        policy.accepts_tokens = true;
-                        // A caller without a password has logged in with a token or a Kerberos ticket.
-                        let credentials = &node.images().current().scram_credentials;
-                        let has_password = |user: &Principal| {
-                            let stored = |scram| credentials.contains_key(&(user.name().to_owned(), scram));
-                            ScramMechanism::ALL.into_iter().any(stored)
-                        };
-                        others.extend(caller.filter(|user| !has_password(user)).cloned());
-                    }
+    }
+}
+
+/// Describes who can log in. A `connection` proves that for its own principal.
+pub(crate) fn listeners_access_policy(
+    authorizer: Option<&Authorizer>,
+    listeners: &[ListenerConfig],
+    image: &ClusterImage,
+    connection: Option<&ClientConnection>,
+) -> AccessPolicy {
+    let mut policy = AccessPolicy::default();
+    if let Some(authorizer) = authorizer {
+        policy.has_authorizer = true;
+        policy.super_users = authorizer
+            .super_users
+            .iter()
+            .map(|user| user.as_str().to_owned())
+            .collect();
+        policy.allow_everyone_if_no_acl = authorizer.without_acl == NoAclPolicy::Allow;
+    }
+    let (mut mechanisms, mut others) = (BTreeSet::new(), BTreeSet::new());
+    for listener in listeners {
+        let on_listener = connection.filter(|connection| listener.name == *connection.listener);
+        let caller = on_listener.and_then(|connection| match &connection.identity {
+            CallerIdentity::Client(principal) => Some(principal),
+            CallerIdentity::Broker(_) => None,
+        });
+        let Some(sasl) = &listener.sasl else {
+            let client_auth = listener
+                .tls
+                .as_ref()
+                .map_or(ClientAuth::None, |tls| tls.client_auth);
+            policy.accepts_certificates |= client_auth != ClientAuth::None;
+            others.extend((client_auth != ClientAuth::Required).then(Principal::anonymous));
+            others.extend(caller.cloned());
+            continue;
+        };
+        for mechanism in &sasl.mechanisms {
+            match (mechanism, &sasl.plain_users) {
+                (SaslMechanism::Scram(scram), _) => mechanisms.extend([*scram]),
+                (SaslMechanism::Plain, None) => mechanisms.extend(ScramMechanism::ALL),
+                (SaslMechanism::Plain, Some(users)) => {
+                    others.extend(users.keys().map(|user| Principal::user(user)));
+                }
+                (SaslMechanism::OAuthBearer | SaslMechanism::Gssapi, _) => {
+                    policy.accepts_tokens = true;
+                    // A caller without a password has logged in with a token or a Kerberos ticket.
+                    let credentials = &image.scram_credentials;
+                    let has_password = |user: &Principal| {
+                        let stored = |scram| credentials.contains_key(&(user.name().to_owned(), scram));
+                        ScramMechanism::ALL.into_iter().any(stored)
+                    };
+                    others.extend(caller.filter(|user| !has_password(user)).cloned());
                 }
             }
         }
-        policy.scram_mechanisms = mechanisms.iter().map(|scram| scram.code().into()).collect();
-        policy.other_principals = others.iter().map(|user| user.as_str().to_owned()).collect();
-        policy
     }
+    policy.scram_mechanisms = mechanisms.iter().map(|scram| scram.code().into()).collect();
+    policy.other_principals = others.iter().map(|user| user.as_str().to_owned()).collect();
+    policy
 }

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use metadata::ClusterImage;
+use metadata::access::credential_from_record;
+use mirror::link::users::ClusterLogins;
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
     AlterScramCredentialsRequest, KafkaError, NamedError, ScramCredential, ScramCredentialRecord,
@@ -18,6 +20,7 @@ use crate::clients::caller::CallerIdentity;
 use crate::relay::kafka_error;
 use crate::service::access::AuthorizationGrant;
 use crate::service::{CallerScopedBrokerService, ServiceResult, denied};
+use crate::serving_node::ServingNode;
 
 /// A snapshot of the users that have SCRAM credentials.
 #[derive(Clone, Debug)]
@@ -48,6 +51,14 @@ impl ScramUsers {
             })
         };
         ScramMechanism::ALL.into_iter().filter_map(login).collect()
+    }
+
+    /// The salt of one of the user's credentials. It is no secret, because SCRAM sends it before the client's proof.
+    pub fn salt(&self, user: &str, mechanism: ScramMechanism) -> Vec<u8> {
+        let credential = self.0.scram_credentials.get(&(user.to_owned(), mechanism));
+        credential
+            .map(|credential| credential.salt.clone())
+            .unwrap_or_default()
     }
 }
 
@@ -91,6 +102,33 @@ impl CallerScopedBrokerService {
             error: Some(error),
         }));
         Ok(results)
+    }
+
+    /// Whether `credential` is the one that `user` has for `mechanism`.
+    pub fn has_scram_credential(
+        &self,
+        user: &str,
+        mechanism: ScramMechanism,
+        credential: &ScramCredential,
+    ) -> ServiceResult<bool> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
+        let users = self.all_scram_users(grant);
+        let stored = users.0.scram_credentials.get(&(user.to_owned(), mechanism));
+        Ok(self.may_alter(grant, user) && stored == Some(&credential_from_record(credential)))
+    }
+
+    /// Why a removal in another cluster must not be repeated here, if `user` is one that this cluster depends on.
+    pub fn reason_to_keep_user(&self, user: &str) -> ServiceResult<Option<KafkaError>> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
+        let ServingNode::Broker(broker) = self.node(grant) else {
+            return Ok(None);
+        };
+        let logins = ClusterLogins {
+            authorizer: self.node(grant).authorizer(),
+            node_users: broker.config.node_security.login_users(),
+        };
+        let reason = logins.reason_to_keep(&broker.images.current(), user);
+        Ok(reason.map(|why| kafka_error(ErrorCode::PolicyViolation, why.to_owned())))
     }
 
     /// Sets `credentials`, and deletes the user's other credentials for the mechanisms in `replaced`.

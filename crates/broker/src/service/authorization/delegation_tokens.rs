@@ -47,6 +47,18 @@ impl CallerScopedBrokerService {
         Ok((principal, key.ok_or(ErrorCode::DelegationTokenAuthDisabled)?))
     }
 
+    fn has_logged_in_with_stored_password(&self) -> bool {
+        let connection = &self.caller().connection;
+        let mut listeners = self.node(AuthorizationGrant::FREE).listeners().iter();
+        let listener = listeners.find(|listener| listener.name == *connection.listener);
+        let sasl = listener.and_then(|listener| listener.sasl.as_ref());
+        sasl.is_some_and(|sasl| match connection.mechanism {
+            Some(security::LoginMechanism::Sasl(mechanism)) => sasl.checks_cluster_users(mechanism),
+            Some(security::LoginMechanism::Basic) => sasl.plain_users.is_none(),
+            _ => false,
+        })
+    }
+
     /// Whether `caller` would become a super user by logging in as `owner`. No ACL allows that, because Alter on the
     /// cluster is enough to create any ACL.
     fn would_become_super_user(&self, caller: &Principal, owner: &Principal) -> bool {
@@ -92,6 +104,7 @@ impl CallerScopedBrokerService {
         let change = Change::Create(NewDelegationToken {
             owner: owner.to_string(),
             has_no_groups: owner == *caller && !self.caller().connection.group_source.may_have_groups(),
+            caller_has_password: self.has_logged_in_with_stored_password(),
             renewers,
             max_lifetime_ms,
         });

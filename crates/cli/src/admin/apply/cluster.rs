@@ -13,7 +13,7 @@ use protocol::grpc::v1::{
     AdminNewTopic, AlterQuotasRequest, DescribeClusterRequest, DescribeConfigsRequest,
     DescribeMirrorLinksRequest, DescribeTopicsRequest, ListAclsRequest, ListConfiguredGroupsRequest,
     ListQuotasRequest, ListReassignmentsRequest, ListTopicsRequest, ListUsersRequest, PartitionTarget,
-    QuotaEntity, RemoveAclsRequest, RemoveUserRequest, SetPasswordRequest, TopicSummary,
+    QuotaEntity, RemoveAclsRequest, RemoveUserRequest, TopicSummary,
 };
 
 use super::desired::{DesiredState, QuotaOwner, bindings};
@@ -21,7 +21,7 @@ use super::document::AclEntry;
 use super::plan::{Action, Change, CurrentState, CurrentTopic, KeyChanges, ResourceKind};
 use crate::admin::{
     AuthenticatedAdminClient, acl_hints, acls::exact_filter, check, config_change, delay_change,
-    deleted_topics, response_of, users::scram_keys,
+    deleted_topics, password_request, response_of,
 };
 use crate::passwords;
 
@@ -96,7 +96,8 @@ pub(super) async fn describe(
             .with_context(|| format!("cannot read the settings of group {name:?}"))?;
         state.groups.insert(name, own.configs);
     }
-    if !desired.users.is_empty() || prune.contains(&ResourceKind::Users) {
+    if !desired.users.is_empty() || !desired.dropped_users.is_empty() || prune.contains(&ResourceKind::Users)
+    {
         for user in response_of(client.list_users(ListUsersRequest {}).await)
             .context("cannot list the users")?
             .users
@@ -107,10 +108,11 @@ pub(super) async fn describe(
                 .map(|login| Ok((passwords::mechanism(&login.mechanism)?, login.iterations)));
             state
                 .users
-                .insert(user.name, logins.collect::<anyhow::Result<_>>()?);
+                .insert(user.name.clone(), logins.collect::<anyhow::Result<_>>()?);
+            state.stored_logins.insert(user.name, user.logins);
         }
     }
-    if !desired.acls.is_empty() || prune.contains(&ResourceKind::Acls) {
+    if !desired.acls.is_empty() || !desired.dropped_acls.is_empty() || prune.contains(&ResourceKind::Acls) {
         let response = response_of(
             client
                 .list_acls(ListAclsRequest {
@@ -461,19 +463,13 @@ async fn send(
                 .iter()
                 .try_for_each(|topic| check(topic.error.as_ref()))
         }
-        Action::SetPassword { password, logins, .. } => {
-            let mut keys = Vec::new();
-            for &(mechanism, iterations) in logins {
-                keys.push(scram_keys(
-                    mechanism,
-                    &passwords::credential(mechanism, iterations, password)?,
-                ));
-            }
-            let request = SetPasswordRequest {
-                user: name,
-                keys,
-                keep_other_mechanisms: false,
-            };
+        Action::SetPassword {
+            password,
+            logins,
+            stored,
+            ..
+        } => {
+            let request = password_request(name, password, logins, stored)?;
             check(response_of(client.set_password(request).await)?.error.as_ref())
         }
         Action::CreateLogin(_) => bail!("the user needs a password"),
@@ -481,6 +477,7 @@ async fn send(
             let request = RemoveUserRequest {
                 user: name,
                 mechanisms: Vec::new(),
+                is_repeated: false,
             };
             check(response_of(client.remove_user(request).await)?.error.as_ref())
         }

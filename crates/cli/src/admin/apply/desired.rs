@@ -37,6 +37,9 @@ pub(super) struct DesiredState {
     pub(super) users: BTreeMap<String, DesiredUser>,
     pub(super) acls: BTreeMap<AclBinding, String>,
     pub(super) quotas: BTreeMap<QuotaOwner, (String, BTreeMap<String, f64>)>,
+    /// The users and ACLs that an earlier version of the files listed, and these do not.
+    pub(super) dropped_users: BTreeSet<String>,
+    pub(super) dropped_acls: BTreeSet<AclBinding>,
     /// The kinds for which the files have an entry or an explicitly empty list. Only they can be pruned.
     pub(super) kinds: BTreeSet<ResourceKind>,
     /// Whether passwords are neither read nor required, as in a check for drift.
@@ -122,6 +125,13 @@ impl DesiredState {
             report(&start, strimzi.add(&mut state, &file, &start, document));
         }
         state
+    }
+
+    /// Notes the users and ACLs that only the `previous` version of the files lists.
+    pub(super) fn note_dropped(&mut self, previous: Self) {
+        let (users, acls) = (previous.users.into_keys(), previous.acls.into_keys());
+        self.dropped_users = users.filter(|user| !self.users.contains_key(user)).collect();
+        self.dropped_acls = acls.filter(|acl| !self.acls.contains_key(acl)).collect();
     }
 
     fn count_expanded(&mut self, bytes: usize) -> anyhow::Result<()> {

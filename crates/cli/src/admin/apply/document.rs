@@ -166,6 +166,12 @@ pub(super) fn read_all(paths: &[PathBuf]) -> anyhow::Result<Vec<FileDocument>> {
     Ok(documents)
 }
 
+/// Reads the earlier version of the files. An empty directory says that there was none.
+pub(super) fn read_previous(path: &Path) -> anyhow::Result<Vec<FileDocument>> {
+    let files = files_of(path).with_context(|| format!("cannot read {}", path.display()))?;
+    read_all(&files)
+}
+
 /// The file itself, or the YAML and JSON files in a directory and below it, without hidden ones.
 fn files_of(path: &Path) -> std::io::Result<Vec<PathBuf>> {
     if !path.is_dir() {

@@ -42,11 +42,14 @@ pub struct ApplyArgs {
     check: bool,
     /// Write the cluster's topics, topic policies, group settings, users, ACLs and quotas to a .yaml file, to a directory, or to standard output.
     #[arg(long, value_name = "PATH", num_args = 0..=1, default_missing_value = "-")]
-    #[arg(conflicts_with_all = ["files", "dry_run", "check", "prune"])]
+    #[arg(conflicts_with_all = ["files", "dry_run", "check", "prune", "previous"])]
     export: Option<PathBuf>,
     /// Also delete everything of these kinds that the files do not list.
     #[arg(long, value_name = "KINDS", value_delimiter = ',')]
     prune: Vec<ResourceKind>,
+    /// The file or directory that was applied last. The users and ACLs that only it lists are removed, without a question.
+    #[arg(long, value_name = "PATH")]
+    previous: Option<PathBuf>,
     /// Delete topics and users, reset settings and lower replication factors without asking. With --export, replace files.
     #[arg(long)]
     yes: bool,
@@ -72,6 +75,13 @@ impl ApplyArgs {
         }
         let mut problems = Vec::new();
         let mut desired = DesiredState::of(document::read_all(&self.files)?, self.check, &mut problems);
+        if let Some(path) = &self.previous {
+            desired.note_dropped(DesiredState::of(
+                document::read_previous(path)?,
+                true,
+                &mut problems,
+            ));
+        }
         fail_on(&problems)?;
         for hint in acl_hints::for_acls(&desired.acls.keys().map(to_admin_acl).collect::<Vec<_>>()) {
             eprint_line!("ottla: warning: {hint}");

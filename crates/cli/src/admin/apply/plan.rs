@@ -5,6 +5,7 @@ use std::fmt::Display;
 
 use metadata::configs::{ConfigScope, ConfigType, SCHEMA_REGISTRY_KEY, config_kind, topic_keys};
 use mirror::link::topics::is_set_per_cluster;
+use protocol::grpc::v1::ScramLogin;
 use security::acl::{AclBinding, Operation, Permission, ResourceType};
 use security::scram::ScramMechanism;
 use security::{Principal, Secret};
@@ -14,6 +15,7 @@ use crate::admin::OutputFormat;
 use crate::admin::policies::shown_prefix;
 
 const ACLS_PER_REQUEST: usize = 1000;
+const PREVIOUS: &str = "--previous";
 const PROTECTION_KEY: &str = topic_keys::OTTLA_DELETION_PROTECTION.name;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -41,6 +43,8 @@ pub(super) struct CurrentState {
     /// Whether the broker is too old to list the groups that have settings.
     pub(super) cannot_list_groups: bool,
     pub(super) users: BTreeMap<String, Vec<(ScramMechanism, u32)>>,
+    /// The same users' logins with their salts.
+    pub(super) stored_logins: BTreeMap<String, Vec<ScramLogin>>,
     pub(super) acls: BTreeSet<AclBinding>,
     pub(super) quotas: BTreeMap<QuotaOwner, BTreeMap<String, f64>>,
     /// The keys of each topic policy, by prefix.
@@ -94,6 +98,7 @@ pub(super) enum Action {
     SetPassword {
         password: Secret,
         logins: Vec<(ScramMechanism, u32)>,
+        stored: Vec<ScramLogin>,
         is_new: bool,
     },
     /// A login that is missing. Only a check for drift reports it, because it has no password.
@@ -112,14 +117,16 @@ impl Change {
         }
     }
 
-    /// A setting that is reset may shorten the retention, or end compaction. A deleted user may be the login of a node.
+    /// A setting that is reset may shorten the retention, or end compaction. A deleted user may be the login of a node,
+    /// unless the files had declared it.
     pub(super) fn needs_confirmation(&self) -> bool {
         match &self.action {
             Action::Configure(_, keys) | Action::ConfigureGroup(keys) => {
                 keys.values().any(|(_, new)| new.is_none())
             }
             Action::SetReplicationFactor { from, to, .. } => to < from,
-            action => matches!(action, Action::DeleteTopic | Action::DeleteUser),
+            Action::DeleteUser => self.at != PREVIOUS,
+            action => matches!(action, Action::DeleteTopic),
         }
     }
 
@@ -433,8 +440,9 @@ fn users(
         if !has_mechanism {
             logins.push((user.mechanism, *security::scram::ITERATIONS.start()));
         }
+        let stored = current.stored_logins.get(name).cloned().unwrap_or_default();
         match user.password.clone() {
-            Some(password) => changes.push(Change::new(name, &user.at, Action::SetPassword { password, logins, is_new })),
+            Some(password) => changes.push(Change::new(name, &user.at, Action::SetPassword { password, logins, stored, is_new })),
             None if has_mechanism => {}
             None if desired.ignores_passwords => changes.push(Change::new(name, &user.at, Action::CreateLogin(user.mechanism))),
             None => problems.push(format!(
@@ -444,11 +452,19 @@ fn users(
             )),
         }
     }
-    if prunes {
-        let is_kept =
-            |name: &String| desired.users.contains_key(name) || Some(name) == current.caller.as_ref();
-        let unlisted = current.users.keys().filter(|name| !is_kept(name));
-        changes.extend(unlisted.map(|name| Change::new(name, "--prune users", Action::DeleteUser)));
+    for name in current
+        .users
+        .keys()
+        .filter(|&name| !desired.users.contains_key(name))
+    {
+        match (desired.dropped_users.contains(name), Some(name) == current.caller.as_ref()) {
+            (true, true) => problems.push(format!(
+                "{PREVIOUS}: this command logs in as user {name:?}; list it, or remove it with `ottla users remove`"
+            )),
+            (true, false) => changes.push(Change::new(name, PREVIOUS, Action::DeleteUser)),
+            (false, false) if prunes => changes.push(Change::new(name, "--prune users", Action::DeleteUser)),
+            (false, _) => {}
+        }
     }
     changes
 }
@@ -480,30 +496,36 @@ fn acls(
     added.sort_by_key(|acl| acl.permission == Permission::Allow);
     let add = |acls: &[AclBinding]| Change::new("", &desired.acls[&acls[0]], Action::AddAcls(acls.to_vec()));
     let mut changes: Vec<Change> = added.chunks(ACLS_PER_REQUEST).map(add).collect();
-    if prunes {
-        let caller = current.caller.as_deref().map(Principal::user);
-        let is_own = |acl: &AclBinding| {
-            acl.resource_type == ResourceType::Cluster && Some(&acl.principal) == caller.as_ref()
-        };
-        let mut removed: Vec<_> = current
-            .acls
-            .iter()
-            .filter(|acl| !desired.acls.contains_key(acl) && !is_own(acl))
-            .collect();
-        problems.extend(removed.iter().filter(|acl| may_lock_out(acl)).map(|acl| {
-            format!("--prune acls: the nodes or this command may depend on {acl}; list it, or delete it with `ottla acls remove`")
-        }));
-        removed.sort_by_key(|acl| {
+    let caller = current.caller.as_deref().map(Principal::user);
+    let mut removed = Vec::new();
+    for acl in current.acls.iter().filter(|acl| !desired.acls.contains_key(acl)) {
+        let is_own = acl.resource_type == ResourceType::Cluster && Some(&acl.principal) == caller.as_ref();
+        // The cluster itself protects its last administrator, so the files may take back a right that they have granted.
+        let (at, is_risky) = if desired.dropped_acls.contains(acl) {
             (
-                acl.permission == Permission::Deny,
-                acl.resource_type == ResourceType::Cluster,
+                PREVIOUS,
+                may_lock_out(acl) && (is_own || acl.operation == Operation::ClusterAction),
             )
-        });
-        changes.extend(
-            removed
-                .into_iter()
-                .map(|acl| Change::new("", "--prune acls", Action::DeleteAcl(acl.clone()))),
-        );
+        } else if prunes && !is_own {
+            ("--prune acls", may_lock_out(acl))
+        } else {
+            continue;
+        };
+        problems.extend(is_risky.then(|| {
+            format!("{at}: the nodes or this command may depend on {acl}; list it, or delete it with `ottla acls remove`")
+        }));
+        removed.push((at, acl));
     }
+    removed.sort_by_key(|(_, acl)| {
+        (
+            acl.permission == Permission::Deny,
+            acl.resource_type == ResourceType::Cluster,
+        )
+    });
+    changes.extend(
+        removed
+            .into_iter()
+            .map(|(at, acl)| Change::new("", at, Action::DeleteAcl(acl.clone()))),
+    );
     changes
 }

@@ -390,3 +390,54 @@ fn a_pinned_default_is_not_pruned_but_can_be_changed() {
         ["change topic orders retention.ms: -1 -> 5"]
     );
 }
+
+#[test]
+fn only_the_users_and_acls_that_the_previous_files_listed_are_removed() {
+    let state = |yaml: &str| {
+        DesiredState::of(
+            parse(Path::new("f"), yaml.as_bytes()).expect(yaml),
+            true,
+            &mut Vec::new(),
+        )
+    };
+    let acl = |user: &str, operations: &str| {
+        format!("{{principal: 'User:{user}', resourceType: cluster, operations: [{operations}]}}")
+    };
+    let mut current = cluster();
+    current
+        .users
+        .insert("other".to_owned(), vec![(ScramMechanism::Sha512, 4096)]);
+    let all = [
+        acl("app", "describe, alter"),
+        acl("other", "describe"),
+        acl("node", "cluster_action"),
+    ];
+    current.acls = state(&format!("acls: [{}]", all.join(", ")))
+        .acls
+        .into_keys()
+        .collect();
+    let plan = |previous: &str| {
+        let (mut desired, mut problems) = (state(&format!("acls: [{}]", acl("app", "describe"))), Vec::new());
+        desired.note_dropped(state(previous));
+        (changes(&desired, &current, &[].into(), &mut problems), problems)
+    };
+
+    let (changes, problems) = plan(&format!(
+        "topics: [{{name: old}}]\nusers: [{{name: app}}, {{name: gone}}]\nacls: [{}]",
+        all[0]
+    ));
+    let rows: Vec<_> = changes
+        .iter()
+        .flat_map(|change| change.rows(OutputFormat::Json))
+        .collect();
+    let subjects: Vec<_> = rows.iter().map(|row| row[..3].join(" ")).collect();
+    assert_eq!(subjects, ["delete user app", "delete acl User:app"]);
+    assert!(rows[1][3].contains("ALTER"), "{rows:?}");
+    assert!(problems.is_empty() && !changes.iter().any(Change::needs_confirmation));
+
+    let (_, problems) = plan(&format!("users: [{{name: admin}}]\nacls: [{}]", all[2]));
+    assert!(
+        problems[0].contains("logs in as") && problems[1].contains("the nodes"),
+        "{problems:?}"
+    );
+}

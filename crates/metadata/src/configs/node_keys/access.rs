@@ -45,6 +45,11 @@ config_keys! {
     /// for a nested one. It can be set only at runtime, which needs Alter on the cluster and `metadata.version` 16.
     OTTLA_ACL_GROUPS_CLAIM: NoDefault = string("ottla.acl.groups.claim").valid(NonEmpty).update(ClusterWide);
 
+    /// How long a connection or stream stays open after its user's password has changed. A new value also applies to earlier
+    /// changes, so 0 closes their connections at once. Setting it at runtime needs `metadata.version` 18.
+    OTTLA_PASSWORD_CHANGE_GRACE_MS: u64 =
+        int("ottla.password.change.grace.ms").default("3600000").valid(AtLeast(0)).update(ClusterWide);
+
     /// The path of a JAAS file with `KafkaServer` sections. By default, the file that
     /// `-Djava.security.auth.login.config` names in `KAFKA_OPTS` is read. `sasl.jaas.config` takes precedence.
     OTTLA_SASL_JAAS_FILE: NoDefault = string("ottla.sasl.jaas.file");

@@ -193,6 +193,7 @@ mod tests {
         let user = |name: &str, mechanism: &str| ScramUser {
             name: name.to_owned(),
             logins: vec![ScramLogin {
+                salt: Vec::new().into(),
                 mechanism: mechanism.to_owned(),
                 iterations: 4096,
             }],

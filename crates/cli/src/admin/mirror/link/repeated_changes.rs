@@ -1,4 +1,5 @@
-//! Repeats on a link's source, the *peer*, what operators have done here to the copies of its ACLs, quotas and group settings.
+//! Repeats on a link's source, the *peer*, what operators have done here to the copies of its ACLs, quotas and group settings,
+//! and to the users that both clusters had.
 //!
 //! A reversed link adopts only what is equal in both clusters. It would take an outdated original for the peer's own, which would
 //! then apply again after the next reversal.
@@ -6,9 +7,10 @@
 use std::collections::HashMap;
 
 use mirror::link::access::{acl_from_wire, to_admin_acl};
+use protocol::ErrorCode;
 use protocol::grpc::v1::{
     Acl, AdminAlterConfigsRequest, AdminConfigScope, AlterQuotasRequest, ChangedGroupSetting, CopiedQuota,
-    KafkaError, ListQuotasRequest, MirrorLinkDescription, QuotaEntity, RemoveAclsRequest,
+    KafkaError, ListQuotasRequest, MirrorLinkDescription, QuotaEntity, RemoveAclsRequest, RemoveUserRequest,
 };
 
 use crate::admin::acls::exact_filter;
@@ -24,7 +26,25 @@ pub(super) async fn repeat_on_peer(
     let acls = revoke_acls(peer, &link.revoked_acls).await?;
     let quotas = overwrite_quotas(local, peer, &link.copied_quotas).await?;
     let groups = overwrite_group_settings(peer, &link.changed_group_settings).await?;
-    Ok(acls && quotas && groups)
+    let users = remove_users(peer, &link.removed_users).await?;
+    Ok(acls && quotas && groups && users)
+}
+
+async fn remove_users(peer: &mut AuthenticatedAdminClient, removed: &[String]) -> anyhow::Result<bool> {
+    let mut is_complete = true;
+    for user in removed {
+        let request = RemoveUserRequest {
+            user: user.clone(),
+            mechanisms: Vec::new(),
+            is_repeated: true,
+        };
+        let error = response_of(peer.remove_user(request).await)?.error;
+        let is_gone = |error: &KafkaError| error.code == i32::from(ErrorCode::ResourceNotFound.code());
+        if !error.as_ref().is_some_and(is_gone) {
+            is_complete &= report(&format!("user {user:?} is removed"), error.as_ref());
+        }
+    }
+    Ok(is_complete)
 }
 
 async fn revoke_acls(peer: &mut AuthenticatedAdminClient, revoked: &[Acl]) -> anyhow::Result<bool> {
