@@ -6,6 +6,7 @@ use std::time::Duration;
 use parquet::file::reader::SerializedFileReader;
 use parquet::record::Field;
 use parquet::record::reader::RowIter;
+use protocol::features::SAFE_DEFAULTS;
 use tables::format::read_manifest;
 use tables::{EraseError, ErasedRows, TableHost};
 
@@ -181,4 +182,60 @@ async fn a_row_that_could_still_appear_is_rejected() {
     let why = erase(&world, &broker, &world.records()).await;
     assert!(why.unwrap_err().contains("is missing or damaged"));
     assert_eq!(world.pointer(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rebuild_leaves_out_erased_rows_until_they_are_forgotten() {
+    let world = quick_world(1, 1, "60000");
+    world.upgrade_to(SAFE_DEFAULTS);
+    let broker = world.start_broker();
+    commit_records(&world, 3).await;
+    let rows = world.records();
+    erase(&world, &broker, &rows[1..2]).await.unwrap();
+    for _ in 0..2 {
+        world.rebuild().await;
+        assert_eq!(world.rows(), [rows[0].clone(), rows[2].clone()]);
+    }
+    let image = world.image();
+    tables::forget_erasures(&world, &image.topics[&world.topic])
+        .await
+        .unwrap();
+    world.rebuild().await;
+    assert_eq!(world.rows(), rows);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rebuild_does_not_revive_the_earlier_value_of_an_erased_key() {
+    let mut topic = KeyedTopic::new(1, 1);
+    let world = topic.world.clone();
+    world.upgrade_to(SAFE_DEFAULTS);
+    let broker = world.start_broker();
+    for (key, value) in [("ada", "former address"), ("ada", "address"), ("bob", "stays")] {
+        topic.write(0, key, Some(value));
+    }
+    advance(10).await;
+    let rows = topic.visible_rows();
+    erase(&world, &broker, &rows[..1]).await.unwrap();
+    world.rebuild().await;
+    assert_eq!(topic.visible_rows(), [(0, 2, b"stays".to_vec())]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_erasure_from_before_the_upgrade_is_noticed_while_the_topic_has_its_records() {
+    let world = quick_world(1, 1, "60000");
+    let broker = world.start_broker();
+    let is_at_risk = async || {
+        let (image, pointer) = (world.image(), world.pointer());
+        let found = tables::has_unremembered_erasure(&world, &image.topics[&world.topic], &pointer);
+        found.await.unwrap()
+    };
+    commit_records(&world, 2).await;
+    assert!(!is_at_risk().await);
+    erase(&world, &broker, &world.records()[..1]).await.unwrap();
+    world.upgrade_to(SAFE_DEFAULTS);
+    commit_records(&world, 2).await;
+    erase(&world, &broker, &world.records()[3..]).await.unwrap();
+    assert!(is_at_risk().await);
+    world.state.lock().logs[0].start = 2;
+    assert!(!is_at_risk().await);
 }

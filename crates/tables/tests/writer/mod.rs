@@ -1,6 +1,7 @@
 //! The writers of tables in simulated time. `sleep` only advances that time.
 
 mod erasing;
+mod holds;
 mod latest;
 mod layout;
 mod mirrored;
