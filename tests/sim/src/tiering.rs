@@ -24,6 +24,7 @@ pub(crate) const SETTINGS: &[(&str, &[&str])] = &[
     ("ottla.tier.cache.bytes", &["16777216"]),
     ("ottla.tier.upload.interval.ms", &["1000", "5000"]),
     ("ottla.tier.delete.delay.ms", &["1000", "10000"]),
+    ("ottla.tier.reboot.delete.delay.ms", &["1000", "30000"]),
     ("remote.log.manager.task.interval.ms", &["1000", "3000"]),
     ("log.local.retention.ms", &["1000", "4000", "10000"]),
 ];
