@@ -53,7 +53,7 @@ impl ClusterImage {
             return Offset(i64::MAX);
         }
         let released = self.tiering.released_hold(tp);
-        released.map_or(self.tiering.table_offset(tp), |hold| Offset(hold.released_end))
+        released.map_or_else(|| self.tiering.table_offset(tp), |hold| Offset(hold.released_end))
     }
 
     pub(crate) fn set_table_hold(&mut self, record: &TableHoldRecord) -> RecordApplyResult {
@@ -80,7 +80,7 @@ pub fn table_hold_records(
         let mut hold = report.clone();
         if report.released_end > held_from {
             let earlier = image.tiering.released_hold(tp).map(|hold| hold.released_start);
-            hold.released_start = earlier.unwrap_or(report.released_start.max(held_from));
+            hold.released_start = earlier.unwrap_or_else(|| report.released_start.max(held_from));
             hold.end_offset = known.map_or(0, |known| known.end_offset).max(report.end_offset);
         } else if known.is_some() {
             continue;

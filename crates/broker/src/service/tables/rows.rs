@@ -166,7 +166,9 @@ impl CallerScopedBrokerService {
         Ok(EraseTableRowsResponse {
             erased_rows: erased.rows,
             rewritten_files: erased.files,
-            files_deleted_ms: kept_until_ms.unwrap_or(host.cluster_ms()).saturating_add(wait_ms),
+            files_deleted_ms: kept_until_ms
+                .unwrap_or_else(|| host.cluster_ms())
+                .saturating_add(wait_ms),
             positions_in_topic: in_topic.sum(),
             is_complete: erased.is_complete,
         })
