@@ -1,7 +1,9 @@
-//! The two hashes with which Kafka's clients choose a key's partition, and which of them a topic's records show.
+//! The hashes with which Kafka's clients choose a key's partition, and which of them a topic's records show.
 
+use std::cmp::Reverse;
 use std::collections::HashSet;
 
+use crate::PartitionIndex;
 use crate::grpc::v1::KeyHash;
 
 /// The number of partitions with records that a sample covers.
@@ -10,9 +12,26 @@ pub const SAMPLED_PARTITIONS: usize = 16;
 pub const SAMPLED_OFFSETS: i64 = 32;
 /// The highest partition count that is considered as a topic's earlier one.
 const MAX_EARLIER_PARTITIONS: u32 = 1024;
+/// The hashes that a sample tests. An earlier one wins a tie.
+const HASHES: [(KeyHash, HashFunction); 3] = [
+    (KeyHash::Murmur2, java),
+    (KeyHash::Crc32, librdkafka),
+    (KeyHash::Fnv1a, sarama),
+];
+
+type HashFunction = fn(&[u8]) -> u32;
+/// A key's partition, and its value under each of the [`HASHES`].
+type SampledKey = (u32, [u32; HASHES.len()]);
+
+/// The partition of a key in a topic whose keys show `hash`. If they show no single one, the Java client's applies.
+pub fn partition(hash: KeyHash, key: &[u8], partitions: usize) -> PartitionIndex {
+    let known = HASHES.iter().find(|(known, _)| *known == hash);
+    let value = known.map_or_else(|| java(key), |(_, function)| function(key));
+    PartitionIndex((value % partitions.max(1) as u32) as i32)
+}
 
 /// The Java client's hash. The partition is its remainder by the partition count.
-pub fn java(key: &[u8]) -> u32 {
+fn java(key: &[u8]) -> u32 {
     murmur2(key) & 0x7fff_ffff
 }
 
@@ -21,11 +40,16 @@ fn librdkafka(key: &[u8]) -> u32 {
     crc_fast::crc32_iso_hdlc(key)
 }
 
+/// The hash of Sarama and kafka-go, which is the magnitude of FNV-1a as a signed number.
+fn sarama(key: &[u8]) -> u32 {
+    let step = |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
+    key.iter().fold(0x811c_9dc5, step).cast_signed().unsigned_abs()
+}
+
 /// Some of a topic's latest keys.
 #[derive(Debug, Default)]
 pub struct KeySample {
-    /// Each key's partition, and its Java and librdkafka hashes.
-    keys: HashSet<(u32, [u32; 2])>,
+    keys: HashSet<SampledKey>,
 }
 
 impl KeySample {
@@ -33,7 +57,7 @@ impl KeySample {
     pub fn add(&mut self, partition: i32, key: Option<&[u8]>) {
         if let Some(key) = key.filter(|key| !key.is_empty()) {
             self.keys
-                .insert((partition.unsigned_abs(), [java(key), librdkafka(key)]));
+                .insert((partition.unsigned_abs(), HASHES.map(|(_, hash)| hash(key))));
         }
     }
 
@@ -57,9 +81,14 @@ impl KeySample {
         if let Some(hash) = self.prevailing([current; 2]) {
             return hash;
         }
-        let fits_either =
-            |(partition, hashes): &&(u32, [u32; 2])| hashes.iter().any(|hash| hash % current == *partition);
-        if self.keys.iter().filter(fits_either).count() == self.keys.len() {
+        // All three hashes together would explain too many keys of a small topic by chance.
+        let explain_all = |pair: &[usize; 2]| {
+            let fits = |(partition, hashes): &SampledKey| {
+                pair.iter().any(|&which| hashes[which] % current == *partition)
+            };
+            self.keys.iter().all(fits)
+        };
+        if [[0, 1], [0, 2], [1, 2]].iter().any(explain_all) {
             return KeyHash::Mixed;
         }
         let mut earlier = (2..current.min(MAX_EARLIER_PARTITIONS + 1)).rev();
@@ -67,19 +96,15 @@ impl KeySample {
         found.unwrap_or(KeyHash::Unknown)
     }
 
-    /// The hash that fits enough keys, each with one of the partition counts. Java's wins a tie.
+    /// The hash that fits enough keys, each with one of the partition counts.
     fn prevailing(&self, counts: [u32; 2]) -> Option<KeyHash> {
-        let [java, librdkafka] = [0, 1].map(|which| {
-            let fits = |(partition, hashes): &&(u32, [u32; 2])| {
+        let scores = HASHES.iter().enumerate().map(|(which, &(hash, _))| {
+            let fits = |(partition, hashes): &&SampledKey| {
                 counts.iter().any(|count| hashes[which] % count == *partition)
             };
-            self.keys.iter().filter(fits).count()
+            (hash, self.keys.iter().filter(fits).count())
         });
-        let (hash, keys) = if librdkafka > java {
-            (KeyHash::Crc32, librdkafka)
-        } else {
-            (KeyHash::Murmur2, java)
-        };
+        let (hash, keys) = scores.min_by_key(|&(_, keys)| Reverse(keys))?;
         (5 * keys >= 4 * self.keys.len()).then_some(hash)
     }
 }
@@ -127,9 +152,9 @@ mod tests {
 
     #[test]
     fn a_sample_shows_the_hash_of_most_keys() {
-        type Writer = (fn(&[u8]) -> u32, u32, usize);
-        let own: fn(&[u8]) -> u32 = crate::checksum::crc32c;
-        let cases: [(&[Writer], KeyHash); 8] = [
+        type Writer = (HashFunction, u32, usize);
+        let own: HashFunction = crate::checksum::crc32c;
+        let cases: [(&[Writer], KeyHash); 10] = [
             (&[], KeyHash::Unknown),
             (&[(java, 6, 3)], KeyHash::Murmur2),
             (&[(librdkafka, 6, 3)], KeyHash::Crc32),
@@ -138,6 +163,8 @@ mod tests {
             (&[(librdkafka, 4, 30), (librdkafka, 6, 10)], KeyHash::Crc32),
             (&[(java, 3, 40)], KeyHash::Murmur2),
             (&[(own, 6, 40)], KeyHash::Unknown),
+            (&[(sarama, 6, 12)], KeyHash::Fnv1a),
+            (&[(sarama, 6, 20), (java, 6, 20)], KeyHash::Mixed),
         ];
         for (case, (writers, expected)) in cases.into_iter().enumerate() {
             let mut sample = KeySample::default();
@@ -149,5 +176,6 @@ mod tests {
             assert_eq!(sample.hash(6), expected, "case {case}");
         }
         assert_eq!(librdkafka(b"123456789"), 0xCBF4_3926);
+        assert_eq!(sarama(b"foobar"), 0xbf9c_f968_u32.wrapping_neg());
     }
 }

@@ -40,7 +40,7 @@ impl RecordsService {
             ErrorCode::TopicAuthorizationFailed => status::refused(error, view.denial()),
             _ => status::refused(error, format!("topic {:?} does not exist", request.topic)),
         })?;
-        let key_hash = if request.include_key_hash && found.partitions.len() > 1 {
+        let key_hash = if request.include_key_hash {
             key_hash(&service, found.grant, found.topic()).await?
         } else {
             KeyHash::Unknown
@@ -65,11 +65,14 @@ impl RecordsService {
 }
 
 /// Samples the partitions that have a leader. A failed read matters only if the others have shown no key.
-async fn key_hash(
+pub(super) async fn key_hash(
     service: &CallerScopedBrokerService,
     grant: AuthorizationGrant,
     topic: &Topic,
 ) -> Result<KeyHash, Status> {
+    if topic.partitions.len() < 2 {
+        return Ok(KeyHash::Unknown);
+    }
     let mut queries = Vec::new();
     for (index, partition) in &topic.partitions {
         let bounds = [

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use metadata::Topic;
+use protocol::grpc::v1::KeyHash;
 use protocol::{PartitionIndex, key_hash};
 
 /// Chooses partitions for records that do not specify one.
@@ -15,8 +16,7 @@ pub(super) struct Partitioner {
 impl Partitioner {
     /// The partition of every record with this key.
     pub(super) fn of_key(topic: &Topic, key: &[u8]) -> PartitionIndex {
-        let count = topic.partitions.len().max(1) as u32;
-        PartitionIndex((key_hash::java(key) % count) as i32)
+        key_hash::partition(KeyHash::Murmur2, key, topic.partitions.len())
     }
 
     /// The partition for all keyless records of one request. It rotates over the partitions that have a leader, or over

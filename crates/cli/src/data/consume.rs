@@ -24,7 +24,7 @@ use rdkafka::{
 use record_filter::RecordFilter;
 use tokio_util::sync::CancellationToken;
 
-use self::offset_lookup::offsets_at_times;
+use self::offset_lookup::{FixedEnds, offsets_at_times};
 use super::client_errors::ErrorRateLimiter;
 use super::decoding::{ConsumedRecordDecoder, DecodedRecord};
 use super::end_position::EndPosition;
@@ -248,10 +248,12 @@ impl ConsumeArgs {
                 partition.set_offset(Offset::Offset(wanted.max(first)))?;
             }
         }
+        // Otherwise a transaction could commit unnoticed between the first fetch and this lookup.
+        let ends = self.window_ends(&consumer)?;
         consumer
             .assign(&assignment)
             .context("cannot assign the partitions")?;
-        self.print(&consumer, has_contact, &watch_signals()?)
+        self.print(&consumer, ends, has_contact, &watch_signals()?)
     }
 
     /// Consumes as a group member, and leaves the group at the end.
@@ -296,7 +298,7 @@ impl ConsumeArgs {
         }
         let topics: Vec<&str> = self.topics.iter().map(String::as_str).collect();
         consumer.subscribe(&topics).context("cannot subscribe")?;
-        let consumed = self.print(&consumer, has_contact, stop);
+        let consumed = self.print(&consumer, None, has_contact, stop);
         leave_group(consumer);
         consumed
     }
@@ -397,12 +399,20 @@ impl ConsumeArgs {
     }
 
     /// Whether `--exit` or `--until` ends the command now.
-    fn is_done(&self, consumer: &BaseConsumer<PrintingConsumerContext>) -> anyhow::Result<bool> {
+    fn is_done(
+        &self,
+        consumer: &BaseConsumer<PrintingConsumerContext>,
+        ends: Option<&FixedEnds>,
+    ) -> anyhow::Result<bool> {
         let printing = consumer.context();
         Ok(self.exit
             && (self.group.is_none() || printing.has_joined())
             && !self.until.is_some_and(|until| until.is_pending(wall_ms()))
-            && printing.is_done(consumer)?)
+            && printing.is_done(consumer)?
+            && match ends {
+                Some(ends) => ends.awaited_partition(consumer)?.is_none(),
+                None => self.time_window().is_none(),
+            })
     }
 
     /// Whether to stop at the end offsets of this moment. A consumer never reaches the moving end of a busy topic with a
@@ -410,8 +420,7 @@ impl ConsumeArgs {
     fn needs_fixed_ends(&self, record: &impl Message) -> bool {
         match self.until {
             None => self.exit && matches!(record.timestamp(), Timestamp::LogAppendTime(_)),
-            Some(until @ EndPosition::Time(_)) => self.group.is_none() && !until.is_pending(wall_ms()),
-            Some(_) => true,
+            Some(until) => !matches!(until, EndPosition::Time(_)),
         }
     }
 
@@ -451,6 +460,22 @@ impl ConsumeArgs {
         Ok(())
     }
 
+    /// Says why no record arrives although the end is not reached.
+    fn explain_wait(
+        &self,
+        consumer: &BaseConsumer<PrintingConsumerContext>,
+        ends: Option<&FixedEnds>,
+    ) -> anyhow::Result<()> {
+        match ends.map_or(Ok(None), |ends| ends.awaited_partition(consumer))? {
+            Some(partition) => eprint_line!(
+                "ottla: waiting for an open transaction, which holds back records of partition {partition} from before the \
+                 end time. --isolation read_uncommitted does not wait, but also prints aborted records"
+            ),
+            None => hints::delivery_delay(&self.client.target(), &self.topics[0]),
+        }
+        Ok(())
+    }
+
     /// Explains a result that may be unexpected. `highest_offset` is that of all records that arrived.
     fn print_hints(&self, printed: u64, skipped: u64, highest_offset: i64) {
         // A topic with offsets of this size would have come close to it.
@@ -474,6 +499,7 @@ impl ConsumeArgs {
     fn print(
         &self,
         consumer: &BaseConsumer<PrintingConsumerContext>,
+        mut fixed_ends: Option<FixedEnds>,
         has_contact: &AtomicBool,
         stop: &CancellationToken,
     ) -> anyhow::Result<u64> {
@@ -484,7 +510,7 @@ impl ConsumeArgs {
             .then(|| ConsumedRecordDecoder::new(SchemaCodec::new(self.client.target()), is_lossless));
         let mut committed = Instant::now();
         let (mut printed, mut skipped, mut highest_offset) = (0_u64, 0_u64, 0);
-        let (mut owes_delay_hint, mut fixed_ends) = (self.exit, None);
+        let mut owes_delay_hint = self.exit;
         let (mut last_record, window) = (Instant::now(), self.time_window());
         while self.count.is_none_or(|count| printed < count) && !stop.is_cancelled() {
             if printing
@@ -500,6 +526,9 @@ impl ConsumeArgs {
                     Ok(()) | Err(_) => {}
                 }
                 committed = Instant::now();
+            }
+            if window.is_some() && fixed_ends.is_none() {
+                fixed_ends = self.window_ends(consumer)?;
             }
             let event = consumer.poll(POLL_TIMEOUT);
             if printing.has_joined() {
@@ -518,7 +547,7 @@ impl ConsumeArgs {
                 }
                 let fixed = fixed_ends
                     .as_ref()
-                    .and_then(|ends| ends.get(&message.partition()));
+                    .and_then(|ends| ends.offsets.get(&message.partition()));
                 end = fixed.map(|&offset| EndPosition::Offset(offset)).or(end);
             }
             match event {
@@ -526,7 +555,7 @@ impl ConsumeArgs {
                     printing.flush()?;
                     if owes_delay_hint && last_record.elapsed() >= DELAY_HINT_AFTER {
                         owes_delay_hint = false;
-                        hints::delivery_delay(&self.client.target(), &self.topics[0]);
+                        self.explain_wait(consumer, fixed_ends.as_ref())?;
                     }
                 }
                 Some(Ok(message)) if end.is_some() && printing.is_finished(message.partition()) => {}
@@ -591,7 +620,7 @@ impl ConsumeArgs {
                     continue;
                 }
             }
-            if self.is_done(consumer)? {
+            if self.is_done(consumer, fixed_ends.as_ref())? {
                 self.print_hints(printed, skipped, highest_offset);
                 break;
             }

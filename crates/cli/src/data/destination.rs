@@ -23,7 +23,7 @@ const DEFAULT_DELIVERY_TIMEOUT: Duration = Duration::from_secs(300);
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const CHOOSE_HASH: &str =
-    "choose --partitioner murmur2 like the Java client, or --partitioner crc32 like librdkafka";
+    "choose --partitioner murmur2 like the Java client, crc32 like librdkafka, or fnv1a like Sarama";
 
 /// A topic's partitions. It has none if it does not exist yet, or if the user may not describe it.
 struct Partitions {
@@ -47,11 +47,11 @@ impl<'a> Destination<'a> {
         }
     }
 
-    /// Whether the topic's keys are hashed with CRC-32. Fails if the choice could separate a key from its earlier records.
-    pub(super) fn uses_crc32(&mut self, producer: &Client<impl ClientContext>) -> anyhow::Result<bool> {
+    /// The hash of the topic's keys. Fails if the choice could separate a key from its earlier records.
+    pub(super) fn key_hash(&mut self, producer: &Client<impl ClientContext>) -> anyhow::Result<KeyHash> {
         let (partitions, topic) = (self.partitions(producer)?, self.topic);
         if partitions.count == 1 {
-            return Ok(false);
+            return Ok(KeyHash::Unknown);
         }
         let hash = match self.describe(true) {
             Some(described) => described.key_hash(),
@@ -67,7 +67,7 @@ impl<'a> Destination<'a> {
             hash != KeyHash::Mixed,
             "the producers of topic {topic} hash its keys in two ways, so a key's partition is unknown: {CHOOSE_HASH}"
         );
-        Ok(hash == KeyHash::Crc32)
+        Ok(hash)
     }
 
     /// Fails if the topic's retention would delete a record with this timestamp at its next check.

@@ -13,6 +13,7 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use indicatif::{ProgressBar, ProgressStyle};
+use protocol::grpc::v1::KeyHash;
 use rdkafka::{
     ClientConfig, ClientContext, Message,
     client::OAuthToken,
@@ -37,8 +38,6 @@ use crate::profiles::PARTITIONERS;
 const DEFAULT_MAX_RECORD_BYTES: u64 = 1_000_000;
 /// How much longer than its record a line may be. JSON can need six characters for one byte.
 const MAX_LINE_BYTES_PER_RECORD_BYTE: u64 = 8;
-/// librdkafka's name for its default partitioner.
-const CRC32_PARTITIONER: &str = "consistent_random";
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The format of standard input.
@@ -77,7 +76,8 @@ pub struct ProduceArgs {
     /// Write to this partition instead of partitioning by key.
     #[arg(long, short)]
     pub(crate) partition: Option<i32>,
-    /// How keys are hashed: with crc32 like librdkafka, or with murmur2 like the Java client, the console and gRPC.
+    /// How keys are hashed: with crc32 like librdkafka, with fnv1a like Sarama and kafka-go, or with murmur2 like the Java
+    /// client, the console and gRPC.
     /// [default: the hash of the topic's latest keys, or else murmur2]
     #[arg(long, value_parser = PARTITIONERS)]
     pub(crate) partitioner: Option<String>,
@@ -214,10 +214,11 @@ impl ProduceArgs {
         let mut encoder =
             InputRecordEncoder::new(SchemaCodec::new(self.client.target()), &self.topic, &self.schemas)?;
         let mut is_hash_open = self.partitioner.is_none() && config.get("partitioner").is_none();
-        let partitioner = match self.partitioner.as_deref() {
-            Some("crc32") => CRC32_PARTITIONER,
-            _ => "murmur2_random",
-        };
+        let partitioner = librdkafka_partitioner(match self.partitioner.as_deref() {
+            Some("crc32") => KeyHash::Crc32,
+            Some("fnv1a") => KeyHash::Fnv1a,
+            _ => KeyHash::Murmur2,
+        });
         // These are defaults. Properties from the command line take precedence.
         for (key, value) in [
             ("acks", "all"),
@@ -260,10 +261,11 @@ impl ProduceArgs {
             while let Some(record) = self.read(&mut input, &mut encoder)? {
                 if is_hash_open && record.key.is_some() && self.partition_of(&record).is_none() {
                     is_hash_open = false;
-                    if destination.uses_crc32(producer.client())? {
+                    let found = librdkafka_partitioner(destination.key_hash(producer.client())?);
+                    if found != partitioner {
                         // A producer's partitioner is fixed. The flush keeps the records in order.
                         producer.flush(FLUSH_TIMEOUT)?;
-                        producer = create_producer(config.set("partitioner", CRC32_PARTITIONER), &counts)?;
+                        producer = create_producer(config.set("partitioner", found), &counts)?;
                     }
                 }
                 // librdkafka replaces 0 with the current time.
@@ -413,6 +415,14 @@ impl ProduceArgs {
                 Err((error, _)) => return Err(error.into()),
             }
         }
+    }
+}
+
+fn librdkafka_partitioner(hash: KeyHash) -> &'static str {
+    match hash {
+        KeyHash::Crc32 => "consistent_random",
+        KeyHash::Fnv1a => "fnv1a_random",
+        KeyHash::Murmur2 | KeyHash::Mixed | KeyHash::Unknown => "murmur2_random",
     }
 }
 

@@ -13,7 +13,7 @@ pub(crate) use store::config_directory;
 use store::{ConnectionProfile, ProfileStore};
 
 /// The values of `--partitioner`.
-pub(crate) const PARTITIONERS: [&str; 2] = ["crc32", "murmur2"];
+pub(crate) const PARTITIONERS: [&str; 3] = ["crc32", "fnv1a", "murmur2"];
 
 /// The arguments of `ottla profiles`.
 #[derive(Debug, clap::Args)]

@@ -18,10 +18,10 @@ fn keys_go_to_the_partitions_that_they_already_have() {
         let output = run(&format!("consume {topic} --until end --format %k@%p"));
         output.lines().map(str::to_owned).collect()
     };
-    for topic in ["hash-crc32", "hash-murmur2", "hash-new"] {
+    for topic in ["hash-crc32", "hash-fnv1a", "hash-murmur2", "hash-new"] {
         run(&format!("topics create {topic} -p 6"));
     }
-    for hash in ["crc32", "murmur2"] {
+    for hash in ["crc32", "fnv1a", "murmur2"] {
         succeed(produce(&format!("hash-{hash} --partitioner {hash}")), &input);
         succeed(produce(&format!("hash-{hash}")), &input);
         assert_eq!(places(&format!("hash-{hash}")).len(), 20, "{hash}");

@@ -191,3 +191,48 @@ fn a_compacted_topic_keeps_its_newer_values_and_its_deletions() {
         assert_eq!(keys(words), "changed deleted current compacted ");
     }
 }
+
+#[test]
+fn a_letter_that_names_no_partition_follows_the_hash_of_its_destination() {
+    let node = DevNode::shared();
+    let run = |words: &str| succeed(command(&node, words), "");
+    run("topics create accounts -p 6 --config cleanup.policy=compact");
+    run("topics create accounts-failed -p 1");
+    let write = |words: &str, value: &str| {
+        let lines: Vec<_> = (0..12).map(|key| format!("account-{key}:{value}")).collect();
+        let words = format!("produce {words} --key-separator :");
+        succeed(command(&node, &words), &lines.join("\n"));
+    };
+    write("accounts --partitioner crc32", "new");
+    write("accounts-failed", "old");
+    let redrive = "groups redrive accounts-failed --all --to accounts --execute";
+    let error = fail(command(&node, redrive), "");
+    assert!(error.contains("another value"), "{error}");
+    assert_eq!(run("consume accounts --until end"), "new\n".repeat(12));
+
+    run(&format!("{redrive} --overwrite"));
+    let places = run("consume accounts --until end --format %k@%p");
+    let distinct: std::collections::BTreeSet<_> = places.lines().collect();
+    assert_eq!((places.lines().count(), distinct.len()), (24, 12));
+}
+
+#[test]
+fn a_letter_without_an_origin_revives_no_key_whose_records_are_gone() {
+    let node = DevNode::shared();
+    let run = |words: &str| succeed(command(&node, words), "");
+    run("topics create guests -p 1 --config cleanup.policy=compact,delete");
+    run("topics create guests-failed -p 1");
+    let letter = json!({"key": "ada", "value": "old"});
+    produce(&node, "guests-failed", [letter].into_iter());
+    produce(&node, "guests", [json!({"key": "bob", "value": "v"})].into_iter());
+    let redrive = "groups redrive guests-failed --all --to guests --execute --again";
+    run(redrive);
+    produce(
+        &node,
+        "guests",
+        [json!({"key": "ada", "value": null})].into_iter(),
+    );
+    run("topics delete-records guests --all --yes");
+    let error = fail(command(&node, redrive), "");
+    assert!(error.contains("may have been deleted"), "{error}");
+}

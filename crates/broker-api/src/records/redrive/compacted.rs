@@ -1,7 +1,8 @@
 //! Keeps a redrive from changing the value of a key in a compacted topic.
 //!
 //! A record goes there only if its key still has that value, or if the key is new to the partition. Compaction also removes
-//! tombstones, so a key that is missing from the partition that its record came from counts as deleted.
+//! tombstones, so a key that is missing from the partition that its record came from counts as deleted. If the letter does
+//! not say where it came from, a missing key counts as new only in a partition from which nothing has been removed.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -37,6 +38,8 @@ type LastRecords = HashMap<Bytes, (i64, Option<Bytes>)>;
 struct Scan {
     next: i64,
     last: LastRecords,
+    /// The number of all records that were read, including aborted ones and markers.
+    records: i64,
 }
 
 #[derive(Debug)]
@@ -107,8 +110,7 @@ impl CompactedPartitions {
         };
         partition.catch_up(redrive, &place).await?;
         let name = format!("the compacted partition {}-{}", place.0, place.1);
-        let is_original = outgoing.original_offset.is_some();
-        Ok(partition.conflict(&name, key, outgoing.record.value.as_ref(), is_original))
+        Ok(partition.conflict(&name, key, outgoing))
     }
 
     pub(super) fn sent(&mut self, outgoing: &Outgoing, offset: i64) {
@@ -144,7 +146,7 @@ impl CompactedPartition {
             scan.next = scan.next.max(from);
             while scan.next < until {
                 let (keys, from) = (Arc::clone(&self.keys), scan.next);
-                let decode = move |read| last_records(read, &keys);
+                let decode = move |read| scan_batches(read, &keys);
                 let read = read_batches(
                     &redrive.service,
                     &place.0,
@@ -154,23 +156,20 @@ impl CompactedPartition {
                     READ_BYTES,
                     decode,
                 );
-                let (last, next) = read.await?;
-                scan.last.extend(last);
+                let part = read.await?;
+                scan.last.extend(part.last);
+                scan.records += part.records;
                 // An empty read means that the log ends here.
-                scan.next = next.filter(|&next| next > from).unwrap_or(until);
+                scan.next = if part.next > from { part.next } else { until };
             }
         }
         Ok(())
     }
 
-    /// `is_original` says whether the record came from this partition, which has this `name` in messages.
-    fn conflict(
-        &self,
-        name: &str,
-        key: &Bytes,
-        value: Option<&Bytes>,
-        is_original: bool,
-    ) -> Option<Conflict> {
+    /// The partition has this `name` in messages.
+    fn conflict(&self, name: &str, key: &Bytes, outgoing: &Outgoing) -> Option<Conflict> {
+        let (value, is_original) = (outgoing.record.value.as_ref(), outgoing.original_offset.is_some());
+        let has_every_offset = self.committed.records == self.committed.next;
         let unstable = self.unstable.last.get(key);
         if unstable.is_some_and(|(offset, _)| *offset >= self.committed.next && !self.sent.contains(offset))
             || self.hidden.clone().any(|offset| !self.sent.contains(&offset))
@@ -183,8 +182,10 @@ impl CompactedPartition {
             Some((_, last)) if last.as_ref() == value => return None,
             // An earlier letter of this call has set the value.
             Some((offset, _)) if !is_original && self.sent.contains(offset) => return None,
-            None if !is_original || value.is_none() => return None,
-            None => format!("its key no longer exists in {name}"),
+            None if value.is_none() || outgoing.is_from_other_topic => return None,
+            None if is_original => format!("its key no longer exists in {name}"),
+            None if has_every_offset => return None,
+            None => format!("its key is missing from {name}, where it may have been deleted"),
             Some((offset, None)) => format!("its key was deleted at offset {offset} of {name}"),
             Some((offset, Some(_))) => format!("its key has another value at offset {offset} of {name}"),
         };
@@ -196,16 +197,14 @@ impl CompactedPartition {
     }
 }
 
-/// The last record of each of `keys` in the batches that are not aborted, and the offset after all batches.
-fn last_records(
-    read: FetchedRecords,
-    keys: &HashSet<Bytes>,
-) -> Result<(LastRecords, Option<i64>), BatchDecodeError> {
-    let (mut last, mut next) = (LastRecords::new(), None);
+/// Finds the last record of each of `keys` in the batches that are not aborted.
+fn scan_batches(read: FetchedRecords, keys: &HashSet<Bytes>) -> Result<Scan, BatchDecodeError> {
+    let mut scan = Scan::default();
     let mut aborted = AbortedTransactionFilter::new(read.aborted);
     for batch in BatchIterator::new(read.records) {
         let (header, batch) = batch?;
-        next = Some(header.next_offset().get());
+        scan.next = header.next_offset().get();
+        scan.records += i64::from(header.record_count);
         if aborted.hides(&header) {
             continue;
         }
@@ -217,9 +216,9 @@ fn last_records(
             if let Some(key) = view.key.and_then(|key| keys.get(key.of(bytes))) {
                 let offset = header.base_offset.get() + i64::from(view.offset_delta);
                 let value = view.value.map(|value| Bytes::copy_from_slice(value.of(bytes)));
-                last.insert(key.clone(), (offset, value));
+                scan.last.insert(key.clone(), (offset, value));
             }
         }
     }
-    Ok((last, next))
+    Ok(scan)
 }

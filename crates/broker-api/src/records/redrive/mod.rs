@@ -7,6 +7,7 @@ mod compacted;
 mod dead_letter;
 mod letters;
 
+use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,13 +15,15 @@ use std::time::Duration;
 use broker::redrive_progress::HandledOffsets;
 use broker::service::{CallerScopedBrokerService, ForwardingPolicy};
 use metadata::Topic;
+use parking_lot::Mutex;
 use protocol::features::PACKED_REDRIVE_PROGRESS;
 use protocol::grpc::v1::offset_query::At;
 use protocol::grpc::v1::{
-    AssignedTopic, CommitRequest, CommittedRequest, EarliestOffset, KafkaError, LatestOffset, OffsetQuery,
-    OffsetToCommit, RedriveRequest, RedriveResponse, RedriveWithOptionsRequest, RedrivenRecord, SearchRange,
+    AssignedTopic, CommitRequest, CommittedRequest, EarliestOffset, KafkaError, KeyHash, LatestOffset,
+    OffsetQuery, OffsetToCommit, RedriveRequest, RedriveResponse, RedriveWithOptionsRequest, RedrivenRecord,
+    SearchRange,
 };
-use protocol::{ErrorCode, PartitionIndex, REDRIVE_GROUP_PREFIX};
+use protocol::{ErrorCode, PartitionIndex, REDRIVE_GROUP_PREFIX, TopicId, key_hash};
 use replication::FetchIsolation;
 use security::acl::Operation;
 use tokio::time::Instant;
@@ -33,7 +36,7 @@ use super::fetch::{confirmed_view, topic_to_read};
 use super::resend::{LogRecord, StoredRecord, read_batches, read_record};
 use super::selection::RecordSelection;
 use super::write::topic_to_write;
-use super::{RecordsService, deadline, status};
+use super::{RecordsService, deadline, destination, status};
 
 /// The time after which a call starts no further dead letter.
 const CALL_TIME: Duration = Duration::from_secs(5);
@@ -68,6 +71,8 @@ struct Redrive {
     filter: String,
     to_topic: Option<String>,
     overwrite: bool,
+    /// The hash of each destination that this call has sampled.
+    key_hashes: Mutex<HashMap<TopicId, KeyHash>>,
 }
 
 /// A record that is ready to be sent.
@@ -77,6 +82,8 @@ struct Outgoing {
     partition: i32,
     /// If the record returns to the partition that it came from: its offset there, or 0 if that is unknown.
     original_offset: Option<i64>,
+    /// Whether the letter says that the record came from another topic.
+    is_from_other_topic: bool,
 }
 
 impl RecordsService {
@@ -93,6 +100,7 @@ impl RecordsService {
             filter: options.filter,
             to_topic: Some(options.to_topic).filter(|name| !name.is_empty()),
             overwrite: options.overwrite,
+            key_hashes: Mutex::default(),
         };
         // The progress is committed even if the client disconnects.
         let outcome = supervision::spawn_contained("redrive", redrive.run()).await;
@@ -368,6 +376,27 @@ impl Redrive {
         settings.cleanup_policy.compact && !self.overwrite
     }
 
+    /// The partition that the topic's own producers choose for a key. In another one, the key would get a second value.
+    async fn partition_of_key(&self, topic: &Topic, key: &[u8]) -> Result<PartitionIndex, Status> {
+        let known = self.key_hashes.lock().get(&topic.id).copied();
+        let hash = if let Some(hash) = known {
+            hash
+        } else {
+            let (_, grant) = topic_to_write(&self.service, topic.name.as_str(), None).await?;
+            let hash = destination::key_hash(&self.service, grant, topic).await?;
+            self.key_hashes.lock().insert(topic.id, hash);
+            hash
+        };
+        if hash == KeyHash::Mixed && self.protects_values(topic) {
+            return Err(Status::failed_precondition(format!(
+                "the producers of the compacted topic {} hash its keys in two ways, so the key's value is unknown; \
+                 --overwrite would send it as the Java client does",
+                topic.name
+            )));
+        }
+        Ok(key_hash::partition(hash, key, topic.partitions.len()))
+    }
+
     /// Reads each compacted partition once for all letters that go there. Errors recur when a letter is sent.
     async fn scan_compacted(&self, letters: &[Letter], handled: &HandledOffsets) -> CompactedPartitions {
         let image = Arc::clone(&self.service.images().borrow());
@@ -492,12 +521,17 @@ impl Redrive {
                 return Ok(None);
             }
         };
-        result.to_partition = partition.unwrap_or_else(|| self.records.partition_for(&topic, &record).get());
+        result.to_partition = match (partition, &record.key) {
+            (Some(partition), _) => partition,
+            (None, Some(key)) => self.partition_of_key(&topic, key).await?.get(),
+            (None, None) => self.records.partition_for(&topic, &record).get(),
+        };
         Ok(Some(Outgoing {
             record,
             topic,
             partition: result.to_partition,
             original_offset: partition.and(own).map(|origin| origin.offset.unwrap_or(0)),
+            is_from_other_topic: origin.is_some() && own.is_none(),
         }))
     }
 

@@ -11,13 +11,15 @@ use super::rows::Row;
 /// A record may have this many names in their own columns by chance, as `name,type,text` has under `name,type,size`.
 const NAMES_BY_CHANCE: usize = 2;
 
-/// Whether a cell is unlikely to be a column's name: a number, a date, a time, a UUID, an email address, a URL or a boolean.
+/// Whether a cell is unlikely to be a column's name: a number, a price, a date, a time, a UUID, an email address, a URL or a
+/// boolean.
 pub(super) fn is_value(cell: &str) -> bool {
     static VALUE: LazyLock<Regex> = LazyLock::new(|| {
         let forms = [
             r"[0-9]{4}-[0-9][0-9]-[0-9][0-9][T ][0-9][0-9]:.*",
             r"[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}",
             r"[^ @]+@[^ @]+\.[^ @]+",
+            r"-?[0-9]+[.,][0-9]+ ?[A-Z]{3}|[A-Z]{3} -?[0-9]+[.,][0-9]+",
             r"https?://.+",
             "true|false|TRUE|FALSE|True|False",
         ];

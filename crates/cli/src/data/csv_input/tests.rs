@@ -396,6 +396,7 @@ fn a_first_row_with_values_is_no_header_unless_an_option_says_so() {
     for value in [
         "1",
         "$4.50",
+        "4.50 EUR",
         "01/03/2026",
         "2026-03-01T08:30:00Z",
         "ada@example.com",
@@ -421,6 +422,21 @@ fn totals_stop_the_input_unless_an_option_decides() {
         ("id,item,amount\n1,tea,4.5\n2,milk,1.5\nTotal,,6\n", 2, 1),
         ("id,amount\n1,4\n2,2\nTOTAL:,3\n", 2, 1),
         ("id;amount\n1;1.000,50 €\n2;2,00 €\nYhteensä;1.002,50 €\n", 2, 1),
+        (
+            "item,amount\ntea,$4.50\nrefund,-$1.50\nfee,($1.00)\nTotal,$2.00\n",
+            3,
+            1,
+        ),
+        (
+            "item,amount\ntea,4.50 EUR\nmilk,1.50 EUR\nTotal sales,6.00 EUR\n",
+            2,
+            1,
+        ),
+        (
+            "date,hours\n2026-01-01,7:30\n2026-01-02,8:00\nTotal,15:30\n",
+            2,
+            1,
+        ),
         ("item,amount\ntea,0.1\nmilk,0.2\n,0.3\n", 2, 1),
         (
             "item,n\na,1\nb,2\nNorth Total,3\nc,5\nSouth Total,5\nGrand Total,8\n",
@@ -441,6 +457,7 @@ fn totals_stop_the_input_unless_an_option_decides() {
         "company,stations\nShell,40\nBP,18\nTotal,16\n",
         "id,title,n\n1,a,1\n2,b,2\n3,Total,3\n",
         "name,n\na,1\nb,2\nc,3\n",
+        "film,year\nAlien,1979\nHeat,1995\nTotal Recall,1990\n",
         "name,n\na,0\nb,0\n,0\n",
     ] {
         assert_eq!(read(input, "").matches('{').count(), 3, "{input:?}");

@@ -3,7 +3,7 @@
 //! Such a row shows at least two of three signs: a label such as "Total", a first cell that breaks the pattern of its column,
 //! and the sums of the rows above it. The last two need no knowledge of the file's language.
 
-use super::cells;
+use super::{cells, headers};
 
 const LABELS: [&str; 14] = [
     "total",
@@ -23,6 +23,8 @@ const LABELS: [&str; 14] = [
 ];
 /// A longer cell is neither a label nor an amount.
 const MAX_CELL_BYTES: usize = 40;
+/// The longest unit or currency code beside an amount, as in `4.50 EUR`.
+const MAX_UNIT_LETTERS: usize = 3;
 /// How far a labelled total may be from the sum, because a spreadsheet exports rounded cells.
 const ROUNDING_TOLERANCE: f64 = 0.005;
 const FLOAT_TOLERANCE: f64 = 1e-9;
@@ -53,19 +55,26 @@ pub(super) struct ColumnTotals {
     has_text_in_first_cell: bool,
 }
 
+/// Reads a number as a spreadsheet formats it, such as `-$1.50`, `($1.50)` or `4,50 kr`.
 fn amount(cell: &str) -> Option<Readings> {
-    let text = cell.trim_matches([' ', '\u{a0}', '$', '€', '£', '¥', '%']);
-    if text.len() > MAX_CELL_BYTES || !text.ends_with(|character: char| character.is_ascii_digit()) {
+    let letters = cell.chars().filter(|character| character.is_alphabetic());
+    if cell.len() > MAX_CELL_BYTES || letters.count() > MAX_UNIT_LETTERS {
         return None;
     }
-    let readings = ['.', ','].map(|mark| cells::number(text, mark)?.parse().ok());
+    let first = cell.find(|character: char| character.is_ascii_digit() || character == '.')?;
+    let text = cell[first..].trim_end_matches(|character: char| !character.is_ascii_digit());
+    let is_negative = cell[..first].contains(['-', '−', '(']);
+    let readings = ['.', ','].map(|mark| {
+        let magnitude: f64 = cells::number(text, mark)?.parse().ok()?;
+        Some(if is_negative { -magnitude } else { magnitude })
+    });
     (readings != [None; 2]).then(|| readings.map(|reading| reading.unwrap_or(f64::NAN)))
 }
 
 fn is_label(cell: &str) -> bool {
     cell.len() <= MAX_CELL_BYTES && {
         let text = cell.trim_matches([' ', ':']).to_lowercase();
-        LABELS.contains(&text.as_str()) || text.ends_with(" total")
+        LABELS.contains(&text.as_str()) || text.ends_with(" total") || text.starts_with("total ")
     }
 }
 
@@ -97,11 +106,12 @@ impl ColumnTotals {
         let numbers = amounts.iter().flatten().count();
         let is_filled = |cell: &&String| !cell.trim().is_empty();
         let is_first_empty = cells.first().is_none_or(|cell| !is_filled(&cell));
-        let is_first_text = !is_first_empty && amounts[0].is_none();
+        let is_first_text = !is_first_empty && amounts[0].is_none() && !headers::is_value(&cells[0]);
         let breaks_pattern =
             is_first_empty && !self.has_empty_first_cell || is_first_text && !self.has_text_in_first_cell;
         let sums = [&self.all, &self.since_subtotal];
-        let is_totals = if self.all.rows == 0 || numbers == 0 {
+        let has_digit = |cell: &String| cell.contains(|character: char| character.is_ascii_digit());
+        let is_totals = if self.all.rows == 0 || !cells.iter().any(has_digit) {
             false
         } else if cells.iter().find(is_filled).is_some_and(|cell| is_label(cell)) {
             breaks_pattern
@@ -111,7 +121,7 @@ impl ColumnTotals {
         } else {
             let has_sums =
                 |sums: &&Sums| sums.rows >= 2 && sums.matches(&amounts, FLOAT_TOLERANCE) == numbers;
-            breaks_pattern && sums.iter().any(has_sums)
+            breaks_pattern && numbers > 0 && sums.iter().any(has_sums)
         };
         if is_totals {
             self.since_subtotal = Sums::default();
