@@ -144,8 +144,9 @@ fn growth_takes_only_the_brokers_that_have_room() {
     world.join(2, "");
     world.join(3, "");
     world.heartbeat(1, 50, &[(tp, 30)]);
-    world.heartbeat(2, 50, &[]);
-    world.heartbeat(3, 20, &[]);
+    world.heartbeat(2, 60, &[]);
+    // The replica would fit here, but would leave less than a fifth of the disk free.
+    world.heartbeat(3, 40, &[]);
     world.tick(1_000);
     assert_eq!(
         (world.target(tp), world.stuck()),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::configs::{
     LEADER_RACKS_KEY, NodeDefaults, PINNED_DEFAULTS_KEY, PinnedDefaults, SCHEMAS_TOPIC, SettingValue,
     TableMode, VisibleSettings, are_leader_racks_usable, effective_value, is_bookkeeping_key,
-    is_same_setting, topic_keys,
+    is_same_setting, node_keys, topic_keys,
 };
 use metadata::{ClusterImage, ConfigResource, Topic, records};
 use protocol::features::SITE_SWITCHOVER;
@@ -118,6 +118,13 @@ pub fn topic_differences(
     found
 }
 
+/// Whether the value may be a default that follows the number of brokers. A backup does not say whether a key was set, and
+/// setting such a value in another cluster would give its topics fewer copies, or prevent their creation.
+fn may_follow_brokers(key: &str, value: &str) -> bool {
+    (key == node_keys::DEFAULT_REPLICATION_FACTOR.name && ["1", "2", "3"].contains(&value))
+        || (key == node_keys::MIN_INSYNC_REPLICAS.name && ["1", "2"].contains(&value))
+}
+
 /// The brokers' settings that clients notice and that had other values in the backup's cluster, and the racks that cannot lead.
 pub(super) fn cluster_differences(
     image: &ClusterImage,
@@ -132,7 +139,9 @@ pub(super) fn cluster_differences(
             .value
             .clone();
         Some(SettingValue {
-            is_set: value.is_some(),
+            is_set: value
+                .as_deref()
+                .is_some_and(|value| !may_follow_brokers(key, value)),
             value,
         })
     });
@@ -181,6 +190,27 @@ mod tests {
             topic_differences(&image, &NodeDefaults::default(), existing, &NewTopic::default()),
             ["retention.ms is 5, and not set in the backup"]
         );
+    }
+
+    #[test]
+    fn defaults_that_follow_the_number_of_brokers_are_no_difference() {
+        for (key, value, count) in [
+            ("default.replication.factor", "3", 0),
+            ("default.replication.factor", "4", 1),
+            ("min.insync.replicas", "2", 0),
+            ("min.insync.replicas", "3", 1),
+        ] {
+            let backup = ClusterBackup {
+                visible_settings: vec![protocol::grpc::v1::ConfigRecord {
+                    key: key.to_owned(),
+                    value: Some(value.to_owned()),
+                    ..Default::default()
+                }],
+                ..ClusterBackup::default()
+            };
+            let found = cluster_differences(&ClusterImage::default(), &NodeDefaults::default(), &backup);
+            assert_eq!(found.len(), count, "{key}={value}: {found:?}");
+        }
     }
 
     #[test]

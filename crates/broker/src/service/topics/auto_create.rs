@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use metadata::configs::default_replication::configured_factor;
+use metadata::configs::stored::brokers_file_value;
 use metadata::configs::{SCHEMAS_TOPIC, node_keys};
 use protocol::grpc::v1::{CreateTopicsRequest, NewTopic};
 use protocol::{CONSUMER_OFFSETS, ErrorCode, TRANSACTION_STATE, TopicName};
@@ -24,21 +25,21 @@ pub(crate) async fn create_missing<'a>(
 ) -> BTreeMap<String, (ErrorCode, String)> {
     let image = broker.images.current();
     // −1 selects the controller's default.
-    let own_default = |key| {
-        let value = broker.config.node_defaults.value(key);
+    let brokers_default = |key| {
+        let value = brokers_file_value(&image, &broker.config.node_defaults, key);
         value.and_then(|value| value.trim().parse().ok()).unwrap_or(-1)
     };
-    // One broker's file may ask for more replicas than the cluster's setting, but not for fewer.
+    // The brokers' files may ask for more replicas than the controllers' files, but not for fewer.
     let of_cluster =
         configured_factor(&image, &broker.config.node_defaults).map_or(-1, |factor| factor as i32);
-    let replication_factor = of_cluster.max(own_default(node_keys::DEFAULT_REPLICATION_FACTOR.name));
+    let replication_factor = of_cluster.max(brokers_default(node_keys::DEFAULT_REPLICATION_FACTOR.name));
     let missing: Vec<NewTopic> = names
         .filter(|name| image.topic(name).is_none() && TopicName::new(name).is_ok())
         // With default settings it would count as another registry's topic, and make this registry read-only.
         .filter(|name| *name != SCHEMAS_TOPIC)
         .map(|name| NewTopic {
             name: name.to_owned(),
-            partitions: own_default(node_keys::NUM_PARTITIONS.name),
+            partitions: brokers_default(node_keys::NUM_PARTITIONS.name),
             replication_factor,
             ..NewTopic::default()
         })

@@ -49,12 +49,21 @@ pub(super) fn choose(
     round: &BalancingRound<'_>,
     vacancy: &ReplicaVacancy<'_>,
 ) -> Result<BrokerId, NoDestinationReason> {
+    choose_among(round, vacancy, |_| true)
+}
+
+/// Like [`choose`], among the `allowed` brokers.
+fn choose_among(
+    round: &BalancingRound<'_>,
+    vacancy: &ReplicaVacancy<'_>,
+    allowed: impl Fn(BrokerId) -> bool,
+) -> Result<BrokerId, NoDestinationReason> {
     let candidates = candidates(round, vacancy);
     let is_restarting = |broker: &&&BrokerRegistration| {
         broker.rack.is_some() && !broker.is_eligible() && round.absences.is_brief(broker.id, round.now)
     };
     for (&count, brokers) in &candidates {
-        if let Some(decided) = best(round, vacancy, brokers, |_| true) {
+        if let Some(decided) = best(round, vacancy, brokers, &allowed) {
             return decided;
         }
         let waits_for_spread = count == 0 || candidates.range(count + 1..).next().is_some();
@@ -73,6 +82,8 @@ pub(super) fn choose(
 
 /// Extends the partition's replica list to `factor` brokers, or as far as possible, in which case it reports the obstacle.
 /// `None` if the partition must wait for other moves or for a leader.
+///
+/// Nobody has asked for the replicas of a topic with the default factor, so they must not leave a disk short of space.
 pub(super) fn with_more_replicas(
     round: &mut BalancingRound<'_>,
     tp: TopicPartition,
@@ -81,6 +92,7 @@ pub(super) fn with_more_replicas(
 ) -> Option<Vec<BrokerId>> {
     let is_taken = partition.is_reassigned() || round.has_moved(tp);
     let leader = partition.leader.filter(|_| !is_taken)?;
+    let is_optional = round.view.image.has_default_factor(tp);
     let mut target = partition.replicas.clone();
     while target.len() < factor {
         let vacancy = ReplicaVacancy {
@@ -89,7 +101,8 @@ pub(super) fn with_more_replicas(
             target: &target,
             replaced: None,
         };
-        match choose(round, &vacancy) {
+        let allowed = |id| !is_optional || round.allows_optional_move(tp, leader, id);
+        match choose_among(round, &vacancy, allowed) {
             Ok(destination) => target.push(destination),
             Err(NoDestinationReason::Busy) => return None,
             Err(NoDestinationReason::Blocked(why)) => {

@@ -1,6 +1,6 @@
 //! Adds replicas to the topics that got fewer than the default only because there were too few brokers.
 //!
-//! Nobody has asked for these moves, so they give way to everything else. They start only where they fit, leave half of each
+//! Nobody has asked for these moves, so they give way to everything else. They leave no disk short of space, leave half of each
 //! broker's concurrent copies to drains and rebuilds, and do not start while `ottla.balance.enable` is false.
 
 use std::collections::BTreeSet;

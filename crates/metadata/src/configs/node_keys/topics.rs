@@ -12,7 +12,7 @@ config_keys! {
 
     /// The replication factor of topics that are created without one. If it is set, a topic cannot be created on fewer
     /// brokers. If it is not, a topic gets at most one replica per broker, and grows when brokers are added.
-    /// Controllers read it. A broker that sets it uses its own value for the topics that it creates automatically, unless
+    /// Controllers read it. The value in the brokers' files applies to the topics that are created automatically, unless
     /// the controllers set a higher one.
     DEFAULT_REPLICATION_FACTOR: i32 =
         int("default.replication.factor").default("3").valid(Between(1, 32_767));

@@ -60,7 +60,33 @@ pub fn records_for_broker_file(
         _ => Before::Unknown,
     };
     let mut made = value_records(image, ReadBy::Brokers, &all, &[(before, Lines(&lines))]);
+    if !image.brokers.contains_key(&id) {
+        made.extend(inherited_records(image, id));
+    }
     made.push(records::config_record(&resource, BROKER_FILE, Some(&file)));
+    made
+}
+
+/// The records that give a new broker the settings that were set at runtime for each of the other brokers. Such a value is in
+/// effect in the whole cluster, and the new broker would otherwise apply the stored one that it overrides.
+fn inherited_records(image: &ClusterImage, id: BrokerId) -> Vec<MetadataRecord> {
+    let mut made = Vec::new();
+    for setting in SETTINGS
+        .iter()
+        .filter(|setting| setting.read_by == ReadBy::Brokers)
+    {
+        let set_for = |broker| {
+            let value = |key| Some((key, image.config(&ConfigResource::Broker(broker), key)?));
+            let lines = Lines::join(setting.keys.iter().filter_map(|synonym| value(synonym.key)));
+            (!lines.is_empty()).then_some(lines)
+        };
+        let of_all: Option<Vec<String>> = image.brokers.keys().map(|&other| set_for(other)).collect();
+        let of_all = of_all.filter(|_| set_for(id).is_none()).into_iter().flatten();
+        if let Some(lines) = of_all.reduce(|a, b| setting.safer(Lines(&a), Lines(&b))) {
+            let record = |(key, value)| records::config_record(&ConfigResource::Broker(id), key, Some(value));
+            made.extend(Lines(&lines).entries().map(record));
+        }
+    }
     made
 }
 

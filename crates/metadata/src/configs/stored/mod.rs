@@ -55,7 +55,21 @@ pub(super) fn read_by(key: &str) -> Option<&'static str> {
 
 /// The value of a node key in the cluster's files: the stored one if there is one, and otherwise that of the node's own file.
 pub fn file_value<'a>(image: &'a ClusterImage, node: &'a NodeDefaults, key: &str) -> Option<&'a str> {
-    let stored = StoredSetting::of_key(key)
+    value_of(StoredSetting::of_key(key), image, node, key)
+}
+
+/// Like [`file_value`], but in the brokers' files, for a key that the controllers read too.
+pub fn brokers_file_value<'a>(image: &'a ClusterImage, node: &'a NodeDefaults, key: &str) -> Option<&'a str> {
+    value_of(StoredSetting::of_nodes(key, ReadBy::Brokers), image, node, key)
+}
+
+fn value_of<'a>(
+    setting: Option<&StoredSetting>,
+    image: &'a ClusterImage,
+    node: &'a NodeDefaults,
+    key: &str,
+) -> Option<&'a str> {
+    let stored = setting
         // A node needs its own authorizer, and honours only super users that its own file lists.
         .filter(|setting| !setting.is_for_access() || key == access::ALLOW_EVERYONE && setting.applies(image))
         // The stored value may be from before a rollback, and has not been compared with such a broker's file.

@@ -112,6 +112,11 @@ pub(super) const SETTINGS: &[StoredSetting] = &[
         node_keys::DEFAULT_REPLICATION_FACTOR.as_synonyms,
         Safer::LargerOrUnset(2),
     ),
+    // Brokers read this key too, for the topics that they create automatically.
+    of_brokers(
+        node_keys::DEFAULT_REPLICATION_FACTOR.as_synonyms,
+        Safer::LargerOrUnset(2),
+    ),
     of_controllers(
         node_keys::MIN_INSYNC_REPLICAS.as_synonyms,
         Safer::LargerOrUnset(1),
@@ -170,15 +175,13 @@ impl StoredSetting {
         self.keys.iter().any(|synonym| synonym.key == key)
     }
 
-    /// The internal key that holds the stored value.
+    /// The internal key that holds the stored value. Of two settings with one name, the second's key names its nodes.
     pub(super) fn stored_key(&self) -> String {
-        let is_second = self.read_by == ReadBy::Controllers && self.is_for_access();
-        [
-            STORED_PREFIX,
-            if is_second { "controller." } else { "" },
-            self.name(),
-        ]
-        .concat()
+        if Self::of_key(self.name()).is_some_and(|first| first.read_by != self.read_by) {
+            [STORED_PREFIX, self.read_by.noun(), ".", self.name()].concat()
+        } else {
+            [STORED_PREFIX, self.name()].concat()
+        }
     }
 
     /// The stored lines. They are empty if the files leave the setting at its default.

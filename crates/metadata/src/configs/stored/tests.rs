@@ -259,6 +259,44 @@ fn a_value_that_is_set_at_runtime_overrides_the_stored_one() {
 }
 
 #[test]
+fn a_new_broker_gets_what_was_set_for_each_of_the_others() {
+    for (set, days) in [
+        (&[(1, "172800000"), (2, "-1")][..], None),
+        (&[(1, "172800000"), (2, "172800000")], Some(2)),
+        (&[(1, "-1")], Some(7)),
+        (&[(1, "-1"), (2, "-1"), (3, "172800000")], Some(2)),
+    ] {
+        let mut cluster = Cluster::new(&[Some(""); 2]);
+        let record = |id, value| {
+            records::config_record(&ConfigResource::Broker(BrokerId(id)), "log.retention.ms", value)
+        };
+        cluster.apply(set.iter().map(|&(id, value)| record(id, Some(value))).collect());
+        cluster.start(3, "");
+        assert_eq!(cluster.days(3), days, "{set:?}");
+        cluster.apply(vec![record(3, None)]);
+        cluster.start(3, "");
+        assert_eq!(cluster.days(3), Some(7), "a restart inherits nothing");
+    }
+}
+
+#[test]
+fn the_brokers_default_factor_is_stored_apart_from_the_controllers() {
+    const KEY: &str = node_keys::DEFAULT_REPLICATION_FACTOR.name;
+    const ONE: &str = "default.replication.factor=1";
+    for (kept, other, expected) in [("", ONE, None), (ONE, "", Some("1"))] {
+        let mut cluster = Cluster::new(&[Some(kept); 2]);
+        cluster.probe(&[(101, "default.replication.factor=2")]);
+        cluster.start(3, other);
+        let added = node(3, other);
+        assert_eq!(brokers_file_value(&cluster.image, &added, KEY), expected);
+        assert_eq!(file_value(&cluster.image, &added, KEY), Some("2"));
+        let found = file_disagreements(&cluster.image).remove(0);
+        assert_eq!(found.stored_key, "ottla.stored.broker.default.replication.factor");
+        assert_eq!(found.differing.into_values().collect::<Vec<_>>(), [[BrokerId(3)]]);
+    }
+}
+
+#[test]
 fn the_controllers_files_follow_the_same_rule() {
     const OFF: &str = "delete.topic.enable=false";
     let mut cluster = Cluster::new(&[]);
