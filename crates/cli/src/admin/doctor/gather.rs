@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use futures::future::{OptionFuture, join_all};
-use metadata::configs::node_keys::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, AUTHORIZER_CLASS_NAME};
+use metadata::configs::node_keys::{
+    ALLOW_EVERYONE_IF_NO_ACL_FOUND, AUTHORIZER_CLASS_NAME, SASL_ENABLED_MECHANISMS, SUPER_USERS,
+};
 use protocol::grpc::v1::{
     AdminConfigScope, AdminDescribeBalanceRequest, AdminDescribeQuorumRequest, BrokerNode,
     DescribeConfigsRequest, DescribeHealthRequest, DescribeListenerRequest, DiagnoseBrokerRequest,
@@ -15,7 +17,8 @@ use protocol::{BrokerId, wall_ms};
 use security::acl::NoAclPolicy;
 
 use super::observation::{
-    ClockOffset, CollectedClusterDiagnostics, CollectedDiagnostics, ProbeOutcome, ProbedAddress,
+    BrokerAuthorizer, ClockOffset, CollectedClusterDiagnostics, CollectedDiagnostics, ProbeOutcome,
+    ProbedAddress,
 };
 use crate::admin::bootstrap::{CallError, call, connect, health_by_cause};
 use crate::admin::{AuthenticatedAdminClient, ClientConfig};
@@ -190,11 +193,10 @@ async fn cluster(
     }
 }
 
-/// What a broker does about a resource without ACLs, or `None` if it has no authorizer.
 async fn authorizer(
     mut client: AuthenticatedAdminClient,
     id: BrokerId,
-) -> Result<Option<NoAclPolicy>, CallError> {
+) -> Result<Option<BrokerAuthorizer>, CallError> {
     let request = DescribeConfigsRequest {
         scope: AdminConfigScope::Broker.into(),
         name: id.to_string(),
@@ -213,7 +215,15 @@ async fn authorizer(
     } else {
         NoAclPolicy::Reject
     };
-    Ok((!value(AUTHORIZER_CLASS_NAME.name).is_empty()).then_some(without_acl))
+    let mut configs = described.configs.iter();
+    let authorizer = BrokerAuthorizer {
+        without_acl,
+        super_users: value(SUPER_USERS.name).to_owned(),
+        accepts_tokens: configs.any(|config| {
+            config.name.ends_with(SASL_ENABLED_MECHANISMS.name) && config.value.contains("OAUTHBEARER")
+        }),
+    };
+    Ok((!value(AUTHORIZER_CLASS_NAME.name).is_empty()).then_some(authorizer))
 }
 
 fn advertised_addresses(entry: &ProbedAddress, registered: &[BrokerNode]) -> Vec<(BrokerId, Option<String>)> {

@@ -62,9 +62,18 @@ pub(super) struct CollectedClusterDiagnostics {
     /// Empty if the call failed, because lag never affects the verdict.
     pub(super) group_lags: Vec<GroupLagSummary>,
     pub(super) diagnoses: BTreeMap<BrokerId, Result<DiagnoseBrokerResponse, CallError>>,
-    /// What each running broker does about a resource without ACLs, or `None` if it has no authorizer. It is read only before a
-    /// restart, because it needs DescribeConfigs.
-    pub(super) authorizers: BTreeMap<BrokerId, Result<Option<NoAclPolicy>, CallError>>,
+    /// Each running broker's authorizer, if it has one. It is read only before a restart, because it needs DescribeConfigs.
+    pub(super) authorizers: BTreeMap<BrokerId, Result<Option<BrokerAuthorizer>, CallError>>,
+}
+
+/// The settings of a broker whose effect an upgrade can change.
+#[derive(Clone, Debug)]
+pub(super) struct BrokerAuthorizer {
+    pub(super) without_acl: NoAclPolicy,
+    /// The value of `super.users`.
+    pub(super) super_users: String,
+    /// Whether a listener has OAUTHBEARER.
+    pub(super) accepts_tokens: bool,
 }
 
 impl CollectedDiagnostics {

@@ -9,10 +9,11 @@ use crate::admin::doctor::report::{CheckKind, DoctorReport, Finding, FindingSeve
 
 pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     let with = |wanted: Option<NoAclPolicy>| -> Vec<BrokerId> {
-        let matching = cluster
-            .authorizers
-            .iter()
-            .filter(|(_, found)| found.as_ref().is_ok_and(|found| *found == wanted));
+        let matching = cluster.authorizers.iter().filter(|(_, found)| {
+            found
+                .as_ref()
+                .is_ok_and(|found| found.as_ref().map(|found| found.without_acl) == wanted)
+        });
         matching.map(|(&id, _)| id).collect()
     };
     let [without, open, closed] = [None, Some(NoAclPolicy::Allow), Some(NoAclPolicy::Reject)].map(with);
@@ -43,6 +44,31 @@ pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
                 brokers(&without)
             ),
             "Give every node the key. Once all have it, a node without it is refused.",
+        ));
+    }
+    let old = cluster
+        .brokers
+        .iter()
+        .flatten()
+        .filter(|broker| broker.version.starts_with("0.6."));
+    let mut old = old.filter_map(|broker| {
+        cluster
+            .authorizers
+            .get(&BrokerId(broker.broker_id))?
+            .as_ref()
+            .ok()?
+            .as_ref()
+    });
+    if let Some(found) = old.find(|found| found.accepts_tokens && !found.super_users.is_empty()) {
+        // No broker records which kinds of login a user has used.
+        report.notes.push(finding(
+            FindingSeverity::Note,
+            format!(
+                "This release refuses an OAuth token that has the name of a super user who also has a password. The super users \
+                 are {}.",
+                found.super_users
+            ),
+            "If one of them uses both logins, list its name in ottla.sasl.oauthbearer.allowed.super.users when you upgrade a node.",
         ));
     }
     // An upgrade that has begun may be changing the key on purpose.

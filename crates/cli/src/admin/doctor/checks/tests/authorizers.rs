@@ -1,9 +1,32 @@
 use security::acl::NoAclPolicy::{self, Allow, Reject};
 
 use super::*;
+use crate::admin::doctor::observation::BrokerAuthorizer;
 
 fn with(files: [Option<NoAclPolicy>; 3]) -> impl Fn(&mut CollectedClusterDiagnostics) {
-    move |cluster| cluster.authorizers = BROKERS.into_iter().map(BrokerId).zip(files.map(Ok)).collect()
+    let authorizer = |without_acl| BrokerAuthorizer {
+        without_acl,
+        super_users: "User:admin".to_owned(),
+        accepts_tokens: true,
+    };
+    move |cluster| {
+        let found = files.map(|file| Ok(file.map(authorizer)));
+        cluster.authorizers = BROKERS.into_iter().map(BrokerId).zip(found).collect();
+    }
+}
+
+#[test]
+fn an_upgrade_names_the_super_users_whose_tokens_may_be_refused() {
+    let report = report(|cluster| {
+        with([Some(Reject); 3])(cluster);
+        "0.6.0".clone_into(&mut cluster.brokers.as_mut().expect("listed")[0].version);
+    });
+    assert!(
+        report
+            .notes
+            .iter()
+            .any(|note| note.problem.contains("The super users are User:admin"))
+    );
 }
 
 #[test]
