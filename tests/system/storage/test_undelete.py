@@ -238,7 +238,9 @@ class Authorization(unittest.TestCase):
     def test_a_team_cannot_pass_its_partition_limit_by_undeleting(self):
         with Site(users=["team"]) as site:
             site.ottla("acls", "add", "--principal=User:team", "--operation=all", "--topic=pay-", "--prefixed")
-            site.ottla("policies", "set", "pay-", "partitions.max=1")
+            policy = site.root / "policy.yaml"
+            policy.write_text("policies: [{prefix: pay-, config: {partitions.max: 1}}]")
+            site.ottla("apply", "-f", policy)
             site.create("pay-old")
             site.delete("pay-old")
             site.create("pay-new")

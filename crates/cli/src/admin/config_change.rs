@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 use metadata::config_warnings::{self, ACCEPTS_DEAD_LETTERS_KEY, MIN_ISR_KEY, Settings};
 use metadata::configs::{
     ConfigError, ConfigScope, DEAD_LETTER_TOPIC_KEY, IGNORED_CONFIGS, LEADER_RACKS_KEY, PINNED_DEFAULTS_KEY,
-    PinnedDefaults, config_kind, is_bookkeeping_key, stored_topic_key,
+    PinnedDefaults, config_kind, is_bookkeeping_key, stored::is_stored_key, stored_topic_key,
 };
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
@@ -99,8 +99,9 @@ fn explain_deletions(request: &AdminAlterConfigsRequest, before: &Settings) {
     let pinned = PinnedDefaults::parse(before.inherited.get(PINNED_DEFAULTS_KEY).map(String::as_str));
     let mut named = request.set.keys().chain(&request.delete);
     let is_release = named.any(|key| key == PINNED_DEFAULTS_KEY);
-    // The description does not show whether a bookkeeping key is set.
-    for key in request.delete.iter().filter(|key| !is_bookkeeping_key(key)) {
+    // The description does not show whether a bookkeeping key or a stored setting is set.
+    let is_shown = |key: &&String| !is_bookkeeping_key(key) && !is_stored_key(key);
+    for key in request.delete.iter().filter(is_shown) {
         match pinned.0.get(stored_topic_key(key)) {
             Some(_) if is_release => {}
             Some(default) => eprint_line!(

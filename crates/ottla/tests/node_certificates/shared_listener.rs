@@ -578,6 +578,8 @@ fn every_node_service_denies_an_ordinary_user_and_cluster_action_allows_only_rep
     );
     run(&line.split(' ').chain([admin.as_str()]).collect::<Vec<_>>());
     expect(&REPLICATION);
+    let line = format!("acls -b 127.0.0.1:{port} disable --yes --command-config");
+    run(&line.split(' ').chain([admin.as_str()]).collect::<Vec<_>>());
     cluster.settings.retain(|line| line != AUTHORIZER);
     cluster.start();
     expect(&REPLICATION);
