@@ -307,6 +307,22 @@ mod tests {
     }
 
     #[test]
+    fn total_retention_stops_at_a_table() {
+        for (uploaded_end, held_from, start) in [
+            (0, 25, Some(20)),
+            (0, 5, None),
+            (20, 15, None),
+            (20, 30, Some(30)),
+        ] {
+            let pointer = uploaded(uploaded_end);
+            let mut planner = planner(&pointer);
+            planner.settings.total.ms = Some(1);
+            planner.position.held_from = Offset(held_from);
+            assert_eq!(planner.expired_start(), start.map(Offset));
+        }
+    }
+
+    #[test]
     fn an_upload_begins_at_the_tiered_end_and_stops_at_the_last_stable_offset() {
         let pointer = uploaded(5);
         let mut planner = planner(&pointer);

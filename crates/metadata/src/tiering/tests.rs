@@ -1,11 +1,11 @@
 //! Tests of commits, purges and snapshots.
 
-use protocol::features::{ICEBERG_TABLES, METADATA_VERSION};
+use protocol::features::{ICEBERG_TABLES, METADATA_VERSION, SAFE_DEFAULTS};
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::{
-    MetadataRecord, RemoveTopicRecord, TableCommit, TierCatchUp, TierCommit, TierOwner, TierOwnerChange,
-    TierStateChange,
+    MetadataRecord, RemoveTopicRecord, TableCommit, TableErasureRecord, TierCatchUp, TierCommit, TierOwner,
+    TierOwnerChange, TierStateChange,
 };
 use protocol::{BrokerId, DirectoryId, LeaderEpoch, PartitionEpoch, TopicName};
 
@@ -291,4 +291,58 @@ fn a_table_lasts_as_long_as_its_topic_can_be_restored_and_is_purged_only_if_the_
             assert_eq!(tiering.purges.contains_key(&table.directory), deletes);
         }
     }
+}
+
+#[test]
+fn holds_erasures_and_reboots_need_their_level_and_outlast_a_snapshot_but_not_their_topic() {
+    let (mut image, id, mut commit) = with_table(&[]);
+    let (tp, topic_id) = (TopicPartition::new(id, PartitionIndex(0)), id.to_vec());
+    let release = [TableHoldRecord {
+        topic_id: topic_id.clone().into(),
+        end_offset: 9,
+        released_end: 9,
+        ..TableHoldRecord::default()
+    }];
+    let erasure = [TableErasureRecord {
+        topic_id: topic_id.clone().into(),
+        offsets: vec![4],
+        leader_epoch: 3,
+        ..TableErasureRecord::default()
+    }];
+    assert!(
+        table_hold_records(&image, &release).is_err() && table_erasure_records(&image, &erasure).is_err()
+    );
+    image.features.insert(METADATA_VERSION.to_owned(), SAFE_DEFAULTS);
+    let made = [
+        table_hold_records(&image, &release).unwrap(),
+        table_erasure_records(&image, &erasure).unwrap(),
+        vec![records::record(Record::TierReboot(image.reboot_at(1, 1000)))],
+    ];
+    let image = image.speculate(&made.concat()).unwrap();
+    assert_eq!(image.held_for_table_from(tp), Offset(9));
+    let erased = &image.tiering.table_erasures[&tp];
+    assert_eq!(
+        [3, 4].map(|epoch| erased.contains(4, LeaderEpoch(epoch))),
+        [true, false]
+    );
+
+    let (header, entries) = snapshot_entries(&image);
+    let mut reader = SnapshotReader::new(&header).unwrap();
+    entries.for_each(|entry| reader.entry(&entry).unwrap());
+    assert_eq!(reader.finish().tiering, image.tiering);
+
+    let table = commit.table.as_mut().unwrap();
+    commit.previous_metadata_file = std::mem::replace(&mut table.metadata_file, "second".to_owned());
+    table.sequence = 2;
+    assert!(commit_table_records(&image, &commit).is_ok());
+    commit.unreported_partitions = vec![0];
+    assert!(
+        commit_table_records(&image, &commit).is_err(),
+        "it would hide the gap"
+    );
+
+    let topic_id = topic_id.into();
+    let removal = records::record(Record::RemoveTopic(RemoveTopicRecord { topic_id }));
+    let gone = image.speculate(&[removal]).unwrap().tiering;
+    assert!(gone.table_holds.is_empty() && gone.table_erasures.is_empty());
 }
