@@ -102,5 +102,10 @@ fn lost_records_and_a_crash_loop_come_before_other_lag() {
 fn group_acls_without_an_effect_are_only_noted() {
     let found = report(|cluster| diagnosis(cluster, 2).ignored_group_acls = 3);
     assert_eq!(found.verdict(), HealthVerdict::Healthy);
-    assert!(found.notes.iter().any(|note| note.problem.ends_with("has 3.")));
+    assert!(
+        found
+            .notes
+            .iter()
+            .any(|note| note.problem.contains("has 3. A new DENY"))
+    );
 }
