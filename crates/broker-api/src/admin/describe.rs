@@ -115,6 +115,7 @@ pub(super) fn topics(view: &AuthorizedMetadataView, include_internal: bool) -> L
                 .map(|partition| partition.replication_factor())
                 .max()
                 .unwrap_or(0) as i32,
+            has_default_replication_factor: view.follows_default_factor(topic),
             under_replicated: count(|partition| {
                 let original = partition.original();
                 original.iter().any(|id| !partition.isr.contains(id))

@@ -396,6 +396,11 @@ impl AuthorizedMetadataView {
         is_named(&self.image, topic.name.as_str()).then(|| is_enabled(&self.image))
     }
 
+    /// Whether nobody has chosen the topic's replication factor.
+    pub fn follows_default_factor(&self, topic: &Topic) -> bool {
+        self.image.follows_default_factor(topic)
+    }
+
     /// Whether the topic is a read-only copy that a mirror link fills.
     pub fn is_mirror(&self, topic: &Topic) -> bool {
         self.image.mirrors.unpromoted(topic.id).is_some()

@@ -120,6 +120,21 @@ acls: [{principal: 'User:CN=ci', resourceType: cluster, operations: [alter]}]";
 }
 
 #[test]
+fn an_export_has_only_the_replication_factors_that_somebody_chose() {
+    let node = DevNode::start(&[]);
+    let topics = "topics:
+  - name: chosen
+    partitions: 1
+    replicationFactor: 1
+  - name: default
+    partitions: 1
+";
+    succeed(command(&node, "apply -f -"), topics);
+    let exported = succeed(command(&node, "apply --export"), "");
+    assert!(exported.starts_with(&format!("{topics}users:")), "{exported}");
+}
+
+#[test]
 fn the_settings_of_groups_without_members_are_applied_exported_and_pruned() {
     let node = DevNode::start(&[]);
     let apply = |flags: &str| command(&node, format!("apply -f - {flags}").trim());

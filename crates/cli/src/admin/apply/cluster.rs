@@ -185,9 +185,15 @@ pub(super) async fn describe_all(client: &mut AuthenticatedAdminClient) -> anyho
         } = own_configs(client, AdminConfigScope::Topic, &topic.name)
             .await
             .with_context(context)?;
+        // In a file, the cluster's choice would become the user's, and a topic that had one broker would keep one replica.
+        let replication_factors = if topic.has_default_replication_factor {
+            BTreeSet::new()
+        } else {
+            replication_factors(client, &topic).await.with_context(context)?
+        };
         let current = CurrentTopic {
             partitions: topic.partitions,
-            replication_factors: replication_factors(client, &topic).await.with_context(context)?,
+            replication_factors,
             configs,
             pinned_keys,
         };

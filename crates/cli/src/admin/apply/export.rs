@@ -89,10 +89,11 @@ fn topics(state: &CurrentState) -> Vec<String> {
     for (name, topic) in &state.topics {
         lines.push(format!("- name: {}", scalar(name)));
         lines.push(format!("  partitions: {}", topic.partitions));
-        lines.push(match Vec::from_iter(&topic.replication_factors)[..] {
-            [factor] => format!("  replicationFactor: {factor}"),
-            _ => "  # The partitions have different replication factors.".to_owned(),
-        });
+        match Vec::from_iter(&topic.replication_factors)[..] {
+            [] => {}
+            [factor] => lines.push(format!("  replicationFactor: {factor}")),
+            _ => lines.push("  # The partitions have different replication factors.".to_owned()),
+        }
         // Throttles belong to a reassignment, whose tool removes them.
         let lasting = topic
             .configs
