@@ -1,10 +1,10 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-B3ZDFD5S.js",
+        path: "console/app-MYSBX3HG.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-B3ZDFD5S.js"),
+        content: include_bytes!("app-MYSBX3HG.js"),
     },
     ConsoleFile {
         path: "console/chunk-B2AFQLRB.js",

@@ -198,6 +198,7 @@ test("topics with faults are on the map before all others", () => {
   const topic = (name: string, partitions: number, underReplicated = 0): TopicSummary => ({
     name,
     topicId: "",
+    hasDefaultReplicationFactor: false,
     mirrorState: "",
     partitions,
     replicationFactor: 3,

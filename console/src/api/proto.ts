@@ -193,6 +193,7 @@ export interface CreateMirrorLinkRequest {
   validateOnly: boolean;
   replace: boolean;
   followRetention: boolean;
+  acceptNewReaders: boolean;
 }
 
 export interface CreateMirrorLinkResponse {
@@ -255,6 +256,20 @@ export interface MirrorLinkDescription {
   deletedTopics: string[];
   revokedAcls: Acl[];
   notCopied: string[];
+  changedGroupSettings: ChangedGroupSetting[];
+  copiedQuotas: CopiedQuota[];
+  removedUsers: string[];
+}
+
+export interface ChangedGroupSetting {
+  groupId: string;
+  key: string;
+  value?: string;
+}
+
+export interface CopiedQuota {
+  entity?: QuotaEntity;
+  key: string;
 }
 
 export interface MirrorTopicDescription {
@@ -373,6 +388,7 @@ export interface TableStatus {
   errorMs: string;
   outlivesTopic: boolean;
   publication?: TablePublication;
+  released: TableDifference[];
 }
 
 export interface TablePublication {
@@ -414,11 +430,12 @@ export interface TableDifference {
   foundMs: string;
 }
 
-export type TableDifferenceKind = "TABLE_DIFFERENCE_KIND_UNSPECIFIED" | "TABLE_DIFFERENCE_KIND_MISSED" | "TABLE_DIFFERENCE_KIND_TRUNCATED";
+export type TableDifferenceKind = "TABLE_DIFFERENCE_KIND_UNSPECIFIED" | "TABLE_DIFFERENCE_KIND_MISSED" | "TABLE_DIFFERENCE_KIND_TRUNCATED" | "TABLE_DIFFERENCE_KIND_COMPACTED" | "TABLE_DIFFERENCE_KIND_RELEASED";
 
 export interface DeleteTableRequest {
   topic: string;
   onlyLostFiles: boolean;
+  forgetErasures: boolean;
 }
 
 export interface DeleteTableResponse {
@@ -523,6 +540,7 @@ export interface AdminMethods {
   DeleteGroupOffsets: { request: DeleteGroupOffsetsRequest; response: DeleteGroupOffsetsResponse; kind: "single" };
   ResetGroupOffsets: { request: ResetGroupOffsetsRequest; response: ResetGroupOffsetsResponse; kind: "single" };
   SkipRecord: { request: SkipRecordRequest; response: SkipRecordResponse; kind: "single" };
+  RedriveGivenUp: { request: RedriveGivenUpRequest; response: RedriveGivenUpResponse; kind: "single" };
   AdminListOffsets: { request: AdminListOffsetsRequest; response: AdminListOffsetsResponse; kind: "single" };
   ListTransactions: { request: ListTransactionsRequest; response: ListTransactionsResponse; kind: "single" };
   DescribeTransaction: { request: DescribeTransactionRequest; response: DescribeTransactionResponse; kind: "single" };
@@ -830,6 +848,7 @@ export interface TopicSummary {
   offline: number;
   figures?: TopicFigures;
   mirrorState: string;
+  hasDefaultReplicationFactor: boolean;
 }
 
 export interface TopicFigures {
@@ -1252,6 +1271,7 @@ export interface Reassignment {
   lackRoom: number[];
   gainBytesPerSecond?: number;
   secondsLeft?: string;
+  growsToDefaultFactor: boolean;
 }
 
 export interface AdminDrainBrokerRequest {
@@ -1390,6 +1410,7 @@ export interface GroupOffset {
   metadata: string;
   memberId: string;
   delivery?: ShareDelivery;
+  awaitingRedrive: string;
 }
 
 export interface ShareDelivery {
@@ -1588,6 +1609,24 @@ export interface SkipRecordResponse {
   offset: string;
   deadLetter: boolean;
   members: number;
+}
+
+export interface RedriveGivenUpRequest {
+  groupId: string;
+  topic: string;
+  partition: number;
+  offset?: string;
+  execute: boolean;
+  again: boolean;
+}
+
+export interface RedriveGivenUpResponse {
+  error?: KafkaError;
+  records: string;
+  firstOffset?: string;
+  lastOffset?: string;
+  mergedRecords: string;
+  mergedOtherOffsets: string;
 }
 
 export interface AdminListOffsetsRequest {
@@ -1840,12 +1879,14 @@ export interface ScramUser {
 export interface ScramLogin {
   mechanism: string;
   iterations: number;
+  salt: string;
 }
 
 export interface SetPasswordRequest {
   user: string;
   keys: ScramKeys[];
   keepOtherMechanisms: boolean;
+  keysWithStoredSalts: ScramKeys[];
 }
 
 export interface ScramKeys {
@@ -1863,6 +1904,7 @@ export interface SetPasswordResponse {
 export interface RemoveUserRequest {
   user: string;
   mechanisms: string[];
+  isRepeated: boolean;
 }
 
 export interface RemoveUserResponse {
@@ -2163,6 +2205,7 @@ export interface RecordsMethods {
   Fetch: { request: FetchRequest; response: FetchResponse; kind: "stream" };
   Search: { request: SearchRequest; response: SearchResponse; kind: "stream" };
   Resend: { request: ResendRequest; response: ResendResponse; kind: "single" };
+  DescribeDestination: { request: DescribeDestinationRequest; response: DescribeDestinationResponse; kind: "single" };
   Redrive: { request: RedriveRequest; response: RedriveResponse; kind: "single" };
   RedriveWithOptions: { request: RedriveWithOptionsRequest; response: RedriveResponse; kind: "single" };
   Commit: { request: CommitRequest; response: CommitResponse; kind: "single" };
@@ -2353,6 +2396,18 @@ export interface ResendResponse {
   timestampMs: string;
 }
 
+export interface DescribeDestinationRequest {
+  topic: string;
+  includeKeyHash: boolean;
+}
+
+export interface DescribeDestinationResponse {
+  keyHash: KeyHash;
+  retentionMs?: string;
+}
+
+export type KeyHash = "KEY_HASH_UNKNOWN" | "KEY_HASH_MURMUR2" | "KEY_HASH_CRC32" | "KEY_HASH_MIXED" | "KEY_HASH_FNV1A";
+
 export interface RedriveRequest {
   topic: string;
   ranges: SearchRange[];
@@ -2364,6 +2419,7 @@ export interface RedriveWithOptionsRequest {
   redrive?: RedriveRequest;
   filter: string;
   toTopic: string;
+  overwrite: boolean;
 }
 
 export interface RedriveResponse {
