@@ -27,7 +27,7 @@ use crate::grpc::v1::SupportedFeature;
 /// | 15 | tables with partitions, delete files, the second mapping of types, or the mode `json` |
 /// | 16 | ACLs for groups; the audit topic |
 /// | 17 | moves that spread replicas over racks or raise an internal topic's replication factor; leader racks; the switchover of clients; group settings on a mirror link; topic policies |
-/// | 18 | the state that safe defaults need |
+/// | 18 | a table's offsets, holds and erasures; the objects in use at a reboot; the grace period after a change of password |
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The level of `metadata.version` from which the active controller's log entries have sequence numbers, and the
