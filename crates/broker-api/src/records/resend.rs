@@ -6,7 +6,7 @@ use bytes::Bytes;
 use metadata::Topic;
 use protocol::batch::{BatchBuilder, BatchIterator, put_record};
 use protocol::grpc::v1::{ResendRequest, ResendResponse};
-use protocol::{ErrorCode, Offset, PartitionIndex, TopicPartition};
+use protocol::{ErrorCode, Offset, PartitionIndex, TopicPartition, key_hash};
 use replication::{AbortedTransaction, FetchIsolation, FetchedRecords};
 use tokio::time::Instant;
 use tonic::{Request, Status};
@@ -15,7 +15,7 @@ use super::batches::IdempotentSequence;
 use super::fetch::{BatchDecodeError, confirmed_view, open_walk, timestamp, topic_to_read};
 use super::partitioner::Partitioner;
 use super::write::{append_once, topic_to_write};
-use super::{RecordsService, deadline, leaders, status, within_quota};
+use super::{RecordsService, deadline, destination, leaders, status, within_quota};
 use broker::partitions::aborted::AbortedTransactionFilter;
 use broker::service::{AuthorizationGrant, CallerScopedBrokerService};
 
@@ -57,8 +57,13 @@ impl RecordsService {
         } else {
             &request.to_topic
         };
-        self.append_copy(&service, &record, to, request.to_partition, deadline)
-            .await
+        let mut partition = request.to_partition;
+        if let (None, Some(key)) = (partition, &record.key) {
+            let (topic, grant) = topic_to_write(&service, to, None).await?;
+            let hash = destination::key_hash(&service, grant, &topic).await?;
+            partition = Some(key_hash::partition(hash, key, topic.partitions.len()).get());
+        }
+        self.append_copy(&service, &record, to, partition, deadline).await
     }
 
     pub(super) fn partition_for(&self, topic: &Topic, record: &StoredRecord) -> PartitionIndex {
