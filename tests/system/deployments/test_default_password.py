@@ -23,8 +23,10 @@ class Bitnami(Deployment):
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
             "sasl.mechanism.controller.protocol": mechanism,
         }
-        super().__init__(brokers=1, controllers=controllers, settings=settings, binary=os.environ["OTTLA_RELEASED_BIN"])
+        super().__init__(brokers=1, controllers=controllers, settings=settings, binary=os.environ["OTTLA_LAST_RELEASE_BIN"])
         self.variables = {"OTTLA_KAFKA_ENV": "true", "KAFKA_CLIENT_USERS": "app", "KAFKA_CLIENT_PASSWORDS": "app-secret"}
+        # A new cluster would refuse the default unless it is given.
+        self.variables["KAFKA_CONTROLLER_PASSWORD"] = "bitnami"
 
     def start(self, *nodes: int) -> None:
         with mock.patch.dict(os.environ, self.variables):
@@ -73,7 +75,7 @@ class CombinedNode(unittest.TestCase):
                 self.assertEqual("default password" in report, accepted == "bitnami", report)
 
 
-@pytest.mark.release
+@pytest.mark.release("OTTLA_LAST_RELEASE_BIN")
 class DefaultPassword(unittest.TestCase):
     def test_two_rolling_restarts_replace_the_password_beginning_with_an_upgrade(self) -> None:
         for mechanism in ("PLAIN", "SCRAM-SHA-512"):
