@@ -10,6 +10,7 @@ use metadata::ClusterImage;
 use mirror::link::LinkNotes;
 use mirror::link::differences::{Differences, describe_differences};
 use mirror::link::group_settings::GroupSettingsPlanner;
+use mirror::link::users::has_lost_topics;
 use protocol::features::SITE_SWITCHOVER;
 use protocol::grpc::v1::{
     MirrorDifferenceKind as Kind, MirrorDifferences, SyncGroupChange, mirror_change::Change,
@@ -76,7 +77,13 @@ impl LinkSync<'_> {
         notes.problems.extend(problems);
         differences.extend(skipped);
         differences.extend(self.copy_group_settings(&last).await?);
-        self.compare_uncopied(source, &last, &mut differences).await;
+        self.compare_uncopied(
+            source,
+            has_lost_topics(&image, name, source),
+            &last,
+            &mut differences,
+        )
+        .await;
 
         let (is_settled, differences) = (
             !differences.needs_retry && notes.problems.is_empty(),
@@ -188,6 +195,7 @@ impl LinkSync<'_> {
     async fn compare_uncopied(
         &self,
         source: &ClusterMetadata,
+        has_lost_topics: bool,
         last: &MirrorDifferences,
         differences: &mut Differences,
     ) {
@@ -209,7 +217,8 @@ impl LinkSync<'_> {
             Ok(users) => {
                 differences.compare_users(&image, &users);
                 if follows_removals {
-                    self.follow_user_removals(&users, differences).await;
+                    self.follow_user_removals(&users, has_lost_topics, differences)
+                        .await;
                 }
             }
             Err(error) => differences.on_unread(Kind::User, "SCRAM users", &error, last),

@@ -14,16 +14,22 @@ use crate::service::listeners_access_policy;
 
 impl LinkSync<'_> {
     /// Removes the users that `source` no longer lists, names those that stay, and notes the users that both clusters have.
-    pub(super) async fn follow_user_removals(&self, source: &[ScramUser], differences: &mut Differences) {
+    pub(super) async fn follow_user_removals(
+        &self,
+        source: &[ScramUser],
+        has_lost_topics: bool,
+        differences: &mut Differences,
+    ) {
         let (image, link) = (self.manager.image(), &self.link.name);
         let logins = ClusterLogins {
             authorizer: self.manager.broker.authorizer.at(&image),
             node_users: self.manager.broker.config.node_security.login_users(),
         };
-        let mut plan = plan_users(&image, link, self.client.settings().user(), source, &logins);
+        let link_user = self.client.settings().user();
+        let mut plan = plan_users(&image, link, link_user, source, has_lost_topics, &logins);
         let mut note_kept = |user: &str, why: &str| {
             let message = format!(
-                "the source has removed it, but it stays here ({why}); remove it with `ottla users remove`"
+                "the source no longer has it, but it stays here ({why}); `ottla users remove` removes it"
             );
             differences.add(Kind::User, user, None, &message);
         };

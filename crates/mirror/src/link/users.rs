@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kafka_client::ScramUser;
+use kafka_client::{ClusterMetadata, ScramUser};
 use metadata::ClusterImage;
 use metadata::mirrors::MirrorLink;
 use security::Principal;
@@ -14,6 +14,8 @@ use security::scram::UserCredentials;
 
 /// The most bytes of user names that a link stores, which bounds the size of its record.
 const MAX_NAME_BYTES: usize = 256 << 10;
+/// Why the users stay that disappeared together with the source's topics.
+const SOURCE_LOST_DATA: &str = "the source had lost the link's topics too";
 
 /// What a broker's configuration says about the logins that its cluster depends on.
 #[derive(Debug, Default)]
@@ -31,7 +33,7 @@ pub struct UserPlan {
     pub removed: Vec<String>,
     /// The users that the source has removed and that stay here, each with the reason.
     pub kept: Vec<(String, &'static str)>,
-    /// The users to remember. It includes the kept ones, and those to remove.
+    /// The users to remember. It includes those to remove, and the kept ones unless the source lost them with its data.
     pub shared: Vec<String>,
     /// The number of users in both clusters that exceed the limit, and whose removal the link would miss.
     pub unwatched: usize,
@@ -97,13 +99,34 @@ fn exists(image: &ClusterImage, user: &str) -> bool {
     UserCredentials::of(&image.scram_credentials, user).exist()
 }
 
+/// Whether `source` has none of the topics that the link `name` copies, as after the loss of all its disks. `image` must be from
+/// before the link has added the source's new topics.
+pub fn has_lost_topics(image: &ClusterImage, name: &str, source: &ClusterMetadata) -> bool {
+    let copied = image
+        .mirrors
+        .topics_of(name)
+        .filter(|(_, mirror)| mirror.follows_source());
+    let mut are_missing = copied
+        .map(|(id, mirror)| {
+            let topic = image.topics.get(&id);
+            let found = topic.and_then(|topic| source.topics.get(&topic.name));
+            found.is_none_or(|found| found.as_ref().is_ok_and(|it| it.id != mirror.source_topic_id))
+        })
+        .peekable();
+    are_missing.peek().is_some() && are_missing.all(|is_missing| is_missing)
+}
+
 /// Compares the source's users with those that the link `name` remembers. `link_user` is its login at the source, which a
 /// reversed link needs here.
+///
+/// If the source [`has_lost_topics`], nobody has removed its users, and their passwords here are the last copies. They become
+/// this cluster's own, so that they also stay once the source has topics again.
 pub fn plan_users(
     image: &ClusterImage,
     name: &str,
     link_user: Option<&str>,
     source: &[ScramUser],
+    has_lost_topics: bool,
     logins: &ClusterLogins,
 ) -> UserPlan {
     let mut plan = UserPlan::default();
@@ -113,12 +136,22 @@ pub fn plan_users(
     let at_source: BTreeSet<&str> = source.iter().map(|user| user.name.as_str()).collect();
     let mut seen = at_source.clone();
     seen.extend(link.differences.shared_users.iter().map(String::as_str));
+    let entries = link.differences.entries.iter();
+    let lost_earlier: BTreeSet<&str> = entries
+        .filter(|entry| entry.message.contains(SOURCE_LOST_DATA))
+        .flat_map(|entry| entry.names.iter().map(String::as_str))
+        .collect();
+    seen.extend(&lost_earlier);
     let mut bytes = 0;
     for user in seen
         .into_iter()
         .filter(|&user| Some(user) != link_user && exists(image, user))
     {
         if !at_source.contains(user) {
+            if has_lost_topics || lost_earlier.contains(user) {
+                plan.kept.push((user.to_owned(), SOURCE_LOST_DATA));
+                continue;
+            }
             let has_moved = || {
                 logins
                     .uses_promoted_topic(image, name, user)

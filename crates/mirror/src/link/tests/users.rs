@@ -7,7 +7,7 @@ use security::acl::{Authorizer, CLUSTER, Operation, PatternType, Permission, Res
 use security::scram::{ScramCredential, ScramMechanism};
 
 use super::*;
-use crate::link::users::{ClusterLogins, UserPlan, plan_users, removed_users};
+use crate::link::users::{ClusterLogins, UserPlan, has_lost_topics, plan_users, removed_users};
 
 /// Gives the image the users `here`, and lets its link remember `shared`.
 fn with_users(image: &ClusterImage, here: &[&str], shared: &[&str]) -> ClusterImage {
@@ -58,7 +58,14 @@ fn plan(image: &ClusterImage, source: &[&str], node_users: &[&str]) -> UserPlan 
         name: user.to_owned(),
         mechanisms: [ScramMechanism::Sha256].into(),
     });
-    plan_users(image, "old", Some("link"), &source.collect::<Vec<_>>(), &logins)
+    plan_users(
+        image,
+        "old",
+        Some("link"),
+        &source.collect::<Vec<_>>(),
+        false,
+        &logins,
+    )
 }
 
 #[test]
@@ -116,4 +123,15 @@ fn a_user_stays_after_its_topic_has_been_promoted() {
         );
         assert_eq!(plan(&image, &[], &[]).removed, removed);
     }
+}
+
+#[test]
+fn a_source_has_lost_its_data_only_if_none_of_the_mirrored_topics_is_left() {
+    let (copied, recreated) = (
+        source_topic(topic_id(), 1),
+        source_topic(TopicId::from_slice(&[8; 16]).unwrap(), 1),
+    );
+    let has_lost = |promoted_at, topics: &[_]| has_lost_topics(&image(promoted_at), "old", &source(topics));
+    assert!(has_lost(None, &[]) && has_lost(None, &[("orders", recreated)]));
+    assert!(!has_lost(None, &[("orders", copied)]) && !has_lost(Some(5), &[]));
 }
