@@ -62,13 +62,12 @@ impl BootstrapOptions {
         Ok(addresses)
     }
 
-    pub(super) fn client_config(&self) -> anyhow::Result<ClientConfig> {
-        let target = ConnectionArgs {
+    pub(super) fn target(&self) -> ConnectionArgs {
+        ConnectionArgs {
             bootstrap_server: self.bootstrap_server.clone(),
             output: OutputFormat::Table,
             command_config: self.command_config.clone(),
-        };
-        target.client_config()
+        }
     }
 }
 

@@ -58,7 +58,7 @@ impl ToolConnectionArgs {
             output: OutputFormat::Table,
             command_config: self.command_config.clone(),
         };
-        let dialer = target.client_config()?.dialer;
+        let dialer = target.client_config_during_outage()?.dialer;
         let deadline = Instant::now() + timeout;
         let mut last_reason = None;
         loop {

@@ -87,7 +87,7 @@ impl DoctorArgs {
     }
 
     fn examine(&self) -> anyhow::Result<DoctorReport> {
-        let config = self.bootstrap.client_config()?;
+        let config = self.bootstrap.target().client_config_during_outage()?;
         let addresses = self.bootstrap.addresses(&config)?;
         let validate = if self.before_restart {
             checks::validate_restart

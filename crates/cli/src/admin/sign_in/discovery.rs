@@ -1,6 +1,7 @@
 //! Asks a cluster where its users sign in. The request has no credentials.
 
 use anyhow::{anyhow, ensure};
+use futures::future::select_ok;
 use http_body_util::{BodyExt, Limited};
 use security::sasl::oidc::{LOGIN_PATH, OidcSettings};
 use tonic::Status;
@@ -18,19 +19,15 @@ pub(super) async fn oidc_settings(
     cluster: &ClusterAddress,
     config: &ClientConfig,
 ) -> anyhow::Result<Option<OidcSettings>> {
-    let mut result = Ok(None);
-    // Choosing among several brokers would take a call that needs a login.
-    for address in cluster.addresses() {
+    // All are asked at once, so that one that hangs delays no command.
+    let attempts = cluster.addresses().map(|address| {
         let broker = ConnectionArgs {
             bootstrap_server: Some(address.clone()),
             ..target.clone()
         };
-        result = ask(&broker, config.clone()).await;
-        if result.is_ok() {
-            break;
-        }
-    }
-    result
+        Box::pin(async move { ask(&broker, config.clone()).await })
+    });
+    Ok(select_ok(attempts).await?.0)
 }
 
 async fn ask(broker: &ConnectionArgs, config: ClientConfig) -> anyhow::Result<Option<OidcSettings>> {

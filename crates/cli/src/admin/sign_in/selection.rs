@@ -17,6 +17,11 @@ use super::store::{LoginRecord, LoginStore, StoredLogin};
 use crate::admin::{ClientConfig, ConnectionArgs, block_on};
 use crate::printable::eprint_line;
 
+/// The context of an error that kept a broker from saying which cluster it belongs to.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot check that the stored login is for this cluster")]
+struct UnidentifiedCluster;
+
 /// How a command reaches its cluster.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ClusterAddress {
@@ -117,6 +122,17 @@ impl ConnectionArgs {
         Ok(properties)
     }
 
+    /// Like [`Self::client_config`], but without the stored login while no broker responds. It is for the commands that
+    /// diagnose such a cluster, or wait for it.
+    pub(crate) fn client_config_during_outage(&self) -> anyhow::Result<ClientConfig> {
+        match self.client_config() {
+            Err(error) if error.is::<UnidentifiedCluster>() => {
+                ClientConfig::of(&without_sasl(self.file_properties()?)?)
+            }
+            result => result,
+        }
+    }
+
     /// Whether the addresses still lead to the cluster of this login. A forwarded port often leads to another one by now.
     fn reaches_cluster_of(
         &self,
@@ -131,7 +147,9 @@ impl ConnectionArgs {
                 .spawn(|| block_on(oidc_settings(self, cluster, &config)))
                 .join()
         });
-        let oidc = asked.unwrap_or_else(|panic| resume_unwind(panic))??;
+        let oidc = asked
+            .unwrap_or_else(|panic| resume_unwind(panic))?
+            .context(UnidentifiedCluster)?;
         let is_same = oidc.is_some_and(|oidc| record.client.is_for(&oidc, &record.tokens));
         if !is_same {
             static NOTICE: Once = Once::new();

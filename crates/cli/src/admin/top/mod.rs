@@ -45,7 +45,7 @@ pub struct TopArgs {
 impl TopArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let config = self.bootstrap.client_config()?;
+        let config = self.bootstrap.target().client_config()?;
         let addresses = self.bootstrap.addresses(&config)?;
         let mut brokers = BrokerAddressesToTry::new(config, addresses);
         ensure!(
