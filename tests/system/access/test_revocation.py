@@ -1,6 +1,7 @@
 """What the commands that take access away do to open connections, and what they leave alone."""
 
 import json
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -98,3 +99,35 @@ def test_acls_remove_takes_the_options_of_add(site: Site) -> None:
     assert acls_of(site, "team") == allowed
     site.ottla("acls", "remove", *options)
     assert acls_of(site, "team") == []
+
+
+def test_a_misspelt_principal_fails_beside_one_that_matches(site: Site) -> None:
+    site.ottla("acls", "add", "--principal=User:ann", "--principal=User:bob", "--operation=read", "--topic=orders")
+    output = site.ottla("acls", "remove", "--principal=User:ann", "--principal=User:bbo", "--topic=orders", succeeds=False)
+    assert 'no ACL matched principal "User:bbo":' in output
+    assert (acls_of(site, "ann"), acls_of(site, "bob")) == ([], [("ALLOW", "READ", "orders")])
+
+
+def test_a_removal_fails_if_the_file_still_admits_the_user() -> None:
+    with Site({"sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-512"}, users=["eve"]) as site:
+        set_password(site, "eve", "eve")
+        assert "can still log in to listener SASL" in site.ottla("users", "remove", "eve", succeeds=False)
+        assert "eve" not in site.ottla("users", "list")
+
+
+def test_the_doctor_examines_a_stopped_cluster_despite_a_stored_login(site: Site, tmp_path: Path) -> None:
+    address = f"127.0.0.1:{site.reserve_port()}"
+    login = {
+        "cluster": {"servers": [address], "tls": False},
+        "client": {"issuer": f"https://{address}", "id": "ottla", "scope": "openid", "token_endpoint": f"https://{address}/token"},
+        "tokens": {"access": "token", "renew_at_ms": 2**62, "expires_at_ms": 2**62},
+    }
+    (tmp_path / "ottla/logins").mkdir(parents=True)
+    (tmp_path / "ottla/logins/login.json").write_text(json.dumps(login))
+
+    def run(*arguments: str) -> subprocess.CompletedProcess[str]:
+        command = [site.binary, *arguments, f"--bootstrap-server={address}"]
+        return subprocess.run(command, env={"XDG_CONFIG_HOME": str(tmp_path)}, capture_output=True, text=True, check=False)
+
+    assert "cannot check that the stored login is for this cluster" in run("topics", "list").stderr
+    assert address in str(json.loads(run("doctor", "--json", "--interval=1").stdout))

@@ -91,7 +91,10 @@ pub(super) async fn remove(
     };
     let removed =
         service.replace_scram_credentials(&request.user, BTreeMap::new(), replaced, timeout_ms, deadline);
-    let error = removed.await?;
+    let mut error = removed.await?;
+    if named.is_empty() && error.as_ref().is_none_or(|error| error.code == 0) {
+        error = service.remaining_login(&request.user)?.or(error);
+    }
     Ok(RemoveUserResponse { error })
 }
 

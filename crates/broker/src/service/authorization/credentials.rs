@@ -12,6 +12,7 @@ use protocol::grpc::v1::{
 };
 use security::Principal;
 use security::acl::Operation;
+use security::sasl::SaslMechanism;
 use security::scram::ScramMechanism;
 use tokio::time::Instant;
 
@@ -129,6 +130,29 @@ impl CallerScopedBrokerService {
         };
         let reason = logins.reason_to_keep(&broker.images.current(), user);
         Ok(reason.map(|why| kafka_error(ErrorCode::PolicyViolation, why.to_owned())))
+    }
+
+    /// Why `user` can still log in after the removal of its credentials, if a listener's file has a password for it.
+    pub fn remaining_login(&self, user: &str) -> ServiceResult<Option<KafkaError>> {
+        let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
+        let mut listeners = self.node(grant).listeners().iter();
+        let listener = listeners.find(|listener| {
+            listener.sasl.as_ref().is_some_and(|sasl| {
+                sasl.mechanisms.contains(&SaslMechanism::Plain)
+                    && sasl
+                        .plain_users
+                        .as_ref()
+                        .is_some_and(|users| users.contains_key(user))
+            })
+        });
+        Ok(listener.map(|listener| {
+            let why = format!(
+                "the stored password of {user:?} was removed, but the user can still log in to listener {} with PLAIN: \
+                 take it out of plain.sasl.jaas.config or KAFKA_CLIENT_USERS and restart the brokers, or deny it with an ACL",
+                listener.name
+            );
+            kafka_error(ErrorCode::PolicyViolation, why)
+        }))
     }
 
     /// Sets `credentials`, and deletes the user's other credentials for the mechanisms in `replaced`.

@@ -1,5 +1,6 @@
 //! `ottla acls remove`, which can select exactly the ACLs that `ottla acls add` has created.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::ensure;
@@ -52,7 +53,7 @@ impl RemoveArgs {
                 }
             }
             let mut removed = Vec::new();
-            let result = remove(&mut client, filters, &mut removed).await;
+            let result = remove(&mut client, &filters, &mut removed).await;
             if removed.is_empty() {
                 result?;
                 eprint_line!("ottla: there is no such ACL");
@@ -155,17 +156,40 @@ async fn matching(
     Ok(matching)
 }
 
-/// Adds the removed ACLs to `removed`, also if a later filter fails.
+/// Adds the removed ACLs to `removed`, also if a later filter fails. A value that matches nothing may be misspelt, and its
+/// ACL would stay unnoticed, so that is an error too.
 async fn remove(
     client: &mut AuthenticatedAdminClient,
-    filters: Vec<AdminAclFilter>,
+    filters: &[AdminAclFilter],
     removed: &mut Vec<AdminAcl>,
 ) -> anyhow::Result<()> {
+    let mut unmatched: BTreeSet<_> = filters.iter().flat_map(values_of).collect();
     for filter in filters {
-        let filter = Some(filter);
+        let (values, filter) = (values_of(filter), Some(filter.clone()));
         let reply = response_of(client.remove_acls(RemoveAclsRequest { filter }).await)?;
         check(reply.error.as_ref())?;
+        if !reply.removed.is_empty() {
+            unmatched.retain(|value| !values.contains(value));
+        }
         removed.extend(reply.removed);
     }
+    ensure!(
+        removed.is_empty() || unmatched.is_empty(),
+        "no ACL matched {}: check the spelling with `ottla acls list`",
+        Vec::from_iter(unmatched).join(", ")
+    );
     Ok(())
+}
+
+/// The values of the options that can be repeated, as a message names them.
+fn values_of(filter: &AdminAclFilter) -> [String; 3] {
+    [
+        format!("principal {:?}", filter.principal),
+        format!("operation {:?}", filter.operation),
+        format!(
+            "{} {:?}",
+            filter.resource_type.to_lowercase(),
+            filter.resource_name
+        ),
+    ]
 }
