@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use metadata::Topic;
-use metadata::configs::{TableMode, TableSettings, protobuf_schemas, table_protobuf_name};
+use metadata::configs::{TableMode, TableSettings, TopicSettings, protobuf_schemas, table_protobuf_name};
 use metadata::tiering::ErasedOffsets;
 use protocol::batch::{BatchHeader, HEADER_LEN, TimestampType};
+use protocol::features::SAFE_DEFAULTS;
 use protocol::grpc::v1::TableNoticeKind;
 use protocol::records::{DecompressionLimits, RecordIterator, RequiredOffsetDeltaOrder, open};
 use protocol::{ErrorCode, Offset, PartitionIndex, TopicPartition};
@@ -331,16 +332,23 @@ pub(crate) async fn options(
     })
 }
 
-/// Records the missing offsets that only a released hold turns into a difference: those before a partition's first reading,
-/// and the `compacted` ones. Otherwise they were gone before the table began. Returns the partitions for which it assumes that.
-fn report_released(
+/// Records the missing offsets that may have been gone before the table began: those before a partition's first reading, and the
+/// `compacted` ones. They are a difference after a released hold, and so are compacted ones beyond the backlog that `start` knows.
+/// Returns the partitions for which it assumes that there is no release.
+fn report_missing(
     directory: TableDirectory<'_>,
-    base: &TableVersion,
+    (base, start): (&TableVersion, &Progress),
     logs: &[(i32, Range<i64>)],
     compacted: &BTreeMap<i32, Range<i64>>,
     progress: &mut Progress,
 ) -> Vec<i32> {
     let (image, now_ms, mut unreported) = (directory.host.image(), directory.host.cluster_ms(), Vec::new());
+    // A mirror may have got its gaps from the source.
+    let compacts_itself = image.topics.get(&directory.topic).is_some_and(|topic| {
+        let settings = TopicSettings::resolve(&image, &topic.name, directory.host.node());
+        settings.cleanup_policy.compact && image.mirrors.unpromoted(topic.id).is_none()
+    });
+    let reports_compaction = compacts_itself && image.metadata_version() >= SAFE_DEFAULTS;
     for &(partition, ref log) in logs {
         let first_offset = Some(log.start).filter(|&start| start > 0 && !base.progress.has_seen(partition));
         // The latest rows are those that compaction leaves, and missed tombstones have a notice of their own.
@@ -350,6 +358,11 @@ fn report_released(
         let tp = TopicPartition::new(directory.topic, PartitionIndex(partition));
         let Some(hold) = image.tiering.released_hold(tp) else {
             unreported.extend((first_offset.is_some() || compacted.is_some()).then_some(partition));
+            // Compaction does not wait while the mode is `disabled`.
+            let later = compacted.map(|offsets| offsets.start.max(start.backlog_end(partition))..offsets.end);
+            if let Some(offsets) = later.filter(|offsets| reports_compaction && !offsets.is_empty()) {
+                progress.add_compacted(partition, offsets, now_ms);
+            }
             continue;
         };
         if let Some(first) = first_offset.filter(|&first| first > hold.released_start) {
@@ -402,8 +415,12 @@ pub(crate) async fn run(
     for (partition, log) in &*logs {
         let tp = TopicPartition::new(directory.topic, PartitionIndex(*partition));
         mirrored::begin_pass(&host.image(), tp, base.layout, &mut progress, host.cluster_ms());
+        if !base.progress.has_seen(*partition) {
+            progress.see_backlog(*partition, log.end);
+        }
         progress.advance(*partition, progress.position(*partition, log.start));
     }
+    let start = progress.clone();
     let (mut pass, mut waiting) = (Pass::default(), logs.iter_mut().collect::<VecDeque<_>>());
     // A pass may be too short for a turn of each partition.
     waiting.rotate_left(rand::random_range(0..=waiting.len()));
@@ -467,8 +484,13 @@ pub(crate) async fn run(
     for notice in converter.builder.notices() {
         progress.add_notice(notice.kind, &notice.column, &notice.reason, host.cluster_ms());
     }
-    pass.change.unreported_partitions =
-        report_released(directory, base, logs, &converter.compacted, &mut progress);
+    pass.change.unreported_partitions = report_missing(
+        directory,
+        (base, &start),
+        logs,
+        &converter.compacted,
+        &mut progress,
+    );
     (pass.bytes, pass.keys) = (converter.bytes, converter.keys);
     if let Some(keys) = &mut pass.keys {
         keys.has_gaps = !converter.compacted.is_empty();

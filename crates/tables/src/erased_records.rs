@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use metadata::Topic;
+use metadata::configs::TableSettings;
 use metadata::tiering::TablePointer;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{TableErasureRecord, TableErasures};
@@ -12,6 +13,7 @@ use crate::directory::{ReadError, TableDirectory};
 use crate::host::TableHost;
 use crate::progress::Progress;
 use crate::status::topic_offsets;
+use crate::version::Layout;
 
 /// Stores those of `rows` whose records the topic may still have. It forgets earlier ones that retention has passed.
 pub(crate) async fn remember(
@@ -73,26 +75,41 @@ async fn store(host: &dyn TableHost, erasures: Vec<TableErasureRecord>) -> Resul
         .await
 }
 
-/// Whether a rebuild could bring back rows that were erased before the metadata stored their positions. A table whose files
-/// are lost does not show that, and must remain deletable.
-pub async fn has_unremembered_erasure(
+/// Erased rows whose positions the metadata lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnrememberedErasure {
+    /// They were erased before the metadata stored positions.
+    BeforeUpgrade,
+    /// They were the replaced and deleted rows of a table of the latest rows, and the next table would have all records.
+    ReplacedRows,
+}
+
+/// Finds erased rows that a rebuild could bring back. A table whose files are lost does not show them, and must remain deletable.
+pub async fn find_unremembered_erasure(
     host: &dyn TableHost,
     topic: &Topic,
     pointer: &TablePointer,
-) -> Result<bool, String> {
+) -> Result<Option<UnrememberedErasure>, String> {
     let directory = TableDirectory {
         host,
         topic: topic.id,
         pointer,
     };
-    let progress = match directory.load(&pointer.metadata_file).await {
-        Ok(version) => version.progress,
-        Err(ReadError::Lost(_)) => return Ok(false),
+    let version = match directory.load(&pointer.metadata_file).await {
+        Ok(version) => version,
+        Err(ReadError::Lost(_)) => return Ok(None),
         Err(ReadError::Store(why)) => return Err(why),
     };
     let (logs, _) = topic_offsets(host, topic).await;
-    Ok(progress.unremembered_erasure_ends().any(|(partition, end)| {
+    let is_in_topic = |(partition, end): (i32, i64)| {
         let log = logs.iter().find(|(known, _)| *known == partition);
         log.map_or(0, |(_, log)| log.start) < end
-    }))
+    };
+    if version.progress.unremembered_erasure_ends().any(is_in_topic) {
+        return Ok(Some(UnrememberedErasure::BeforeUpgrade));
+    }
+    let changes_to_all_rows = version.layout == Layout::Latest
+        && !TableSettings::resolve(&host.image(), &topic.name).keeps_latest_rows;
+    let is_at_risk = changes_to_all_rows && version.progress.erasure_ends().any(is_in_topic);
+    Ok(is_at_risk.then_some(UnrememberedErasure::ReplacedRows))
 }

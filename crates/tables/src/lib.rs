@@ -39,7 +39,7 @@ mod writers;
 
 pub use directory::read_metadata_file;
 pub use erase::{EraseError, ErasedRows};
-pub use erased_records::{forget_erasures, has_unremembered_erasure};
+pub use erased_records::{UnrememberedErasure, find_unremembered_erasure, forget_erasures};
 pub use foreign::foreign_files;
 pub use holds::{DiskSpace, HeldRecords, HoldPlanner};
 pub use host::{Computation, HostFuture, PartitionRead, ReadBatch, TableHost};

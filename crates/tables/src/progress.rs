@@ -70,6 +70,9 @@ struct StoredOffsets {
     /// For each partition that is being read a second time, where the first reading ended.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     repeat_ends: BTreeMap<i32, i64>,
+    /// For each partition that still has unread records from before the table began, the offset after them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    backlog_ends: BTreeMap<i32, i64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -227,6 +230,19 @@ impl Progress {
         if position.next >= self.repeat_end(partition) {
             self.offsets.repeat_ends.remove(&partition);
         }
+        if position.next >= self.backlog_end(partition) {
+            self.offsets.backlog_ends.remove(&partition);
+        }
+    }
+
+    /// Notes that the partition had the offsets below `end` before the table began to read it.
+    pub(crate) fn see_backlog(&mut self, partition: i32, end: i64) {
+        self.offsets.backlog_ends.insert(partition, end);
+    }
+
+    /// The offset after the unread records from before the table began, or 0 if there are none.
+    pub(crate) fn backlog_end(&self, partition: i32) -> i64 {
+        self.offsets.backlog_ends.get(&partition).copied().unwrap_or(0)
     }
 
     /// Notes that any record so far may have had its row erased.
@@ -242,6 +258,11 @@ impl Progress {
         let mut next = self.clone();
         next.offsets.unremembered_erasure_ends = Some(self.unremembered_erasure_ends().collect());
         next
+    }
+
+    /// For each partition, the offset below which rows may have been erased.
+    pub(crate) fn erasure_ends(&self) -> impl Iterator<Item = (i32, i64)> {
+        self.offsets.erasure_ends.clone().into_iter()
     }
 
     /// For each partition, the offset below which rows may have been erased without the metadata's knowledge.

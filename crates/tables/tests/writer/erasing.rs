@@ -8,7 +8,7 @@ use parquet::record::Field;
 use parquet::record::reader::RowIter;
 use protocol::features::SAFE_DEFAULTS;
 use tables::format::read_manifest;
-use tables::{EraseError, ErasedRows, TableHost};
+use tables::{EraseError, ErasedRows, TableHost, UnrememberedErasure};
 
 use super::latest::KeyedTopic;
 use super::world::{Broker, Row, World};
@@ -216,26 +216,32 @@ async fn a_rebuild_does_not_revive_the_earlier_value_of_an_erased_key() {
     advance(10).await;
     let rows = topic.visible_rows();
     erase(&world, &broker, &rows[..1]).await.unwrap();
+    world.configure("ottla.iceberg.rows", "all");
+    assert_eq!(risk(&world).await, Some(UnrememberedErasure::ReplacedRows));
+    world.configure("ottla.iceberg.rows", "latest");
+    assert_eq!(risk(&world).await, None);
     world.rebuild().await;
     assert_eq!(topic.visible_rows(), [(0, 2, b"stays".to_vec())]);
+}
+
+/// The erased rows that a rebuild would bring back.
+async fn risk(world: &World) -> Option<UnrememberedErasure> {
+    let (image, pointer) = (world.image(), world.pointer());
+    let found = tables::find_unremembered_erasure(world, &image.topics[&world.topic], &pointer);
+    found.await.unwrap()
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_erasure_from_before_the_upgrade_is_noticed_while_the_topic_has_its_records() {
     let world = quick_world(1, 1, "60000");
     let broker = world.start_broker();
-    let is_at_risk = async || {
-        let (image, pointer) = (world.image(), world.pointer());
-        let found = tables::has_unremembered_erasure(&world, &image.topics[&world.topic], &pointer);
-        found.await.unwrap()
-    };
     commit_records(&world, 2).await;
-    assert!(!is_at_risk().await);
+    assert_eq!(risk(&world).await, None);
     erase(&world, &broker, &world.records()[..1]).await.unwrap();
     world.upgrade_to(SAFE_DEFAULTS);
     commit_records(&world, 2).await;
     erase(&world, &broker, &world.records()[3..]).await.unwrap();
-    assert!(is_at_risk().await);
+    assert_eq!(risk(&world).await, Some(UnrememberedErasure::BeforeUpgrade));
     world.state.lock().logs[0].start = 2;
-    assert!(!is_at_risk().await);
+    assert_eq!(risk(&world).await, None);
 }

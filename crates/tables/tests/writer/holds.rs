@@ -126,9 +126,10 @@ async fn a_release_is_known_without_the_store_and_becomes_a_difference() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn compaction_is_a_difference_only_after_a_release() {
+async fn compaction_of_a_new_tables_backlog_is_a_difference_only_after_a_release() {
     for is_released in [true, false] {
         let world = upgraded_world(1);
+        world.configure("cleanup.policy", "compact");
         (0..4).for_each(|_| world.produce(0, false));
         world.state.lock().logs[0].batches[1].0.header.record_count = 0;
         if is_released {
@@ -139,4 +140,19 @@ async fn compaction_is_a_difference_only_after_a_release() {
         let expected = Vec::from_iter(is_released.then_some((Compacted, 1, 2)));
         assert_eq!(differences(&broker), expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn compaction_while_the_table_is_disabled_is_a_difference() {
+    let world = upgraded_world(1);
+    world.configure("cleanup.policy", "compact");
+    let broker = world.start_broker();
+    commit_records(&world, 2).await;
+    world.configure("ottla.iceberg.mode", "disabled");
+    advance(10).await;
+    (0..3).for_each(|_| world.produce(0, false));
+    world.state.lock().logs[0].batches[3].0.header.record_count = 0;
+    world.configure("ottla.iceberg.mode", "key_value");
+    advance(10).await;
+    assert_eq!(differences(&broker), [(Compacted, 3, 4)]);
 }

@@ -142,7 +142,7 @@ fn differences(
     let (sentence, advice) = if kind == TableDifferenceKind::Missed {
         (
             format!("The table of topic {name} lacks records that were deleted before it had read them: offsets {ranges}."),
-            "Unless DeleteRecords removed them, a disk was too full to keep them for the table. This warning ends after a day."
+            "DeleteRecords removed them, the table was disabled, or a disk was too full to keep them for it. This warning ends after a day."
                 .to_owned(),
         )
     } else if kind == TableDifferenceKind::Compacted {
@@ -150,7 +150,7 @@ fn differences(
             format!(
                 "The table of topic {name} lacks records that compaction removed before it had read them, among offsets {ranges}."
             ),
-            "A disk was too full to keep them for the table. This warning ends after a day.".to_owned(),
+            "The table was disabled, or a disk was too full to keep them for it. This warning ends after a day.".to_owned(),
         )
     } else if kind == TableDifferenceKind::Released {
         (

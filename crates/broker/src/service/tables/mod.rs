@@ -24,6 +24,7 @@ use protocol::{BrokerId, ErrorCode, TopicName};
 use replication::FetchIsolation;
 use security::acl::Operation;
 use server::http::{BoundedSeries, MetricFamily, MetricsCollector, RenderedSeries, SeriesBudget};
+use tables::UnrememberedErasure;
 use tokio::time::{Instant, timeout};
 
 use self::host::BrokerTableHost;
@@ -117,11 +118,16 @@ async fn check_erasures_remembered(
     topic: &Topic,
     pointer: &TablePointer,
 ) -> ServiceResult<()> {
-    let check = tables::has_unremembered_erasure(host, topic, pointer);
+    let check = tables::find_unremembered_erasure(host, topic, pointer);
     let checked = timeout(COMPARISON_TIMEOUT, check).await;
     match checked.unwrap_or_else(|_| Err("the store or a leader does not respond".to_owned())) {
-        Ok(false) => Ok(()),
-        Ok(true) => Err(ServiceError::FailedPrecondition(format!(
+        Ok(None) => Ok(()),
+        Ok(Some(UnrememberedErasure::ReplacedRows)) => Err(ServiceError::FailedPrecondition(format!(
+            "an erasure has removed the replaced and deleted rows from the table of topic {}, and a table of all records could get \
+             them again from the topic. Keep ottla.iceberg.rows=latest, or pass --forget-erasures and erase the rows again afterwards",
+            topic.name
+        ))),
+        Ok(Some(UnrememberedErasure::BeforeUpgrade)) => Err(ServiceError::FailedPrecondition(format!(
             "rows were erased from the table of topic {} below metadata.version {SAFE_DEFAULTS}, and a new table would get them \
              again from the topic. Delete those records first, or pass --forget-erasures and erase the rows again afterwards",
             topic.name

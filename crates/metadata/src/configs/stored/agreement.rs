@@ -69,6 +69,8 @@ pub fn records_for_broker_file(
 
 /// The records that give a new broker the settings that were set at runtime for each of the other brokers. Such a value is in
 /// effect in the whole cluster, and the new broker would otherwise apply the stored one that it overrides.
+///
+/// Only a value that keeps more is inherited. Whoever takes it back from the other brokers may not know that this one has it.
 fn inherited_records(image: &ClusterImage, id: BrokerId) -> Vec<MetadataRecord> {
     let mut made = Vec::new();
     for setting in SETTINGS
@@ -82,7 +84,15 @@ fn inherited_records(image: &ClusterImage, id: BrokerId) -> Vec<MetadataRecord> 
         };
         let of_all: Option<Vec<String>> = image.brokers.keys().map(|&other| set_for(other)).collect();
         let of_all = of_all.filter(|_| set_for(id).is_none()).into_iter().flatten();
-        if let Some(lines) = of_all.reduce(|a, b| setting.safer(Lines(&a), Lines(&b))) {
+        let Some(of_others) = of_all.reduce(|a, b| setting.safer(Lines(&a), Lines(&b))) else {
+            continue;
+        };
+        let value = |key| Some((key, image.config(&ConfigResource::ClusterDefault, key)?));
+        let set_for_cluster = setting.keys.iter().filter_map(|synonym| value(synonym.key));
+        let stored = Lines(setting.stored(image).unwrap_or_default());
+        let own = Lines::join(set_for_cluster.chain(stored.entries()));
+        let lines = setting.safer(Lines(&own), Lines(&of_others));
+        if !setting.is_same(Lines(&lines), Lines(&own)) {
             let record = |(key, value)| records::config_record(&ConfigResource::Broker(id), key, Some(value));
             made.extend(Lines(&lines).entries().map(record));
         }

@@ -262,7 +262,9 @@ fn a_value_that_is_set_at_runtime_overrides_the_stored_one() {
 fn a_new_broker_gets_what_was_set_for_each_of_the_others() {
     for (set, days) in [
         (&[(1, "172800000"), (2, "-1")][..], None),
-        (&[(1, "172800000"), (2, "172800000")], Some(2)),
+        (&[(1, "864000000"), (2, "864000000")], Some(10)),
+        // A shorter retention would stay on the new broker when it is taken back from the others.
+        (&[(1, "172800000"), (2, "172800000")], Some(7)),
         (&[(1, "-1")], Some(7)),
         (&[(1, "-1"), (2, "-1"), (3, "172800000")], Some(2)),
     ] {
