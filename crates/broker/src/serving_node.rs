@@ -113,7 +113,8 @@ impl ServingNode {
         self.node_authorizer().at(&self.images().current())
     }
 
-    pub(crate) fn node_authorizer(&self) -> &Arc<NodeAuthorizer> {
+    /// The authorizer, for a caller that needs its settings again after the metadata has changed.
+    pub fn node_authorizer(&self) -> &Arc<NodeAuthorizer> {
         either!(self, |node| &node.authorizer)
     }
 

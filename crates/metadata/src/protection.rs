@@ -2,7 +2,7 @@
 //! protected as its original is. Restores and mirror links share the second.
 
 use security::Principal;
-use security::acl::{ANY_NAME, AclBinding, NoAclPolicy, Permission, ResourceType};
+use security::acl::{ANY_NAME, AclBinding, NoAclPolicy, PatternType, Permission, ResourceType};
 
 use crate::ClusterImage;
 use crate::access::GROUP_ACLS_IGNORED;
@@ -25,6 +25,8 @@ pub fn check_denial(acl: &AclBinding, has_groups: bool) -> Result<(), String> {
         "a client's principal begins with User: or Group:, in that spelling"
     } else if acl.has_host_name() {
         "clients are matched by their IP address; give an address or a network instead of the host's name"
+    } else if name == ANY_NAME && acl.pattern_type == PatternType::Prefixed {
+        "in a prefixed ACL, * is not a wildcard; to deny every name, use a literal ACL for *"
     } else if acl.resource_type == ResourceType::Topic && name != ANY_NAME && name.contains('*') {
         "no topic's name contains *; to deny the topics with a prefix, use a prefixed ACL without the *"
     } else {
@@ -71,7 +73,7 @@ impl OriginalProtection<'_> {
 
 #[cfg(test)]
 mod tests {
-    use security::acl::{Operation, PatternType};
+    use security::acl::Operation;
 
     use super::*;
 
@@ -99,6 +101,12 @@ mod tests {
                 (Err(error), Some(hint)) => assert!(error.contains(hint), "{error}"),
                 (result, hint) => assert!(result.is_ok() && hint.is_none(), "{acl}: {result:?}"),
             }
+            acl.pattern_type = PatternType::Prefixed;
+            assert_eq!(
+                check_denial(&acl, has_groups).is_ok(),
+                hint.is_none() && topic != "*",
+                "{acl}"
+            );
             acl.permission = Permission::Allow;
             assert_eq!(check_denial(&acl, has_groups), Ok(()));
         }

@@ -35,6 +35,9 @@ def expect_refusal(cluster, node):
 
 def test_a_node_without_an_authorizer_is_refused_until_acls_are_disabled():
     with cluster_with(ADMIN) as cluster:
+        # This must not be a way around `acls disable`.
+        for broker in cluster.brokers:
+            cluster.ottla("configs", "alter", "--broker", broker, "--delete", "ottla.broker.file")
         for node in (2, 101):
             expect_refusal(cluster, node)
             cluster.files[node] = ADMIN

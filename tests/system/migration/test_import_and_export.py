@@ -83,6 +83,9 @@ def round_trip(cluster: Cluster) -> None:
     cluster.ottla(*import_command(cluster, cluster.brokers[0]), fails_with="Kafka is running")
     stop_kafka(cluster)
     kafka_files = cluster.checksums("kafka")
+    without_authorizer = [*import_command(cluster, cluster.brokers[0]), "--set", "authorizer.class.name="]
+    cluster.ottla(*without_authorizer, fails_with="--accept-new-readers")
+    cluster.ottla(*without_authorizer, "--accept-new-readers", "--dry-run")
 
     import_nodes(cluster)
     cluster.start("ottla")

@@ -253,6 +253,16 @@ class GroupsAndAcls(MirrorTest):
                 self.assertRegex(west.mirror("create", *source, succeeds=False), f"{key}.*--accept-new-readers")
             west.link(self.east, "--accept-new-readers")
             west.link(self.east)
+            # The consent outlasts a change that copies nothing else.
+            west.link(self.east, "--replace", "--skip-quotas")
+
+    def test_an_open_cluster_needs_the_acls_of_an_open_source(self) -> None:
+        east, west = (self.site({"allow.everyone.if.no.acl.found": "true"}, users=["eve"]) for _ in range(2))
+        east.create("payroll")
+        east.ottla("acls", "add", *read_acl("bob", "payroll"))
+        refusal = west.mirror("create", "--source-servers", east.address, "--skip-acls", succeeds=False)
+        self.assertRegex(refusal, "--skip-acls.*--accept-new-readers")
+        west.link(east)
 
     def test_a_narrowed_denial_keeps_its_topics_closed_without_any_other_acl(self) -> None:
         east, west = self.east, self.site({"allow.everyone.if.no.acl.found": "true"}, users=["eve"])

@@ -11,11 +11,11 @@ use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use security::Principal;
-use security::acl::Authorizer;
 use tonic::Status;
 
 use super::{CredentialVerifier, interrupt};
 use broker::control_plane::session::MetadataImageStore;
+use broker::node_authorizer::NodeAuthorizer;
 use broker::serving_node::ServingNode;
 
 /// Paths that describe only this process. Monitoring needs them most during an outage.
@@ -66,7 +66,7 @@ pub(super) fn unverifiable_login(images: &MetadataImageStore) -> Status {
 #[derive(Clone, Debug)]
 pub struct StaleMetadataGuard {
     images: MetadataImageStore,
-    authorizer: Option<Arc<Authorizer>>,
+    authorizer: Arc<NodeAuthorizer>,
     uses_cluster_users: bool,
 }
 
@@ -76,7 +76,7 @@ impl StaleMetadataGuard {
     pub fn new(node: &ServingNode, verifier: Option<&CredentialVerifier>) -> Self {
         Self {
             images: node.images().clone(),
-            authorizer: node.authorizer(),
+            authorizer: Arc::clone(node.node_authorizer()),
             uses_cluster_users: verifier.is_some_and(|verifier| verifier.settings().uses_cluster_users()),
         }
     }
@@ -94,7 +94,7 @@ impl StaleMetadataGuard {
 
     /// Checks every request to `router`, and ends its streams when the metadata becomes stale.
     pub fn protect(self, router: Router) -> Router {
-        if self.authorizer.is_none() && !self.uses_cluster_users {
+        if !self.authorizer.is_configured() && !self.uses_cluster_users {
             return router;
         }
         router.layer(from_fn_with_state(self, guard))
@@ -108,7 +108,7 @@ impl StaleMetadataGuard {
     }
 
     fn uses_acls(&self, principal: &Principal) -> bool {
-        let authorizer = self.authorizer.as_ref();
+        let authorizer = self.authorizer.at(&self.images.current());
         authorizer.is_some_and(|authorizer| !authorizer.super_users.contains(principal))
     }
 
@@ -150,8 +150,8 @@ async fn guard(State(guard): State<StaleMetadataGuard>, request: Request, next: 
 mod tests {
     use std::time::Duration;
 
-    use protocol::Offset;
-    use security::acl::NoAclPolicy;
+    use protocol::{BrokerId, Offset};
+    use security::acl::{Authorizer, NoAclPolicy};
     use tokio::time::Instant;
 
     use super::*;
@@ -163,7 +163,7 @@ mod tests {
         };
         StaleMetadataGuard {
             images: MetadataImageStore::new(),
-            authorizer: has_authorizer.then(|| Arc::new(authorizer)),
+            authorizer: NodeAuthorizer::of_broker(BrokerId(1), has_authorizer.then(|| Arc::new(authorizer))),
             uses_cluster_users,
         }
     }

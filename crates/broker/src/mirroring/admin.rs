@@ -22,6 +22,7 @@ use protocol::grpc::v1::{
 use protocol::{ErrorCode, TopicId};
 
 use super::link::RunningLink;
+use super::protection::copies_the_same;
 use super::source::client_settings;
 use super::{MirrorManager, MirrorOperationError, OperationResult};
 
@@ -83,9 +84,9 @@ impl MirrorManager {
             .get(&request.name)
             .map(|link| Arc::clone(&link.settings));
         let existed = old.is_some();
-        // Repeating the command for an existing link changes nothing.
-        if !request.accept_new_readers && old.as_deref() != Some(&settings) {
-            self.check_new_readers(&client, &source).await?;
+        if !request.accept_new_readers && !old.is_some_and(|old| copies_the_same(&old, &settings)) {
+            self.check_new_readers(&client, &source, settings.skip_acls)
+                .await?;
         }
         let low_ids = has_issued_low_producer_ids(&self.image()).then(|| LOW_PRODUCER_IDS.to_owned());
         let not_copied = not_copied(&self.image(), &settings);

@@ -6,9 +6,12 @@ use kafka_client::{AclListing, ClientError, ClusterMetadata, ConfigEntry, KafkaC
 use metadata::configs::{GROUPS_CLAIM_KEY, node_keys, node_setting};
 use metadata::protection::{OriginalProtection, denies_group};
 use metadata::{ConfigResource, records};
+use mirror::check::STANDARD_AUTHORIZERS;
 use mirror::link::access::withhold_unlimited_allows;
 use protocol::ErrorCode;
-use protocol::grpc::v1::{AlterConfig, AlterConfigsRequest, AlterConfigsResource, ConfigOp};
+use protocol::grpc::v1::{
+    AlterConfig, AlterConfigsRequest, AlterConfigsResource, ConfigOp, MirrorLinkSettings,
+};
 use security::acl::NoAclPolicy;
 use tokio::time::Instant;
 
@@ -20,6 +23,18 @@ const CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn is_denied(error: &ClientError) -> bool {
     matches!(error, ClientError::Rejected { error, .. } if error.is(ErrorCode::ClusterAuthorizationFailed))
+}
+
+/// Whether a broker with these settings has a plugin as its authorizer.
+fn has_other_authorizer(settings: &[ConfigEntry]) -> bool {
+    let class = ConfigEntry::value_of(settings, node_keys::AUTHORIZER_CLASS_NAME.name).map(str::trim);
+    class.is_some_and(|class| !class.is_empty() && !STANDARD_AUTHORIZERS.contains(&class))
+}
+
+/// Whether a link copies the same topics and ACLs with its `new` settings, as after a change of its login or its rate.
+pub(super) fn copies_the_same(old: &MirrorLinkSettings, new: &MirrorLinkSettings) -> bool {
+    (&old.topics, &old.exclude_topics, old.skip_acls, &old.reversal)
+        == (&new.topics, &new.exclude_topics, new.skip_acls, &new.reversal)
 }
 
 impl MirrorManager {
@@ -42,16 +57,20 @@ impl MirrorManager {
         &self,
         client: &KafkaClient,
         source: &ClusterMetadata,
+        skips_acls: bool,
     ) -> OperationResult<()> {
         let without_acl = self.without_acl();
         if without_acl == Some(NoAclPolicy::Reject) {
             return Ok(());
         }
-        let has_acls = match client.acls().await {
+        let (has_acls, copies_acls) = match client.acls().await {
             Ok(listing) if !listing.has_authorizer => return Ok(()),
-            Ok(listing) => !listing.bindings.is_empty() || !listing.unsupported.is_empty(),
+            Ok(listing) => (
+                !listing.bindings.is_empty() || !listing.unsupported.is_empty(),
+                !skips_acls,
+            ),
             // Only an authorizer denies a request.
-            Err(error) if is_denied(&error) => true,
+            Err(error) if is_denied(&error) => (true, false),
             Err(error) => return Err(error.into()),
         };
         let settings = broker_settings(client, source).await.unwrap_or_default();
@@ -63,7 +82,13 @@ impl MirrorManager {
             // The link copies the claim, or else no ALLOW that depends on it.
             groups_claim: None,
         };
-        protection.check_copy("the source", &self.image(), without_acl).map_err(|why| {
+        let mut checked = protection.check_copy("the source", &self.image(), without_acl);
+        if checked.is_ok() && has_acls && !copies_acls {
+            checked = Err("this cluster lets everybody use a topic without ACLs, and the link would not copy the source's; leave \
+                           out --skip-acls, and give the link's user Describe on the source cluster"
+                .to_owned());
+        }
+        checked.map_err(|why| {
             MirrorOperationError::Rejected(format!(
                 "{why}. To copy the records anyway, and let more clients read them, pass --accept-new-readers"
             ))
@@ -84,6 +109,9 @@ impl LinkSync<'_> {
         }
         let why = match broker_settings(&self.client, source).await {
             Ok(settings) => match ConfigEntry::value_of(&settings, GROUPS_CLAIM_KEY) {
+                None if has_other_authorizer(&settings) => {
+                    "the source's authorizer may know groups without a claim".to_owned()
+                }
                 // Those DENYs match nobody at the source either.
                 None => return Ok(None),
                 Some(claim) => match self.copy_groups_claim(claim).await {

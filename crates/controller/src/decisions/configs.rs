@@ -226,6 +226,8 @@ fn alter(
         uncover_min_isr(view, &mut new);
         new.remove(audit_topic::ID_KEY);
     }
+    // Only a node's report changes its file. Deleting the brokers' files would look like a rollback, and release the ACLs.
+    new.retain(|key, _| !stored::is_file_key(key));
     // The brokers' key stands for the controllers' too.
     let release = new
         .remove(stored::STORED_AUTHORIZER_KEY)

@@ -9,7 +9,7 @@ use super::observation::broker_configs;
 use super::{FindingCollector, SourceObservation, TargetObservation, topics::report_failure};
 
 /// The authorizers whose ACLs Ottla enforces in the same way.
-const STANDARD_AUTHORIZERS: [&str; 3] = [
+pub const STANDARD_AUTHORIZERS: [&str; 3] = [
     "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "kafka.security.authorizer.AclAuthorizer",
     "kafka.security.auth.SimpleAclAuthorizer",

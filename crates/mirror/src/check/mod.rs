@@ -17,6 +17,7 @@ mod topics;
 use std::num::NonZeroU64;
 
 pub use capacity::CopyEstimate;
+pub use configs::STANDARD_AUTHORIZERS;
 pub use observation::{SourceObservation, TargetObservation};
 pub use observe::{observe_source, observe_target};
 pub use report::{CheckFinding, CheckReport, CheckVerdict, FindingLevel};

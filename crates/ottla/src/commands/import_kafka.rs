@@ -10,6 +10,7 @@ use import::from_kafka::{ImportPlan, OttlaNodePaths};
 use indicatif::{HumanBytes, HumanDuration};
 use metadata::ConfigResource;
 use metadata::configs::{NodeDefaults, TopicSettings, topic_keys};
+use metadata::protection::OriginalProtection;
 use metadata::state_kinds::StateKind;
 
 use super::copy_progress::with_progress;
@@ -74,6 +75,9 @@ pub(crate) struct ImportKafkaArgs {
     /// Import although this node's defaults delete records that Kafka has kept.
     #[arg(long)]
     accept_shorter_retention: bool,
+    /// Import although Kafka has ACLs and this broker has no authorizer, so that every client can do everything.
+    #[arg(long)]
+    accept_new_readers: bool,
 }
 
 impl ImportCommand {
@@ -99,6 +103,9 @@ impl ImportCommand {
         if plan.is_complete() {
             print_line!("node {} is imported already", node.node_id);
             return Ok(ExitCode::SUCCESS);
+        }
+        if !args.accept_new_readers && node.broker.is_some() {
+            check_authorizer(&plan, &node)?;
         }
         if !args.accept_shorter_retention {
             plan.check_retention(&defaults)?;
@@ -130,6 +137,21 @@ impl ImportCommand {
         }
         Ok(ExitCode::SUCCESS)
     }
+}
+
+/// Fails if this broker would not enforce Kafka's ACLs.
+fn check_authorizer(plan: &ImportPlan, node: &NodeConfig) -> anyhow::Result<()> {
+    // Kafka's metadata has neither `allow.everyone.if.no.acl.found` nor a groups claim.
+    let protection = OriginalProtection {
+        enforces_acls: plan.image().acls.iter().next().is_some(),
+        ..OriginalProtection::default()
+    };
+    let without_acl = node.authorizer.as_ref().map(|own| own.without_acl);
+    protection.check_copy("Kafka's metadata", plan.image(), without_acl).map_err(|why| {
+        anyhow::anyhow!(
+            "{why} in this node's file. To import anyway, and let every client do everything, pass --accept-new-readers"
+        )
+    })
 }
 
 pub(super) fn print_warnings(warnings: &[String]) {
@@ -164,11 +186,6 @@ fn print_summary(plan: &ImportPlan, node: &NodeConfig, defaults: &NodeDefaults) 
     print_warnings(plan.warnings());
     if node.broker.is_none() {
         return;
-    }
-    if acls > 0 && node.authorizer.is_none() {
-        print_warnings(&[
-            "the ACLs will not be enforced, because this node's file has no authorizer.class.name".to_owned(),
-        ]);
     }
     let topics = image.topic_ids.keys();
     let unclean = topics

@@ -350,9 +350,14 @@ impl InterNodeAccessPolicy {
         }
     }
 
-    /// The cluster's `allow.everyone.if.no.acl.found`. The super users stay those of the file, because a node must be able to
-    /// admit the nodes from which it gets the metadata.
+    /// The stricter of the cluster's and the file's `allow.everyone.if.no.acl.found`. If nodes depend on that key, its removal
+    /// then fails at the first restart. At the last one it would cut all nodes off, and they could not store the old value again.
+    ///
+    /// The super users stay those of the file, because a node must be able to admit the nodes from which it gets the metadata.
     fn without_acl(&self, own: &Authorizer) -> NoAclPolicy {
+        if own.without_acl == NoAclPolicy::Reject {
+            return NoAclPolicy::Reject;
+        }
         let role = if self.broker.is_some() {
             ReadBy::Brokers
         } else {
@@ -545,6 +550,41 @@ mod tests {
         assert_eq!(nodes(Some(NoAclPolicy::Allow), false), ["admin", "own"]);
         assert_eq!(nodes(Some(NoAclPolicy::Allow), true), ["admin", "own", "alice"]);
         assert_eq!(nodes(Some(NoAclPolicy::Reject), true), ["admin"]);
+    }
+
+    #[test]
+    fn a_node_without_an_acl_needs_the_consent_of_both_the_file_and_the_cluster() {
+        use NoAclPolicy::{Allow, Reject};
+        let is_node = |(own, stored): (NoAclPolicy, bool)| {
+            let record = |prefix: &str, key: &str, value: &str| {
+                let (name, line) = (format!("ottla.stored.{prefix}{key}"), format!("{key}={value}"));
+                metadata::records::config_record(
+                    &metadata::ConfigResource::ClusterDefault,
+                    &name,
+                    Some(&line),
+                )
+            };
+            let records = [
+                record("", "authorizer.class.name", "A"),
+                record("controller.", "authorizer.class.name", "A"),
+                record(
+                    "controller.",
+                    "allow.everyone.if.no.acl.found",
+                    &stored.to_string(),
+                ),
+            ];
+            let mut image = ClusterImage::default().speculate(&records).expect("valid");
+            image.cluster_id = Some(ClusterId::new("test").expect("valid"));
+            let policy =
+                policy(NodeAuthentication::ClientCertificate, Some(own)).following(Fixed(Arc::new(image)));
+            policy
+                .check_node(&peer(PeerCertificateIdentity::Guest, "node"), None)
+                .is_ok()
+        };
+        assert_eq!(
+            [(Allow, true), (Allow, false), (Reject, true)].map(is_node),
+            [true, false, false]
+        );
     }
 
     #[test]

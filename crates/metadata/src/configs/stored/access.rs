@@ -32,7 +32,7 @@ pub const STORED_AUTHORIZER_KEY: &str = "ottla.stored.authorizer.class.name";
 #[error(
     "this cluster enforces ACLs, but the configuration of {} {node} has no {AUTHORIZER}, so it would let every client do \
      everything. Give it the {AUTHORIZER} and {SUPER_USERS} of the other nodes. To turn ACLs off, first run `ottla acls disable` \
-     while the nodes still have them",
+     while the nodes still have them. If no administrator can log in, see docs/security.md, \"Locked out\"",
     role.noun()
 )]
 pub struct MissingAuthorizer {
@@ -122,8 +122,8 @@ pub fn no_acl_policy(image: &ClusterImage, role: ReadBy, own: NoAclPolicy) -> No
 
 /// The settings with which a node authorizes clients, if its file gives `own`.
 ///
-/// A super user must be in the node's file, and also in the stored value or in the files of a majority of the controllers.
-/// Whoever has those controllers' disks can therefore always get back in, even if other nodes are gone.
+/// A super user must be in the node's file, and also in the stored value, in the files of all brokers, or in those of a majority
+/// of the controllers. Whoever has those controllers' disks can therefore always get back in, even if other nodes are gone.
 pub fn authorizer_in_effect(
     image: &ClusterImage,
     role: ReadBy,
@@ -134,14 +134,15 @@ pub fn authorizer_in_effect(
     if !enforces_acls(image, role) || (role == ReadBy::Brokers && has_unknown_file(image, node)) {
         return own.clone();
     }
-    let (stored, controllers) = (
-        stored(image, SUPER_USERS, role),
-        files::all(image, ReadBy::Controllers),
-    );
+    let stored = stored(image, SUPER_USERS, role);
+    let [brokers, controllers] = ROLES.map(|role| files::all(image, role));
     let is_confirmed = |user: &&Principal| {
         let lists = |file: Lines<'_>| file.principals(SUPER_USERS).any(|name| name == user.as_str());
-        let votes = controllers.values().filter(|file| file.is_some_and(lists));
-        stored.is_some_and(lists) || 2 * votes.count() > controllers.len()
+        let [by_brokers, by_controllers] = [&brokers, &controllers]
+            .map(|files| files.values().filter(|file| file.is_some_and(lists)).count());
+        // The stored value does not follow files that differ in other names, or whose last dissenter was unregistered.
+        let is_on_all_brokers = by_brokers > 0 && by_brokers == brokers.len();
+        stored.is_some_and(lists) || is_on_all_brokers || 2 * by_controllers > controllers.len()
     };
     Authorizer {
         super_users: own.super_users.iter().filter(is_confirmed).cloned().collect(),

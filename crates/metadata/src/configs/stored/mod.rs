@@ -40,7 +40,12 @@ pub const MIN_ISR_FROM_FILE: &str = "ottla.min.insync.replicas.from.file";
 
 /// Whether the controller writes this internal key, to store a setting or a node's file.
 pub fn is_stored_key(key: &str) -> bool {
-    key == BROKER_FILE || key == CONTROLLER_FILE || key.starts_with(STORED_PREFIX)
+    is_file_key(key) || key.starts_with(STORED_PREFIX)
+}
+
+/// Whether this internal key holds a node's file.
+pub fn is_file_key(key: &str) -> bool {
+    key == BROKER_FILE || key == CONTROLLER_FILE
 }
 
 /// Whose files the stored value of a node key follows. `None` if each node reads the key from its own file.

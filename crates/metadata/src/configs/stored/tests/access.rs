@@ -85,6 +85,20 @@ fn an_upgrade_neither_adds_nor_removes_a_brokers_super_users() {
 }
 
 #[test]
+fn a_super_user_in_every_file_counts_although_the_files_differ() {
+    let other = format!("{RESCUE};User:second");
+    let mut cluster = Cluster::new(&[Some(ON), Some(ON), Some(ON)]);
+    cluster.start(1, RESCUE);
+    cluster.start(2, &other);
+    assert_eq!(cluster.in_effect(1, RESCUE).0, 1);
+    cluster.unregister(3);
+    assert_eq!(
+        (cluster.in_effect(1, RESCUE).0, cluster.in_effect(2, &other).0),
+        (2, 2)
+    );
+}
+
+#[test]
 fn a_majority_of_the_controllers_confirms_a_super_user() {
     let mut cluster = Cluster::new(&[Some(ON), Some(ON)]);
     cluster.probe(&[(101, ON), (102, ON), (103, ON)]);
