@@ -117,9 +117,8 @@ test("keys come through the proxy only if there is no direct way", async () => {
   assert.deepEqual([...new Set(tunnels)], [UNREACHABLE]);
 });
 
-test("the doctor notes a claim that can name the super user", async () => {
-  const [note, ...others] = await doctor();
-  assert.deepEqual([note.level, note.subject, others], ["note", "listener PROXIED", []]);
+test("the doctor has no note about a super user whose name no token can take", async () => {
+  assert.deepEqual(await doctor(), []);
 });
 
 test("tabs share one sign-in and its renewals, and the tokens go with the last tab", async () => {

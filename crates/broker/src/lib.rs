@@ -17,7 +17,7 @@
 //! 7. `clients`, `schema_cache`
 //! 8. `peers`
 //! 9. `control_plane`
-//! 10. `config`, `log_levels`, `metric_names`
+//! 10. `config`, `log_levels`, `metric_names`, `node_authorizer`
 
 #![cfg_attr(
     not(test),

@@ -7,7 +7,7 @@ use regex::Regex;
 
 /// From the lowest layer to the highest, as listed in `src/lib.rs`.
 const LAYERS: [&[&str]; 10] = [
-    &["config", "log_levels", "metric_names"],
+    &["config", "log_levels", "metric_names", "node_authorizer"],
     &["control_plane"],
     &["peers"],
     &["clients", "schema_cache"],

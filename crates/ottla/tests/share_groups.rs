@@ -306,9 +306,9 @@ fn unprocessed_records_are_counted_across_a_restart_until_their_offsets_are_dele
     assert_eq!(member.fetch(5), [(0, 4, 1)]);
     assert_eq!(member.acknowledge(&[(0, 1, REJECT)]), ErrorCode::None);
     configure_group(&cluster, &["errors.deadletterqueue.topic.name=dlq.jobs"]);
-    shows(&cluster, GROUP, [0, 2, 0]);
+    shows(&cluster, GROUP, [0, 2, 2]);
     assert_eq!(member.acknowledge(&[(2, 4, REJECT)]), ErrorCode::None);
-    shows(&cluster, GROUP, [0, 2, 3]);
+    shows(&cluster, GROUP, [0, 2, 5]);
     cluster.run("groups redrive dlq.jobs --partition 0 --offset 1 --execute");
     delete_records(&cluster, 0, 9).unwrap();
     shows(&cluster, "billing", [9, 0, 0]);

@@ -88,6 +88,7 @@ enum AclsCommand {
     ///
     /// A cluster whose nodes have all enforced ACLs refuses a node without authorizer.class.name. After this command, remove
     /// that key in a rolling restart. From the first restart on, every client can do everything. The ACLs stay stored.
+    #[command(after_help = "Example:\n  ottla acls disable")]
     Disable {
         /// Do not ask for confirmation.
         #[arg(long)]

@@ -213,9 +213,10 @@ fn defaults_and_explicit_assignments_are_checked_like_stated_numbers() {
             .collect(),
         ..topic("t", -1, -1, "")
     };
+    tenants.policy("wide.", "replication.factor.min=4");
     assert_rejected(
-        tenants.create(topic("t", -1, -1, "")),
-        "the replication factor is 1",
+        tenants.create(topic("wide.t", -1, -1, "")),
+        "the replication factor is 3",
     );
     assert_rejected(tenants.create(assigned(1, &[1])), "the replication factor is 1");
     assert_rejected(

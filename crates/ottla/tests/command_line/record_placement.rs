@@ -39,7 +39,7 @@ fn keys_go_to_the_partitions_that_they_already_have() {
 #[test]
 fn a_timestamp_that_retention_has_passed_is_refused() {
     let node = DevNode::shared();
-    let old = json!({"value": "old", "timestamp": "2023-01-01"}).to_string();
+    let old = json!({"key": "k", "value": "old", "timestamp": "2023-01-01"}).to_string();
     let produce = |words: &str| command(&node, &format!("produce {words} --input json"));
     let error = fail(produce("aged"), &old);
     assert!(

@@ -156,7 +156,10 @@ fn a_partition_is_recovered_when_the_broker_of_its_only_replica_is_gone() {
     let file = broker_properties(2, port, &fixture.voters(), &fixture.folder("gone"));
     let mut gone = ServerNode::start(fixture.dir.path(), "gone-node", &file);
     gone.expect_ready(loopback(port), WITHIN);
-    let (is_created, text) = run(&mut at(port, &format!("topics create {TOPIC} --partitions 1")));
+    let (is_created, text) = run(&mut at(
+        port,
+        &format!("topics create {TOPIC} --partitions 1 -r 1"),
+    ));
     assert!(is_created, "{text}");
     let _broker = fixture.broker("data");
     fixture.produce(0..5);

@@ -299,7 +299,7 @@ fn a_failed_deletion_does_not_affect_a_reset_log() {
     };
     assert!(faults::with(reject, || log.advance_log_start(Offset(40))).is_err());
     log.truncate_fully_and_start_at(second).expect("restart the log");
-    lead(&log, sequenced(1, 0, 40), 1);
+    lead(&log, sequenced(2, 0, 0), 1);
     log.flush().expect("flush");
     log.remove_deleted();
     let dir = log.dir();
