@@ -1,10 +1,10 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-MYSBX3HG.js",
+        path: "console/app-RNEYGI6G.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-MYSBX3HG.js"),
+        content: include_bytes!("app-RNEYGI6G.js"),
     },
     ConsoleFile {
         path: "console/chunk-B2AFQLRB.js",
@@ -61,10 +61,10 @@
         content: include_bytes!("other_pages-ZNGDBLY6.js"),
     },
     ConsoleFile {
-        path: "console/start-42JQSXAI.js",
+        path: "console/start-X4YL2CBW.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("start-42JQSXAI.js"),
+        content: include_bytes!("start-X4YL2CBW.js"),
     },
     ConsoleFile {
         path: "console/start.js",
