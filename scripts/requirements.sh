@@ -4,18 +4,17 @@
 # macOS has Bash 3.2. Before 4.4, `set -u` rejects the expansion of an empty array.
 [ $((BASH_VERSINFO[0] * 100 + BASH_VERSINFO[1])) -ge 404 ] || set +u
 
-# The oldest Java that runs Apache Kafka's own tools.
-java_needed=17
 ottla_source=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 rust_needed=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$ottla_source/Cargo.toml")
-go_needed=1.24
-node_needed=20.19
-python_needed=3.11
+java_needed=25
+maven_needed=3.10
+go_needed=1.27
+node_needed=26
+# Exactly this release, because lz4 and pyiceberg have no wheels for a newer one.
+python_needed=$(cat "$ottla_source/.python-version")
 mdbook_needed=0.5
 # The Rust release whose clippy, rustdoc and rustfmt the code satisfies. Other releases have other lints.
-lint_toolchain=1.95
-# conda-forge's Rust for cross builds. Without a version, the solver may pair the compiler with another release's standard library.
-cross_toolchain=1.94.0
+lint_toolchain=1.100
 # The commits from which upgrades are tested: 0.6.0, 0.5.0, 0.4.0, 0.3.0 and 0.2.0.
 last_release=bb828956
 release_0_5=c11d793b
@@ -23,7 +22,7 @@ release_0_4=b35c0d34
 oldest_tested_release=665a7520
 # shellcheck disable=SC2034
 tested_releases=("$last_release" "$release_0_5" "$release_0_4" 4a889361 "$oldest_tested_release")
-# Tools from conda-forge are installed here, and replace older ones.
+# Tools from conda-forge are installed here, and replace older ones. `python3` is linked here too.
 conda_tools=${CARGO_TARGET_DIR:-$ottla_source/target}/tools
 # Debian keeps the KDC's programs in /usr/sbin, which is not on an ordinary user's PATH.
 [[ $PATH == "$conda_tools/bin:"* ]] || PATH=$conda_tools/bin:$PATH:/usr/sbin:/sbin
@@ -36,11 +35,6 @@ package_of() {
     aarch64-linux-gnu-g++) echo g++-aarch64-linux-gnu ;;
     aarch64-linux-gnu-strip) echo binutils-aarch64-linux-gnu ;;
     qemu-aarch64) echo qemu-user ;;
-    java) echo default-jre-headless ;;
-    javac) echo default-jdk-headless ;;
-    go) echo golang-go ;;
-    node) echo nodejs npm ;;
-    mvn) echo maven ;;
     krb5kdc) echo krb5-kdc ;;
     kadmin.local) echo krb5-admin-server ;;
     docker) if version_at_least 13 cat /etc/debian_version; then echo docker.io docker-cli; else echo docker.io; fi ;;
@@ -67,8 +61,31 @@ version_at_least() {
     printf '%s\n' "$1" "${BASH_REMATCH[0]}" | sort -V -c 2>/dev/null
 }
 
-# has_arm64_std RUSTC: whether this compiler has the standard library for arm64.
-has_arm64_std() { [ -d "$("$1" --print target-libdir --target aarch64-unknown-linux-gnu 2>/dev/null)" ]; }
+# python_path COMMAND: prints the interpreter behind the command, if it is the right release and can create environments.
+python_path() (
+  # A version manager such as pyenv chooses by the current directory.
+  cd "$ottla_source" && "$1" -c '
+import ensurepip, os, sys, venv
+if "%d.%d" % sys.version_info[:2] != sys.argv[1]:
+    sys.exit(1)
+print(os.path.realpath(sys.executable))' "$python_needed" 2>/dev/null
+)
+
+# Makes this machine's Python of the right release the `python3` of all scripts, in every directory.
+link_python() {
+  local path
+  path=$(python_path "python$python_needed" || python_path python3) || return
+  mkdir -p "$conda_tools/bin" && ln -sf "$path" "$conda_tools/bin/python3" && hash -r
+}
+
+# provide_venv FOLDER REQUIREMENTS: creates a Python environment with these packages, unless it is up to date.
+provide_venv() {
+  require python3
+  if [ -x "$1/bin/python$python_needed" ] && cmp -s "$2" "$1/installed.txt"; then return; fi
+  "$(python_path python3)" -m venv --clear "$1" &&
+    again "$1/bin/pip" install --quiet --disable-pip-version-check --requirement "$2" &&
+    cp "$2" "$1/installed.txt"
+}
 
 llvm_release() { rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p'; }
 
@@ -102,16 +119,16 @@ has() {
       ;;
     postgresql) compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || has initdb ;;
     cargo) version_at_least "$rust_needed" cargo --version ;;
-    rust-arm64) has_arm64_std rustc || has_arm64_std "$conda_tools/rust-arm64/bin/rustc" ;;
+    rust-arm64) [ -d "$(rustc --print target-libdir --target aarch64-unknown-linux-gnu 2>/dev/null)" ] ;;
     llvm-tools) [ -x "$(llvm_profdata)" ] ;;
     clippy) cargo clippy --version >/dev/null 2>&1 ;;
     rustfmt) cargo fmt --version >/dev/null 2>&1 ;;
     java | javac) version_at_least $java_needed "$1" --version ;;
+    mvn) version_at_least $maven_needed mvn --batch-mode --version ;;
     go) version_at_least $go_needed go version ;;
     node) version_at_least $node_needed node --version && has npm ;;
-    python3) version_at_least $python_needed python3 --version ;;
+    python3) python_path "$conda_tools/bin/python3" >/dev/null || link_python ;;
     mdbook) version_at_least $mdbook_needed mdbook --version ;;
-    python3-venv) python3 -c 'import ensurepip, venv' 2>/dev/null ;;
     chromium) type -P "${CHROMIUM:-chromium}" >/dev/null ;;
     docker-engine) has dockerd || docker info >/dev/null 2>&1 ;;
     x86-64) [ "$(uname -m)" = x86_64 ] ;;
@@ -129,7 +146,8 @@ debian_supplies() {
   has apt-get || return
   case $1 in
     rust-arm64 | rust-macos | x86-64 | linux | glibc) false ;;
-    go | node) version_at_least 13 cat /etc/debian_version ;;
+    # Debian's releases of these are too old.
+    python3 | java | javac | mvn | go | node) false ;;
     cgroup-v1 | micromamba | mdbook | llvm-tools) false ;;
     # Its package would start a web server on port 80.
     nginx) false ;;
@@ -143,14 +161,13 @@ debian_supplies() {
 advice_for() {
   case $1 in
     cargo) echo "Rust $rust_needed or newer (https://rustup.rs)" ;;
-    rust-arm64) echo "Rust for arm64 (rustup target add aarch64-unknown-linux-gnu), or micromamba to install it" ;;
+    rust-arm64) echo "Rust for arm64 (rustup target add aarch64-unknown-linux-gnu)" ;;
     rust-macos) echo "Rust for macOS (rustup target add aarch64-apple-darwin)" ;;
     cc) echo "a C compiler (gcc, or on macOS: xcode-select --install)" ;;
     c++) echo "a C++ compiler (g++ or gcc-c++, or on macOS: xcode-select --install)" ;;
     pkg-config) echo "pkg-config (the package may be named pkgconf)" ;;
     libssl-dev) echo "OpenSSL's headers, where pkg-config finds them (libssl-dev, openssl-devel or openssl)" ;;
     zlib1g-dev) echo "zlib's headers, where pkg-config finds them (zlib1g-dev, zlib-devel or zlib)" ;;
-    python3-venv) echo "Python's modules venv and ensurepip" ;;
     libsasl2-modules-gssapi-mit) echo "Cyrus SASL's GSSAPI plugin ($1 or cyrus-sasl-gssapi)" ;;
     docker-engine) echo "a running Docker engine, or dockerd (Debian has it in docker.io)" ;;
     linux) echo "Linux" ;;
@@ -160,8 +177,9 @@ advice_for() {
     clippy | rustfmt) echo "$1 (rustup component add $1)" ;;
     llvm-tools) echo "$1 (rustup component add $1), or micromamba to install it" ;;
     cargo-fuzz) echo "cargo-fuzz (cargo install cargo-fuzz; rustup toolchain install nightly)" ;;
-    java | javac) echo "$1 $java_needed or newer, first on the PATH" ;;
-    python3) echo "Python $python_needed or newer, first on the PATH" ;;
+    java | javac) echo "a JDK $java_needed or newer, first on the PATH (https://adoptium.net), or micromamba to install it" ;;
+    mvn) echo "Maven $maven_needed or newer, first on the PATH (https://maven.apache.org/download.cgi)" ;;
+    python3) echo "Python $python_needed with venv and ensurepip, as python$python_needed or python3 on the PATH, or micromamba to install it" ;;
     go) echo "Go $go_needed or newer (https://go.dev/dl/), or micromamba to install it" ;;
     node) echo "Node.js $node_needed or newer with npm (https://nodejs.org), or micromamba to install it" ;;
     nginx) echo "nginx, or micromamba to install it" ;;
@@ -180,16 +198,12 @@ advice_for() {
 install_from_conda() {
   local package programs=("$1") program
   case $1 in
-    rust-arm64)
-      # It stays off the PATH, so that other builds keep their compiler. --no-deps leaves out conda-forge's C compiler.
-      has micromamba && again micromamba create --quiet -y -p "$conda_tools/$1" -c conda-forge --no-deps "rust=$cross_toolchain" \
-        rust-std-{aarch64,"$(uname -m)"}-unknown-linux-gnu="$cross_toolchain" >&2
-      return
-      ;;
     llvm-tools)
       has micromamba && again micromamba create --quiet -y -p "$conda_tools/llvm-$(llvm_release)" -c conda-forge "$1=$(llvm_release)" >&2
       return
       ;;
+    python3) package="python=$python_needed" ;;
+    java | javac) package="openjdk>=$java_needed" programs=(java javac jar jcmd keytool) ;;
     go) package="go-nocgo>=$go_needed" programs+=(gofmt) ;;
     node) package="nodejs>=$node_needed" programs+=(npm) ;;
     weed) package=seaweedfs ;;
@@ -285,7 +299,7 @@ install_available() {
       exit 2
     fi
   fi
-  for tool in "${others[@]}"; do install_from_conda "$tool" || true; done
+  for tool in "${others[@]}"; do has "$tool" || install_from_conda "$tool" || true; done
 }
 
 # missing_tools TOOL…: prints a line of advice for each tool that is missing or too old.

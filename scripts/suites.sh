@@ -42,8 +42,7 @@ given_binary=${OTTLA_BIN:-}
 # Maven never runs long enough to gain from the optimising compiler.
 export MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS:-}"
 
-python_tools="python3 python3-venv"
-client_tools="$python_tools kcat curl openssl java javac mvn krb5kdc kadmin.local libsasl2-modules-gssapi-mit"
+client_tools="python3 kcat curl openssl java javac mvn krb5kdc kadmin.local libsasl2-modules-gssapi-mit"
 
 # Whether the findings of rustfmt, clippy and rustdoc fail the run.
 enforces_rust_lints() {
@@ -76,13 +75,13 @@ stage=sources
 suite format default rustfmt "Rust formatting"
 suite_format() { cargo fmt --all --check || ! enforces_rust_lints; }
 
-suite scripts default "shellcheck $python_tools" "shell and Python lints, and the benchmark's tables"
+suite scripts default "shellcheck python3" "shell and Python lints, and the benchmark's tables"
 suite_scripts() {
   scripts/lint.sh
   python3 -B -m unittest --quiet bench.capacity.test_report bench.compare.kafka_tools.test_report bench.compare.keyed.test_report
 }
 
-suite notices default "$python_tools" "the libraries' licenses are allowed, and their notices are current"
+suite notices default python3 "the libraries' licenses are allowed, and their notices are current"
 suite_notices() { scripts/notices.sh --check; }
 
 suite console default node "the console's types, lints, unit tests and built files"
@@ -137,10 +136,10 @@ suite_examples() { tests/system/manual/examples.sh; }
 suite restart default "kcat python3" "a rolling restart under load"
 suite_restart() { tests/upgrade/run.sh; }
 
-suite system default "openssl strace $python_tools" "tests/system, without its slow tests"
+suite system default "openssl strace python3" "tests/system, without its slow tests"
 suite_system() { tests/system/run.sh -n 4 -m 'not slow and not release'; }
 
-suite matrix default "$python_tools" "a sample of the damage matrix"
+suite matrix default python3 "a sample of the damage matrix"
 suite_matrix() { damage_matrix --rounds 2 --cases 40; }
 
 suite clients default "$client_tools" "stock clients, Kafka's tools, logins and a mirror link from Kafka"
@@ -183,7 +182,7 @@ suite_simulator() {
 # These need the lock on the build directory.
 stage=cargo
 
-suite applications default "go java javac mvn $python_tools" "the example programs, and the fixtures for pytest, JUnit and Go"
+suite applications default "go java javac mvn python3" "the example programs, and the fixtures for pytest, JUnit and Go"
 suite_applications() { tests/system/manual/applications.sh; }
 
 suite s3 default "weed curl" "tiered storage on an S3 server"
@@ -240,64 +239,64 @@ build_ahead() {
 # These test the release build. Two at a time would take as long on two cores, and their clients would time out.
 stage=long
 
-suite tables full "weed curl java javac mvn postgresql $python_tools" "Iceberg tables in five engines, also on SeaweedFS, after kills and from Debezium"
+suite tables full "weed curl java javac mvn postgresql python3" "Iceberg tables in five engines, also on SeaweedFS, after kills and from Debezium"
 suite_tables() {
   cargo test --locked -p tables --test integration writer -- --ignored --nocapture
   slow_tests tables
 }
 
-suite schemas full "$python_tools" "the registry's compatibility verdicts, against independent libraries"
+suite schemas full python3 "the registry's compatibility verdicts, against independent libraries"
 suite_schemas() { slow_tests schemas; }
 
-suite deployments full "ip nm strace openssl busybox nc.openbsd pgrep $python_tools" "the image's scripts, and what the commands report and advise"
+suite deployments full "ip nm strace openssl busybox nc.openbsd pgrep python3" "the image's scripts, and what the commands report and advise"
 suite_deployments() {
   provide_development_build
   slow_tests deployments
 }
 
-suite queues full "java javac mvn $python_tools" "share groups and streams groups with killed clients and brokers"
+suite queues full "java javac mvn python3" "share groups and streams groups with killed clients and brokers"
 suite_queues() { slow_tests queues; }
 
-suite policies full "java javac mvn $python_tools" "Kafka Streams, Connect and dead letters under the manual's topic policy"
+suite policies full "java javac mvn python3" "Kafka Streams, Connect and dead letters under the manual's topic policy"
 suite_policies() { slow_tests policies; }
 
 suite spring full "java javac mvn" "a Spring Boot application: three test layouts, and a redrive of its dead letters"
 suite_spring() { tests/system/spring/run.sh; }
 
-suite mirroring full "$python_tools" "gaps, restored sources, failovers and reversals of mirror links"
+suite mirroring full python3 "gaps, restored sources, failovers and reversals of mirror links"
 suite_mirroring() { slow_tests mirroring; }
 
-suite switchover full "go java javac mvn ip user-namespaces $python_tools" "running clients through reversals, and a kill of the command after each step"
+suite switchover full "go java javac mvn ip user-namespaces python3" "running clients through reversals, and a kill of the command after each step"
 suite_switchover() {
   slow_tests switchover
   tests/system/run.sh --isolated switchover
 }
 
-suite migration full "java javac mvn openssl $python_tools" "imports, exports and mirror links with real Kafka clusters"
+suite migration full "java javac mvn openssl python3" "imports, exports and mirror links with real Kafka clusters"
 suite_migration() { slow_tests migration; }
 
-suite tiering full "openssl faketime ip user-namespaces weed node curl $python_tools" "ownership, restores, credentials, SeaweedFS and Azurite"
+suite tiering full "openssl faketime ip user-namespaces weed node curl python3" "ownership, restores, credentials, SeaweedFS and Azurite"
 suite_tiering() {
   slow_tests tiering
   tests/system/run.sh --isolated tiering
 }
 
-suite sites full "ip nft user-namespaces $python_tools" "the loss of a site in each layout, and the traffic between sites"
+suite sites full "ip nft user-namespaces python3" "the loss of a site in each layout, and the traffic between sites"
 suite_sites() { tests/system/run.sh --isolated sites; }
 
-suite storage full "strace $python_tools" "elections, copies and removed directories after damage"
+suite storage full "strace python3" "elections, copies and removed directories after damage"
 suite_storage() { slow_tests storage; }
 
-suite matrix-full full "$python_tools" "8 rounds of the damage matrix for each of replicas, brokers and controllers"
+suite matrix-full full python3 "8 rounds of the damage matrix for each of replicas, brokers and controllers"
 suite_matrix_full() {
   damage_matrix --rounds 8 --seed "$CLIENTS_SEED"
   damage_matrix --snapshots --only 'killed first .*[*][.]checkpoint any (flipped|truncated|emptied|removed) leader'
 }
 
-suite rest full "nginx java javac mvn $python_tools" "HTTP consumers behind a load balancer while brokers are killed"
+suite rest full "nginx java javac mvn python3" "HTTP consumers behind a load balancer while brokers are killed"
 suite_rest() { slow_tests rest; }
 
-suite power-loss full "root losetup mkfs.ext4 mkfs.xfs $python_tools" "power losses on ext4 and XFS"
+suite power-loss full "root losetup mkfs.ext4 mkfs.xfs python3" "power losses on ext4 and XFS"
 suite_power_loss() {
   tests/power-loss/run.sh
   tests/power-loss/journal.sh
@@ -330,7 +329,7 @@ suite_browser_full() { tests/console/run.sh --full; }
 suite keycloak full "node chromium kill java mvn" "real Keycloak with two tabs, the command line and a Java client, through an outage"
 suite_keycloak() { tests/console/run.sh --keycloak; }
 
-suite alerts full "root ip nm strace faketime $python_tools" "each alert with a real fault and Prometheus"
+suite alerts full "root ip nm strace faketime python3" "each alert with a real fault and Prometheus"
 suite_alerts() {
   provide_development_build
   tests/deploy/run.sh alerts
@@ -361,7 +360,7 @@ suite_packages() {
   DEPLOY_BINARY=$binary tests/deploy/packages.sh tarball
 }
 
-suite images full "root docker docker-engine docker-compose ip iptables kcat curl readelf busybox nc.openbsd pgrep javac mvn $python_tools" \
+suite images full "root docker docker-engine docker-compose ip iptables kcat curl readelf busybox nc.openbsd pgrep javac mvn python3" \
   "both images with Compose and Testcontainers"
 suite_images() {
   local binary
@@ -369,7 +368,7 @@ suite_images() {
   DEPLOY_BINARY=$binary deploy/test.sh
 }
 
-suite upgrade full "history kcat openssl pgrep strace java javac mvn $python_tools" "rolling upgrades from every release since 0.2.0, and back; the tests of 0.6.0"
+suite upgrade full "history kcat openssl pgrep strace java javac mvn python3" "rolling upgrades from every release since 0.2.0, and back; the tests of 0.6.0"
 suite_upgrade() {
   local commit
   build_earlier_releases
@@ -410,7 +409,7 @@ suite arm64 extra "root x86-64 ip python3 readelf dpkg-deb qemu-aarch64 aarch64-
   "the arm64 packages and images, and an emulated arm64 broker among x86-64 brokers"
 suite_arm64() { env -u DEPLOY_BINARY tests/deploy/arm64.sh; }
 
-suite kubernetes extra "root cgroup-v1 history micromamba dpkg-deb ip nft openssl strip $python_tools" "the Helm chart on a real Kubernetes"
+suite kubernetes extra "root cgroup-v1 history micromamba dpkg-deb ip nft openssl strip python3" "the Helm chart on a real Kubernetes"
 suite_kubernetes() {
   use_release_build
   tests/kubernetes/run.sh
@@ -449,7 +448,7 @@ suite_macos_types() {
 suite mutations extra "glibc git python3" "the simulator or a named test catches each mutation of the real code; this takes hours"
 suite_mutations() { scripts/mutations.py; }
 
-suite whole-matrix extra "$python_tools" "every round of the damage matrix; this takes hours"
+suite whole-matrix extra python3 "every round of the damage matrix; this takes hours"
 suite_whole_matrix() {
   use_release_build
   damage_matrix

@@ -18,7 +18,7 @@ if ! has linux; then
 fi
 # shellcheck source=/dev/null
 . "$root/deploy/architecture.sh"
-require "${tool_prefix?}strip" python3 python3-venv
+require "${tool_prefix?}strip" python3
 out=${1:-${CARGO_TARGET_DIR:-$root/target}/packages}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

@@ -10,7 +10,7 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 cd "$root"
 # shellcheck source=/dev/null
 . scripts/requirements.sh
-require root cgroup-v1 history micromamba dpkg-deb ip nft openssl strip python3 python3-venv
+require root cgroup-v1 history micromamba dpkg-deb ip nft openssl strip python3
 require_ottla
 tools=$(realpath -m "${CARGO_TARGET_DIR:-target}/test-kubernetes")
 

@@ -6,6 +6,7 @@ import json
 import os
 import subprocess
 import sys
+import sysconfig
 import tempfile
 from pathlib import Path
 
@@ -37,12 +38,13 @@ def environment():
 def install(name="requirements.txt", venv=VENV):
     """The lock keeps pytest's workers from installing the same packages."""
     wanted, installed = (HERE / name).read_text(), venv / name
-    venv.mkdir(parents=True, exist_ok=True)
-    with open(venv / "install.lock", "w") as lock:
+    venv.parent.mkdir(parents=True, exist_ok=True)
+    with open(venv.with_suffix(".lock"), "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (venv / f"bin/python{sysconfig.get_python_version()}").exists():
+            subprocess.run([sys.executable, "-m", "venv", "--clear", "--without-pip", venv], check=True)
         if installed.exists() and installed.read_text() == wanted:
             return
-        subprocess.run([sys.executable, "-m", "venv", "--without-pip", venv], check=True)
         pip = [sys.executable, "-m", "pip", "--python", venv, "install"]
         pip += ["--quiet", "--disable-pip-version-check", "--no-compile", "--requirement", HERE / name]
         subprocess.run(["bash", "-ec", '. scripts/requirements.sh; again "$@"', "-", *pip], cwd=ROOT, check=True)
