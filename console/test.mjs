@@ -1,4 +1,4 @@
-// Runs the unit tests: each file of test/ is bundled, for Node.js runs no TypeScript by itself.
+// Runs the unit tests: each file of test/ is bundled, because Node.js cannot run JSX.
 import { spawnSync } from "node:child_process";
 import { mkdtemp, readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -23,8 +23,9 @@ try {
     logLevel: "warning",
   });
   const files = names.map((name) => `${folder}/${name.replace(/\.ts$/, ".mjs")}`);
-  process.exitCode =
-    spawnSync(process.execPath, ["--enable-source-maps", "--test", ...files], { stdio: "inherit" }).status ?? 1;
+  // Node.js's own localStorage warns when it is read without a file.
+  const options = ["--enable-source-maps", "--no-experimental-webstorage", "--test"];
+  process.exitCode = spawnSync(process.execPath, [...options, ...files], { stdio: "inherit" }).status ?? 1;
 } finally {
   await rm(folder, { recursive: true, force: true });
 }
