@@ -34,7 +34,7 @@ class Sample:
         self.resident_mib = [int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * mmap.PAGESIZE / 2**20 for pid in pids]
         self.totals = load.totals()
 
-    def since(self, earlier: "Sample", row: Row) -> Figures:
+    def since(self, earlier: Sample, row: Row) -> Figures:
         seconds, acked, read = (self.totals[key] - earlier.totals[key] for key in ("seconds", "acked", "read"))
         if not acked:
             raise Failed("no record was acknowledged in the window")

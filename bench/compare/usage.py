@@ -55,7 +55,7 @@ class CpuSample:
     stolen: float
 
     @staticmethod
-    def take(groups: dict[str, list[int]]) -> "CpuSample":
+    def take(groups: dict[str, list[int]]) -> CpuSample:
         """`groups` must include "brokers"."""
         user, nice, system, _idle, _iowait, irq, softirq, stolen = map(int, Path("/proc/stat").read_text().split()[1:9])
         return CpuSample(
@@ -66,13 +66,13 @@ class CpuSample:
             stolen=stolen / TICKS_PER_SECOND,
         )
 
-    def since(self, earlier: "CpuSample") -> dict[str, float]:
+    def since(self, earlier: CpuSample) -> dict[str, float]:
         """Returns the CPU seconds used since `earlier`, in the format of bench/load's `cpu_seconds`."""
         used = {name: seconds - earlier.groups[name] for name, seconds in self.groups.items()}
         others = max(0.0, self.busy - earlier.busy - sum(used.values()))
         return used | {"others": others, "stolen": self.stolen - earlier.stolen}
 
-    def jit_share(self, earlier: "CpuSample") -> float:
+    def jit_share(self, earlier: CpuSample) -> float:
         """Returns the share of the brokers' CPU time since `earlier` that went into JIT compilation."""
         brokers = self.since(earlier)["brokers"]
         # A JVM may stop an idle compiler thread, whose time then leaves the total.

@@ -2,12 +2,9 @@
 
 import os
 import random
-from typing import TypeVar
-
-Row = TypeVar("Row")
 
 
-def sampled(rows: list[Row]) -> list[Row]:
+def sampled[Row](rows: list[Row]) -> list[Row]:
     """Keeps the rows' order. Without CLIENTS_ROWS, it keeps all rows."""
     count = min(int(os.environ.get("CLIENTS_ROWS") or len(rows)), len(rows))
     chosen = random.Random(os.environ.get("CLIENTS_SEED")).sample(range(len(rows)), count)

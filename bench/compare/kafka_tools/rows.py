@@ -28,11 +28,11 @@ class Row:
     def warm_up_records(self) -> int:
         return self.records // 3 if self.is_steady else 0
 
-    def scaled(self, factor: float) -> "Row":
+    def scaled(self, factor: float) -> Row:
         # Fewer records would leave a tool nothing to report.
         return replace(self, records=max(100, round(self.records * factor)))
 
-    def steady(self) -> "Row":
+    def steady(self) -> Row:
         """The same requests from a producer that does less work. The warm-up comes on top of the records."""
         return replace(self, name=self.name + STEADY_SUFFIX, records=self.records * 3 // 2, is_steady=True)
 

@@ -168,7 +168,7 @@ class Site(Launcher):
     def mirror(self, command: str, *options: Any, succeeds: bool | None = True) -> str:
         return self.ottla("mirror", command, "dr", *options, succeeds=succeeds)
 
-    def link(self, source: "Site", *options: Any) -> None:
+    def link(self, source: Site, *options: Any) -> None:
         self.mirror("create", "--source-servers", source.address, *options)
         self.mirror("status", "--wait-for-lag", 0)
 
@@ -179,7 +179,7 @@ class Site(Launcher):
         self.mirror("pause")
         retry_until("the fetchers to stop", lambda: json.loads(self.ottla("mirror", "list", "--output", "json"))[0]["lag"] is None)
 
-    def turn(self, command: str, peer: "Site", *options: Any) -> str:
+    def turn(self, command: str, peer: Site, *options: Any) -> str:
         """Runs `failback` or `reverse`, and waits until the peer has caught up."""
         output = self.mirror(command, "--peer-bootstrap-server", peer.address, "--reverse-servers", self.address, *options)
         peer.mirror("status", "--wait-for-lag", 0)

@@ -25,7 +25,7 @@ PREFIX = "catalogs/main%7Clake"
 
 
 class Handler(BaseHTTPRequestHandler):
-    server: "Gateway"
+    server: Gateway
 
     def respond(self, body: bytes) -> tuple[int, Any]:
         gateway, authorization = self.server, self.headers["Authorization"]
@@ -96,7 +96,7 @@ class Gateway(ThreadingHTTPServer):
 
 @contextlib.contextmanager
 def rest_catalog(folder: Path) -> Iterator[Gateway]:
-    jars = java.FOLDER / "iceberg-catalog-1.12.0"
+    jars = java.FOLDER / "iceberg-catalog"
     java.install("fetch_jars", SOURCES / "pom.xml", jars)
     command = [*java.JAVA, "-cp", f"{jars}/libs/*", str(SOURCES / "CatalogServer.java"), str(folder)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as server:
