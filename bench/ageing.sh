@@ -20,7 +20,7 @@ require strace unshare
 
 kafka=${target:?}/bench/kafka-$(kafka_version bench/kafka/pom.xml)
 if [[ " $* " == *" --kafka "* ]]; then
-  require java jcmd mvn
+  require java javac mvn
   fetch_jars "$PWD/bench/kafka/pom.xml" "$kafka"
 fi
 OTTLA_BIN=${ottla:?} LOAD_BIN=${load:?} KAFKA_JARS=$kafka/libs PYTHONPATH=$root:$root/tests/system \

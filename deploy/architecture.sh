@@ -59,10 +59,7 @@ require_sysroot() {
 
 # Sets up the environment in which cargo builds for the target.
 require_toolchain() {
-  if $is_cross; then
-    require "${tool_prefix}g++" rust-arm64
-    has_arm64_std rustc || PATH=$conda_tools/rust-arm64/bin:$PATH
-  fi
+  if $is_cross; then require "${tool_prefix}g++" rust-arm64; fi
   require cargo cc make
   $is_cross || return 0
   require_sysroot

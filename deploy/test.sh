@@ -21,7 +21,7 @@ if [[ $# -gt 1 || ${1:-kafka} != kafka ]]; then
   echo "usage: deploy/test.sh [kafka]" >&2
   exit 2
 fi
-require kcat curl docker
+require kcat curl docker python3
 if docker compose version >/dev/null 2>&1; then
   compose=(docker compose)
 else

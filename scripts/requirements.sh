@@ -203,7 +203,7 @@ install_from_conda() {
       return
       ;;
     python3) package="python=$python_needed" ;;
-    java | javac) package="openjdk>=$java_needed" programs=(java javac jar jcmd keytool) ;;
+    java | javac) package="openjdk>=$java_needed" programs=(java javac jcmd keytool) ;;
     go) package="go-nocgo>=$go_needed" programs+=(gofmt) ;;
     node) package="nodejs>=$node_needed" programs+=(npm) ;;
     weed) package=seaweedfs ;;

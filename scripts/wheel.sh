@@ -35,7 +35,7 @@ sed -e "s/^version = .*/version = \"$version\"/" -e '/^license = /a license-file
   "$root/fixtures/python/pyproject.toml" >"$work/source/pyproject.toml"
 install -D --strip --strip-program="${tool_prefix}strip" "$binary" "$work/source/bin/ottla"
 python3 -m venv "$work/tools"
-again "$work/tools/bin/pip" install --quiet --disable-pip-version-check 'hatchling>=1.27,<2' 'wheel>=0.45,<1' >&2
+again "$work/tools/bin/pip" install --quiet --disable-pip-version-check 'hatchling>=1.33,<2' 'wheel>=0.48,<1' >&2
 (cd "$work/source" && "$work/tools/bin/hatchling" build --target wheel --directory "$work/built" >&2)
 name=$("$work/tools/bin/wheel" tags --platform-tag "$platform" "$work"/built/*.whl)
 mv "$work/built/$name" "$out"

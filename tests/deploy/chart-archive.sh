@@ -8,7 +8,7 @@ require helm
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-cp -r Cargo.toml scripts deploy "$work"
+cp -r .python-version Cargo.toml scripts deploy "$work"
 find "$work" -type f -exec touch --date=2020-02-02 {} +
 archive=$(scripts/chart.sh "$work/first")
 cmp "$archive" "$(umask 077 && "$work/scripts/chart.sh" "$work/second")"

@@ -13,7 +13,7 @@ if [ $$ -ne 1 ]; then
   require_ottla
   work=$(mktemp -d)
   trap 'rm -rf "$work"' EXIT
-  tar -c --exclude node_modules Cargo.toml README.md crates docs proto scripts tests | tar -x -C "$work"
+  tar -c --exclude node_modules .python-version Cargo.toml README.md crates docs proto scripts tests | tar -x -C "$work"
   mkdir -p "$work/target/debug"
   ln -s "$(realpath "$OTTLA_BIN")" "$work/target/debug/ottla"
   unset OTTLA_BOOTSTRAP_SERVER OTTLA_COMMAND_CONFIG OTTLA_PROFILE
