@@ -116,11 +116,7 @@ impl SchemaRegistryApi {
                 parts.method.as_str()
             }
             .to_owned(),
-            target: parts
-                .uri
-                .path_and_query()
-                .map(ToString::to_string)
-                .unwrap_or_default(),
+            target: parts.uri.path_and_query().map_or_default(ToString::to_string),
             body,
         };
         let caller = Caller::over_grpc(

@@ -455,7 +455,7 @@ impl LoginMessage {
                 bytes.put_i32(token.len() as i32);
                 bytes.put_slice(token);
                 Ok(Some(EncodedResponse {
-                    chunks: smallvec::smallvec![bytes.freeze()],
+                    chunks: [bytes.freeze()].into(),
                     ..EncodedResponse::default()
                 }))
             }

@@ -6,7 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::{Encodable, HeaderVersion};
 use parking_lot::Mutex;
 use protocol::ApiKey;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use storage::{FileRange, TransferMode};
 
 use super::rejected_batches::RejectedProduceBatches;
@@ -47,7 +47,7 @@ pub(crate) struct ConnectionState {
 #[derive(Debug, Default)]
 pub(crate) struct EncodedResponse {
     /// The in-memory chunks, in order.
-    pub(crate) chunks: SmallVec<[Bytes; 1]>,
+    pub(crate) chunks: SmallVec<Bytes, 1>,
     /// The record ranges that are sent directly from segment files, in order. Each has the index of the in-memory chunk
     /// that it precedes.
     pub(crate) files: Vec<(usize, FileRange)>,
@@ -124,7 +124,7 @@ pub(crate) fn encode<M: Encodable>(
         .map_err(|_| failed(format!("a response of {} bytes is too large", bytes.len())))?;
     bytes[..4].copy_from_slice(&length.to_be_bytes());
     Ok(EncodedResponse {
-        chunks: smallvec![bytes.freeze()],
+        chunks: [bytes.freeze()].into(),
         ..EncodedResponse::default()
     })
 }

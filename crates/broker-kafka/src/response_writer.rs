@@ -116,7 +116,7 @@ impl<'a> ResponseWriter<'a> {
     }
 }
 
-fn next_step(chunks: &[Bytes]) -> SmallVec<[IoSlice<'_>; 16]> {
+fn next_step(chunks: &[Bytes]) -> SmallVec<IoSlice<'_>, 16> {
     let mut room = COPY_STEP;
     let slices = chunks
         .iter()

@@ -163,7 +163,7 @@ impl RestListener {
             .authority()
             .cloned()
             .or_else(|| header_text(headers, "host").parse::<Authority>().ok());
-        host.map(|host| format!("{scheme}://{host}")).unwrap_or_default()
+        host.map_or_default(|host| format!("{scheme}://{host}"))
     }
 
     async fn serve(

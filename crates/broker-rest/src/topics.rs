@@ -88,8 +88,7 @@ pub(crate) fn cluster_id(service: &CallerScopedBrokerService) -> String {
         .view()
         .nodes()
         .cluster_id()
-        .map(ToString::to_string)
-        .unwrap_or_default()
+        .map_or_default(ToString::to_string)
 }
 
 fn describe_cluster(service: &CallerScopedBrokerService, base_url: &str) -> Value {

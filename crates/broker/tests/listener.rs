@@ -234,7 +234,7 @@ async fn the_per_address_limit_and_idle_timeout_close_connections() {
 
 /// Creates a CA, and the TLS configurations of a server and a client with certificates from it.
 fn certificates(client: &str) -> (Arc<ServerTls>, Arc<ClientTls>) {
-    const DAY: Duration = Duration::from_secs(24 * 3600);
+    const DAY: Duration = Duration::from_hours(24);
     let authority = CertificateAuthority::create("test CA", DAY).expect("a CA");
     let issue = |name: &str| {
         let holder = CertificateSubject {

@@ -292,12 +292,7 @@ impl MockState {
                 BatchHeader::parse(batch).map_or(true, |header| header.last_offset().0 >= offset)
             });
             records.put(first.cloned().unwrap_or_default());
-            records.put(
-                batches
-                    .next()
-                    .map(|next| next.slice(..next.len() / 2))
-                    .unwrap_or_default(),
-            );
+            records.put(batches.next().map_or_default(|next| next.slice(..next.len() / 2)));
             let data = if offset < topic.start {
                 PartitionData::default().with_error_code(ErrorCode::OffsetOutOfRange.code())
             } else {

@@ -205,7 +205,7 @@ pub(crate) fn acl_from_record(acl: Option<&v1::Acl>) -> Result<AclBinding, Strin
 }
 
 pub(crate) fn entity_from_record(entity: Option<&v1::QuotaEntity>) -> QuotaEntity {
-    entity.map(entity_from_wire).unwrap_or_default()
+    entity.map_or_default(entity_from_wire)
 }
 
 pub(crate) fn quota_key(text: &str) -> Result<QuotaKey, String> {

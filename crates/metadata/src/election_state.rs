@@ -64,8 +64,7 @@ impl ClusterImage {
     pub fn election(&self, tp: TopicPartition) -> ElectionState {
         self.elections
             .get(&tp)
-            .map(|state| ElectionState::clone(state))
-            .unwrap_or_default()
+            .map_or_default(|state| ElectionState::clone(state))
     }
 
     pub(crate) fn set_election(&mut self, tp: TopicPartition, record: &v1::ElectionState) {

@@ -88,7 +88,7 @@ impl MetadataLogPosition {
     /// the node's metadata.
     pub fn to_status(self, recovery: Option<&QuorumRecoveryHistoryEntry>) -> MetadataStatus {
         MetadataStatus {
-            lineage_id: self.lineage.map(LineageId::to_vec).unwrap_or_default().into(),
+            lineage_id: self.lineage.map_or_default(LineageId::to_vec).into(),
             offset: Some(self.offset.get()),
             epoch: self.epoch.get(),
             recovery: recovery.map(QuorumRecovery::from),

@@ -134,7 +134,7 @@ impl ClusterImage {
         let topic = TopicName::new(topic_name).ok().map(ConfigResource::Topic);
         let own = topic.and_then(|topic| self.config(&topic, LEADER_RACKS_KEY));
         let value = own.or_else(|| self.config(&ConfigResource::ClusterDefault, LEADER_RACKS_KEY));
-        value.map(list_items).unwrap_or_default()
+        value.map_or_default(list_items)
     }
 
     /// The position of the broker's rack in `leader_racks`. All other brokers have the same rank, after the last position.

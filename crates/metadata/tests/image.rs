@@ -238,14 +238,8 @@ fn entry_of(step: &Step, image: &ClusterImage, offset: i64) -> Option<MetadataEn
             reverse,
         } => {
             let tp = TopicPartition::new(topic_id(topic), PartitionIndex(partition));
-            let mut replicas = image
-                .partition(tp)
-                .map(|p| p.replicas.clone())
-                .unwrap_or_default();
-            let mut directories = image
-                .partition(tp)
-                .map(|p| p.directories.clone())
-                .unwrap_or_default();
+            let mut replicas = image.partition(tp).map_or_default(|p| p.replicas.clone());
+            let mut directories = image.partition(tp).map_or_default(|p| p.directories.clone());
             if reverse {
                 replicas.reverse();
                 directories.reverse();

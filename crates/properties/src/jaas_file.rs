@@ -44,7 +44,7 @@ impl JaasSource {
             .strip_prefix("file://")
             .or_else(|| name.strip_prefix("file:"))
             .unwrap_or(name);
-        let path = Some(PathBuf::from(path)).filter(|_| !path.is_empty())?;
+        let path = (!path.is_empty()).then(|| PathBuf::from(path))?;
         Some(Self { path, properties })
     }
 

@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 /// A sequence of whole batches, in any number of buffers. Two are equal if their bytes are.
 #[derive(Clone, Debug, Default)]
-pub struct BatchChunks(SmallVec<[Bytes; 1]>);
+pub struct BatchChunks(SmallVec<Bytes, 1>);
 
 impl BatchChunks {
     /// The total size in bytes.
@@ -49,7 +49,7 @@ impl BatchChunks {
 
 impl From<Bytes> for BatchChunks {
     fn from(batches: Bytes) -> Self {
-        Self(SmallVec::from_buf([batches]))
+        Self(SmallVec::from([batches]))
     }
 }
 

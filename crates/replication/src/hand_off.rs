@@ -23,9 +23,9 @@ thread_local! {
 
 #[derive(Default)]
 struct DeferredHandOffs {
-    wake_ups: SmallVec<[Arc<Notify>; 4]>,
-    tasks: SmallVec<[Waker; 4]>,
-    flushes: SmallVec<[Arc<Partition>; 16]>,
+    wake_ups: SmallVec<Arc<Notify>, 4>,
+    tasks: SmallVec<Waker, 4>,
+    flushes: SmallVec<Arc<Partition>, 16>,
     writes: Vec<Arc<Partition>>,
 }
 

@@ -24,7 +24,7 @@ pub struct AppendResult {
 pub(crate) type AppendResultSender = oneshot::Sender<Result<AppendResult, PartitionAppendError>>;
 
 /// The responses that one event completes, which is usually one.
-pub(crate) type DueResponses = SmallVec<[CompletedProduceResponse; 1]>;
+pub(crate) type DueResponses = SmallVec<CompletedProduceResponse, 1>;
 
 /// A response that is ready. It is sent after the partition's lock is released.
 #[derive(Debug)]

@@ -48,7 +48,7 @@ impl LogDirAssignmentChannel for RecordingController {
         }
         let lost = self
             .lost
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |lost| lost.checked_sub(1));
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, |lost| lost.checked_sub(1));
         Box::pin(std::future::ready(match lost {
             Ok(_) => Err(DirectoryAssignmentError::Unknown),
             Err(_) => Ok(()),

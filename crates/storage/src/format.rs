@@ -240,8 +240,8 @@ impl TransactionIndexEntry {
             self.last_offset.0,
             self.last_stable_offset.0,
         ];
-        for (place, field) in bytes[2..].chunks_exact_mut(8).zip(fields) {
-            place.copy_from_slice(&field.to_be_bytes());
+        for (place, field) in bytes[2..].as_chunks_mut::<8>().0.iter_mut().zip(fields) {
+            *place = field.to_be_bytes();
         }
         bytes
     }
@@ -253,8 +253,10 @@ impl TransactionIndexEntry {
             return None;
         }
         let mut fields = fields
-            .chunks_exact(8)
-            .map(|field| field.try_into().map_or(0, i64::from_be_bytes));
+            .as_chunks::<8>()
+            .0
+            .iter()
+            .map(|&field| i64::from_be_bytes(field));
         Some(Self {
             producer_id: ProducerId(fields.next()?),
             first_offset: Offset(fields.next()?),

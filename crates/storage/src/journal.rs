@@ -65,7 +65,7 @@ use crate::segment::WriteBufferBudget;
 pub(crate) const MAX_ENTRY_BYTES: usize = 128 << 10;
 
 /// A list with an element for each log of a group commit. A usual group needs no allocation.
-pub(crate) type PerLog<T> = SmallVec<[T; 32]>;
+pub(crate) type PerLog<T> = SmallVec<T, 32>;
 
 /// The write-ahead journal of one log directory.
 #[derive(Debug)]

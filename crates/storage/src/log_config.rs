@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+const DAY: Duration = Duration::from_hours(24);
 
 /// A log's settings. The defaults are Kafka's, except for `flush_messages`.
 #[derive(Clone, Debug, PartialEq)]

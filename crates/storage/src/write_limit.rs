@@ -189,7 +189,7 @@ impl WriteLimiter {
     /// Returns the earlier count.
     fn subtract(&self, bytes: u64) -> u64 {
         let less = |count: u64| Some(count.saturating_sub(bytes));
-        let (Ok(earlier) | Err(earlier)) = self.unsynced.fetch_update(SeqCst, SeqCst, less);
+        let (Ok(earlier) | Err(earlier)) = self.unsynced.try_update(SeqCst, SeqCst, less);
         earlier
     }
 

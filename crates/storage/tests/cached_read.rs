@@ -127,7 +127,7 @@ fn older_intact_batches_are_sent_from_their_file_and_damaged_ones_are_not() {
         let records = cached(&log, ALL).map(|(records, _)| records);
         assert_eq!(matches!(records, Some(Records::File(_))), damaged.is_none());
         let intact = &stored[..damaged.unwrap_or(3) * batch_len];
-        assert!(records.map(sent).unwrap_or_default() == intact, "{damaged:?}");
+        assert!(records.map_or_default(sent) == intact, "{damaged:?}");
     }
 }
 

@@ -58,7 +58,7 @@ fn stop_node(panic: &Panic) {
 }
 
 fn on_panic(info: &PanicHookInfo<'_>) {
-    let location = info.location().map(ToString::to_string).unwrap_or_default();
+    let location = info.location().map_or_default(ToString::to_string);
     let payload = info.payload();
     let message = payload.downcast_ref::<&str>().copied();
     let message = message.or_else(|| payload.downcast_ref::<String>().map(String::as_str));

@@ -204,13 +204,12 @@ impl TableWriters {
         let (error, error_ms) = status
             .failure
             .clone()
-            .map(|(error, since)| (error, age_ms(since)))
-            .unwrap_or_default();
+            .map_or_default(|(error, since)| (error, age_ms(since)));
         TableStatus {
             topic: topic.name.to_string(),
             mode: settings.mode.name().to_owned(),
             writer: writer_of(topic).map(BrokerId::get),
-            location: pointer.map(|pointer| url(&pointer.directory)).unwrap_or_default(),
+            location: pointer.map_or_default(|pointer| url(&pointer.directory)),
             metadata_location: pointer
                 .and_then(|pointer| Some(url(&pointer.metadata_key()?)))
                 .unwrap_or_default(),

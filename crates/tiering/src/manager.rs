@@ -141,14 +141,8 @@ impl TieredStorage {
     /// does not delay a broker's startup.
     pub fn start(parts: TieredStorageDependencies, stop: CancellationToken) -> Result<Arc<Self>, StartError> {
         let (foreground, settings) = (Handle::current(), parts.store);
-        let url = settings
-            .as_ref()
-            .map(|settings| settings.url.clone())
-            .unwrap_or_default();
-        let engine_url = settings
-            .as_ref()
-            .map(StoreSettings::engine_url)
-            .unwrap_or_default();
+        let url = settings.as_ref().map_or_default(|settings| settings.url.clone());
+        let engine_url = settings.as_ref().map_or_default(StoreSettings::engine_url);
         let (mut background, mut store) = (foreground.clone(), None);
         if let Some(settings) = settings {
             let runtime = start_runtime()?;

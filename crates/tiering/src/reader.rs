@@ -47,7 +47,7 @@ const INDEX_LIFETIME: Duration = Duration::from_secs(3600);
 /// The minimum interval between two log messages about failed reads.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a missing or damaged object is reported after it was last needed.
-const DAMAGE_LIFETIME: Duration = Duration::from_secs(900);
+const DAMAGE_LIFETIME: Duration = Duration::from_mins(15);
 
 /// How long a new replica waits for the check of the objects that it would skip.
 const SKIP_CHECK_TIMEOUT: Duration = Duration::from_secs(5);

@@ -50,8 +50,10 @@ fn text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
         30 => {
             let units = value
                 .data
-                .chunks_exact(2)
-                .map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
+                .as_chunks::<2>()
+                .0
+                .iter()
+                .map(|&pair| u16::from_be_bytes(pair));
             char::decode_utf16(units).collect::<Result<_, _>>().ok()
         }
         _ => None,

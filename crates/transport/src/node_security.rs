@@ -403,7 +403,7 @@ mod tests {
 
     /// A local SSL listener whose certificate has the URI of `node`, if any.
     fn ssl_listener(node: Option<BrokerId>) -> NodeListenerSettings {
-        let valid = Duration::from_secs(86_400);
+        let valid = Duration::from_hours(24);
         let authority = CertificateAuthority::create("Example CA", valid).expect("a CA");
         let subject = CertificateSubject {
             name: "node".to_owned(),

@@ -17,7 +17,7 @@ use transport::{
     NodeTls, ReloadOutcome, ServerTls, TlsError,
 };
 
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
 
 /// A test CA and its files.
 struct Files {

@@ -87,8 +87,7 @@ pub(crate) fn run(target: &Target, stop: &AtomicBool) -> anyhow::Result<Vec<Writ
             let sent = Instant::now();
             let topics = brokers
                 .call(leader, 9, &request)
-                .map(|response| response.responses)
-                .unwrap_or_default();
+                .map_or_default(|response| response.responses);
             let results = topics.into_iter().flat_map(|topic| topic.partition_responses);
             writes.extend(
                 results

@@ -15,7 +15,7 @@ use tracing_subscriber::{EnvFilter, fmt::format::Writer};
 use crate::{Choices, os, scenario};
 
 /// The real time after which a run counts as an endless loop.
-const TIMEOUT: Duration = Duration::from_secs(900);
+const TIMEOUT: Duration = Duration::from_mins(15);
 
 /// The result of one seed.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -116,7 +116,7 @@ fn end(failure: Option<Failure>, with_backtrace: bool) -> ! {
         let outcome = Outcome {
             simulated_seconds: time.as_secs_f64(),
             trace,
-            counts: COUNTS.try_lock().map(|counts| counts.clone()).unwrap_or_default(),
+            counts: COUNTS.try_lock().map_or_default(|counts| counts.clone()),
             failure,
             ..Outcome::default()
         };

@@ -126,7 +126,7 @@ async fn build_health_report(
         traffic: figures.total(),
         tiering,
         tables,
-        links: links.map(|described| described.links).unwrap_or_default(),
+        links: links.map_or_default(|described| described.links),
     };
     Ok(seen.validate())
 }

@@ -160,7 +160,7 @@ fn log_directory(found: &LogDirectory) -> BrokerLogDirectory {
         replica_bytes: found.logs.iter().map(|log| log.size_bytes).sum(),
         total_bytes: space.map_or(0, |space| space.total_bytes),
         usable_bytes: space.map_or(0, |space| space.usable_bytes),
-        full: found.full.as_ref().map(ToString::to_string).unwrap_or_default(),
+        full: found.full.as_ref().map_or_default(ToString::to_string),
     }
 }
 
@@ -168,9 +168,9 @@ fn stray_replica_to_wire(log: &StrayLog) -> AsideReplica {
     AsideReplica {
         name: log.name.clone(),
         path: log.path.display().to_string(),
-        topic: log.topic.as_ref().map(ToString::to_string).unwrap_or_default(),
+        topic: log.topic.as_ref().map_or_default(ToString::to_string),
         partition: log.partition.map(PartitionIndex::get),
-        topic_id: log.topic_id.map(|id| id.to_string()).unwrap_or_default(),
+        topic_id: log.topic_id.map_or_default(|id| id.to_string()),
         size_bytes: log.bytes,
         since_ms: log.since_ms,
         reason: log.reason.code().to_owned(),

@@ -303,7 +303,7 @@ mod tests {
             failure: None,
         };
         let keys = JwksCache::spawn(first, &settings("https://provider/keys"), std::future::pending);
-        let day = Duration::from_secs(86_400);
+        let day = Duration::from_hours(24);
         tokio::time::sleep(day).await;
         assert!(timeout(day, keys.newest()).await.is_err());
         assert_eq!(keys.current().len(), 1);

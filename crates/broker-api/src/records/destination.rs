@@ -91,7 +91,7 @@ pub(super) async fn key_hash(
     let bounds = service.find_offsets(queries, ForwardingPolicy::Cluster).await;
     let mut is_complete = !bounds.is_empty() && bounds.iter().all(|bound| bound.offset.is_some());
     let mut reads = Vec::new();
-    for bounds in bounds.chunks_exact(2) {
+    for bounds in bounds.as_chunks::<2>().0 {
         if let (Some(start), Some(end)) = (bounds[0].offset, bounds[1].offset)
             && start < end
             && reads.len() < SAMPLED_PARTITIONS

@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// accumulate.
 const EPOCH_LIFETIME: Duration = Duration::from_secs(600);
 /// When an unused producer is dropped. Partitions have forgotten it by then, with the default `producer.id.expiration.ms`.
-const MAX_IDLE: Duration = Duration::from_secs(24 * 3600);
+const MAX_IDLE: Duration = Duration::from_hours(24);
 /// Only this many idle producers keep the sequence numbers of more than [`FEW_PARTITIONS`].
 const RECENT_PRODUCERS: usize = 32;
 const FEW_PARTITIONS: usize = 100;

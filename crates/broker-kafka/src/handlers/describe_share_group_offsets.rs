@@ -98,7 +98,7 @@ async fn describe(
                 .with_error_code(denied.unwrap_or(ErrorCode::None).code())
         });
         DescribeShareGroupOffsetsResponseTopic::default()
-            .with_topic_id(topic.map(|topic| topic.id.0).unwrap_or_default())
+            .with_topic_id(topic.map_or_default(|topic| topic.id.0))
             .with_partitions(partitions.collect())
             .with_topic_name(requested.topic_name)
     });

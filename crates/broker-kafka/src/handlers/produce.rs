@@ -100,7 +100,7 @@ impl PartitionProduceResult {
 }
 
 /// The topics of a request, of which there is usually one.
-type ProduceTopics = SmallVec<[ProduceTopicEntry; 1]>;
+type ProduceTopics = SmallVec<ProduceTopicEntry, 1>;
 
 struct ProduceTopicEntry {
     name: WireTopicName,

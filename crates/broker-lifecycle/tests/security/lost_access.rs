@@ -233,7 +233,7 @@ async fn the_last_known_users_apply_until_the_grace_period_ends() {
 
 #[tokio::test]
 async fn a_delayed_heartbeat_response_does_not_extend_access() {
-    let session_timeout = Duration::from_secs(3000);
+    let session_timeout = Duration::from_mins(50);
     let mut cluster = Cluster::start_with(settings(), topic(), |config| {
         config.session_timeout = session_timeout;
     })

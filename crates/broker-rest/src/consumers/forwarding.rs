@@ -116,7 +116,7 @@ async fn serve_here(
             address,
             identity: CallerIdentity::Client(principal),
             mechanism: LoginMechanism::from_name(&request.mechanism),
-            group_source: claims.map(GroupSource::from_claims).unwrap_or_default(),
+            group_source: claims.map_or_default(GroupSource::from_claims),
             software: Arc::default(),
         }),
         client_id: request.client_id.clone().into(),

@@ -300,7 +300,7 @@ fn conflicting_subscription() -> RestError {
 
 async fn subscribe(consumer: &mut Consumer, json: JsonSubscription) -> RestResult<()> {
     let (topics, pattern) = (
-        json.topics.map(|list| list.0).unwrap_or_default(),
+        json.topics.map_or_default(|list| list.0),
         json.topic_pattern.unwrap_or_default(),
     );
     if topics.is_empty() && pattern.is_empty() {

@@ -108,9 +108,7 @@ impl OpenConnections {
                 client_id: open.client_id.clone(),
                 host: host.to_string(),
                 principal: printable(principal.as_str()),
-                software: software
-                    .map(|(name, version)| format!("{name} {version}"))
-                    .unwrap_or_default(),
+                software: software.map_or_default(|(name, version)| format!("{name} {version}")),
                 ..ConnectedClient::default()
             });
             client.connections += 1;

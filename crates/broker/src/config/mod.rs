@@ -190,7 +190,7 @@ impl Default for GroupSettings {
             commit_timeout: Duration::from_secs(5),
             offsets_retention_check: Duration::from_secs(600),
             session_timeout_min: Duration::from_secs(6),
-            session_timeout_max: Duration::from_secs(1800),
+            session_timeout_max: Duration::from_mins(30),
             max_size: i32::MAX as usize,
             initial_rebalance_delay: Duration::from_secs(3),
             consumer: ConsumerGroupSettings::default(),
@@ -238,7 +238,7 @@ impl Default for TransactionSettings {
             topic_replication_factor: 3,
             topic_min_isr: 2,
             topic_segment_bytes: 100 << 20,
-            max_timeout: Duration::from_secs(900),
+            max_timeout: Duration::from_mins(15),
             timeout_check: Duration::from_secs(10),
             expiration_check: Duration::from_secs(3600),
             join_backoff: AddPartitionsBackoff {

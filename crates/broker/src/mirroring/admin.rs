@@ -180,11 +180,7 @@ impl MirrorManager {
             links: join_all(links).await,
             read_only_topics,
             clients_turned_away: image.turned_away().value().to_owned(),
-            cluster_id: image
-                .cluster_id
-                .as_ref()
-                .map(ToString::to_string)
-                .unwrap_or_default(),
+            cluster_id: image.cluster_id.as_ref().map_or_default(ToString::to_string),
         }
     }
 

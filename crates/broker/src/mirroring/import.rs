@@ -317,7 +317,7 @@ impl MirrorManager {
                     Some(coordinator) => self.send_import(coordinator, request(chunk)).await,
                     None => None,
                 };
-                let codes = reply.map(codes).unwrap_or_default();
+                let codes = reply.map_or_default(codes);
                 for (at, id) in ids.into_iter().enumerate() {
                     let error = codes
                         .get(at)

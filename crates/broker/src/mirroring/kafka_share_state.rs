@@ -120,7 +120,7 @@ fn replay(state: &mut KafkaShareState, batches: bytes::Bytes) -> anyhow::Result<
         let mut records = RecordIterator::keeping(input, &header, RequiredOffsetDeltaOrder::Ascending);
         while let Some(record) = records.next_record()? {
             let bytes = records.record();
-            let key = record.key.map(|key| key.of(bytes)).unwrap_or_default();
+            let key = record.key.map_or_default(|key| key.of(bytes));
             // The import has warned about such records.
             if let Err(error) = state.replay(key, record.value.map(|value| value.of(bytes))) {
                 tracing::debug!(batch = %header.base_offset, %error, "skipping a record of {SHARE_GROUP_STATE}");

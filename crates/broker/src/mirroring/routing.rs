@@ -182,10 +182,7 @@ impl Router {
         let raised = self.manager.alter(&self.link.name, raises, false).await;
         for (at, partition) in behind.into_iter().enumerate() {
             let why = match &raised {
-                Ok(results) => results
-                    .get(at)
-                    .map(|result| result.message.clone())
-                    .unwrap_or_default(),
+                Ok(results) => results.get(at).map_or_default(|result| result.message.clone()),
                 Err(error) => error.to_string(),
             };
             partition.on_error(
@@ -214,8 +211,7 @@ fn new_partition(
         .mirrors
         .partitions
         .get(&tp)
-        .map(|partition| partition.copy)
-        .unwrap_or_default();
+        .map_or_default(|partition| partition.copy);
     let mut progress =
         CopyProgress::new(emptied.map_or(created_ms, |partition| partition.truncated_ms)).restored(&stored);
     if mirror.demoted || image.mirrors.links.get(&mirror.link)?.settings.own_retention {

@@ -16,7 +16,7 @@ const CONNECTION_PAUSE: Duration = Duration::from_secs(600);
 /// The most events of one client, and the pause that restarts the count. Without this limit, a consumer that commits
 /// rarely, reconnects, or commits its partitions separately would get an event for most of its commits.
 const EVENTS_PER_CLIENT: u8 = 100;
-const CLIENT_PAUSE: Duration = Duration::from_secs(24 * 3600);
+const CLIENT_PAUSE: Duration = Duration::from_hours(24);
 /// The most entries in one generation of a map.
 const MAX_ENTRIES: usize = 50_000;
 

@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 /// The slots of changed partitions. A wake-up usually finds few.
-pub(crate) type ChangedSlots = SmallVec<[usize; 16]>;
+pub(crate) type ChangedSlots = SmallVec<usize, 16>;
 
 /// The changed partitions of one fetch or fetch session. The owner identifies each partition by a small number, its
 /// slot. A slot is queued at most once.
@@ -121,7 +121,7 @@ mod tests {
             change(3);
             assert_eq!(queue.next().now_or_never(), None);
             std::thread::scope(|scope| drop(scope.spawn(|| change(1))));
-            assert_eq!(queue.next().now_or_never(), Some(Some(smallvec::smallvec![3, 1])));
+            assert_eq!(queue.next().now_or_never(), Some(Some([3, 1].into())));
         });
     }
 }

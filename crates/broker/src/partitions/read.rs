@@ -191,7 +191,7 @@ pub(super) async fn read_watched(
                 break;
             };
             let mut moved = partitions.indexes_of(slots);
-            moved.retain(|&mut index| index < gathering.parts.len());
+            moved.retain(|&index| index < gathering.parts.len());
             moved.sort_unstable();
             gathering.read_moved(partitions.wanted(), &moved).await;
             gathering.read_new(partitions.wanted()).await;

@@ -218,7 +218,7 @@ mod tests {
             };
             let endpoint = Dialer::endpoint(&address).expect("an address").timeout(timeout);
             let mut client = AdminClient::new(endpoint.connect_lazy());
-            let server = async { Some(listener.accept().await).filter(|_| !closes) };
+            let server = async { (!closes).then_some(listener.accept().await) };
             let (result, _connection) =
                 tokio::join!(client.list_topics(ListTopicsRequest::default()), server);
             let message = crate::admin::response_of(result)

@@ -103,9 +103,7 @@ impl DeleteRecordsArgs {
         if !self.dry_run && !offsets.is_empty() {
             let client = target.kafka_client()?;
             if !self.yes {
-                let before = time
-                    .map(|time| format!(" before {}", timestamp::format(time)))
-                    .unwrap_or_default();
+                let before = time.map_or_default(|time| format!(" before {}", timestamp::format(time)));
                 eprint_line!(
                     "Up to {count} records{before} in {} partitions of {topic} will be deleted permanently.",
                     offsets.len()

@@ -81,10 +81,7 @@ impl DeletedTopicArgs {
             [] => bail!(
                 "{name}{} is not among the deleted topics, which `ottla topics list --deleted` shows. A topic leaves that \
                  list after {}, when a disk runs low, or when it is purged or restored",
-                self.id
-                    .as_ref()
-                    .map(|id| format!(" with id {id}"))
-                    .unwrap_or_default(),
+                self.id.as_ref().map_or_default(|id| format!(" with id {id}")),
                 period(listed.undelete_period_ms)
             ),
             several => bail!(

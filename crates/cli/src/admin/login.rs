@@ -44,9 +44,7 @@ pub(super) enum LoginCredentials {
 impl LoginCredentials {
     /// Explains why a broker has refused these credentials. `offered` lists its mechanisms.
     fn refusal(&self, offered: Option<&str>) -> String {
-        let accepted = offered
-            .map(|names| format!(" (the port accepts {names})"))
-            .unwrap_or_default();
+        let accepted = offered.map_or_default(|names| format!(" (the port accepts {names})"));
         let (user, mechanism) = match self {
             Self::None => {
                 let takes_tokens = offered.is_some_and(|names| names.contains("OAUTHBEARER"));
@@ -247,7 +245,7 @@ impl AuthenticatedChannel {
         if !is_error {
             let info = text(response.headers(), AUTHENTICATION_INFO).and_then(AuthHeaderParameters::parse);
             proof
-                .check(&info.map(|info| info.data).unwrap_or_default())
+                .check(&info.map_or_default(|info| info.data))
                 .map_err(failed)?;
         }
         Ok(response)

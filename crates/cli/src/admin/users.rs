@@ -152,7 +152,7 @@ pub(crate) async fn stored_logins(
         result => response_of(result)?.users,
     };
     let found = users.into_iter().find(|found| found.name == user);
-    Ok(found.map(|found| found.logins).unwrap_or_default())
+    Ok(found.map_or_default(|found| found.logins))
 }
 
 /// The request that sets `password` for each mechanism and iteration count in `logins`. The `stored` salts let the cluster

@@ -29,9 +29,7 @@ impl BrokerApiVersionsArgs {
         self.connection.run(async |mut session| {
             // Racks need Describe on the cluster, which a health check's user may lack.
             let details = session.admin.list_brokers(ListBrokersRequest {}).await;
-            let details = details
-                .map(|response| response.into_inner().brokers)
-                .unwrap_or_default();
+            let details = details.map_or_default(|response| response.into_inner().brokers);
             for broker in &session.listener.brokers {
                 let Some(address) = &broker.address else { continue };
                 let id = broker.broker_id;

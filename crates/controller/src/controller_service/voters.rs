@@ -211,7 +211,7 @@ fn validate(
             "controller {node_id} at {address} has directory id {directory_id}, not the requested {wanted}"
         ));
     }
-    let features = hello.map(|hello| &hello.features[..]).unwrap_or_default();
+    let features = hello.map_or_default(|hello| &hello.features[..]);
     check_levels(image, features)
         .map_err(|why| format!("controller {node_id} cannot join the quorum: {why}"))?;
     let Some(status) = &reply.quorum else {

@@ -114,7 +114,7 @@ pub fn follow_controller_files(
     let made = stored::records_for_controller_files(view.image, voters);
     let decided = with_consequences(view, &ConfigResource::ClusterDefault, made).ok();
     ControllerResult {
-        records: decided.map(|(_, records)| records).unwrap_or_default(),
+        records: decided.map_or_default(|(_, records)| records),
         reply: (),
     }
 }
@@ -145,7 +145,7 @@ pub fn publish_agreed_defaults(view: DecisionContext<'_>) -> ControllerResult<()
         .collect();
     let decided = with_consequences(view, &resource, made).ok();
     ControllerResult {
-        records: decided.map(|(_, records)| records).unwrap_or_default(),
+        records: decided.map_or_default(|(_, records)| records),
         reply: (),
     }
 }

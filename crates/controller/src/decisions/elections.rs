@@ -252,8 +252,7 @@ fn reference(image: &ClusterImage, tp: TopicPartition) -> PartitionRef {
         name: image
             .topics
             .get(&tp.topic_id)
-            .map(|topic| topic.name.to_string())
-            .unwrap_or_default(),
+            .map_or_default(|topic| topic.name.to_string()),
         topic_id: tp.topic_id.to_vec().into(),
         partition: tp.partition.get(),
     }

@@ -133,7 +133,7 @@ pub(super) fn placeholder_for(broker: &BrokerRegistration, directory: DirectoryI
     if directory.is_zero() {
         return directory;
     }
-    absent(directory, Some(broker.epoch).filter(|_| records_epochs(broker)))
+    absent(directory, records_epochs(broker).then_some(broker.epoch))
 }
 
 fn records_epochs(broker: &BrokerRegistration) -> bool {

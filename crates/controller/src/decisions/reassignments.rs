@@ -84,7 +84,7 @@ fn alter(
         None if requested_change.replication_factor != 0 => {
             // The operator chose only the replication factor, so no new broker is pinned.
             let origin = view.image.assignment_origins.get(&tp);
-            let pinned = origin.map(|origin| origin.pinned.clone()).unwrap_or_default();
+            let pinned = origin.map_or_default(|origin| origin.pinned.clone());
             (
                 resized(view, tp, requested_change.replication_factor, placer)?,
                 pinned,
@@ -166,8 +166,7 @@ fn by_operator(
     let target = view
         .image
         .partition(tp)
-        .map(|partition| partition.target())
-        .unwrap_or_default();
+        .map_or_default(|partition| partition.target());
     let overrides_drain = |id: &BrokerId| {
         let is_added = named.contains(id) && !target.contains(id);
         is_drained(view.image, *id)

@@ -30,7 +30,7 @@ use crate::identity::NodeIdentity;
 use crate::joins_quorum::BootstrapChecks;
 
 /// The leader lease duration of a sole voter, which in effect never expires.
-const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+const FOREVER: Duration = Duration::from_hours(100 * 365 * 24);
 /// How long a stopping leader waits for its successor. The transfer needs only that its request has been sent.
 const RESIGN_TIMEOUT: Duration = Duration::from_millis(300);
 /// Name of the metadata log's directory within the log directory.

@@ -374,8 +374,7 @@ impl FakeBroker {
     pub(crate) fn state(&self) -> BrokerState {
         self.session
             .as_ref()
-            .map(|session| session.state.clone())
-            .unwrap_or_default()
+            .map_or_default(|session| session.state.clone())
     }
 
     fn register_message(&self) -> Register {

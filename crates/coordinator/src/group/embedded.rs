@@ -225,11 +225,7 @@ mod tests {
             ),
         ];
         for (bytes, subscription) in cases {
-            assert_eq!(
-                Subscription::read(&bytes),
-                Some(subscription.clone()),
-                "{bytes:?}"
-            );
+            assert_eq!(Subscription::read(&bytes), Some(subscription), "{bytes:?}");
             let least = bytes.len() - if bytes.ends_with(b"more") { 4 } else { 0 };
             for end in 0..least {
                 assert_eq!(Subscription::read(&bytes[..end]), None, "{bytes:?} {end}");

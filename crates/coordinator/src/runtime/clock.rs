@@ -66,7 +66,7 @@ impl PausableClock {
     /// instant on overflow.
     pub(super) fn at(&self, instant_ms: u64) -> Instant {
         /// One year, which stands for the far future. Every timer is re-evaluated sooner than that.
-        const FAR_FUTURE: Duration = Duration::from_secs(365 * 24 * 3600);
+        const FAR_FUTURE: Duration = Duration::from_hours(365 * 24);
         self.began
             .checked_add(Duration::from_millis(instant_ms))
             .unwrap_or_else(|| Instant::now() + FAR_FUTURE)

@@ -227,7 +227,7 @@ impl<S: CoordinatorShard> LoadedShard<S> {
             let record = LogRecord {
                 offset: Offset(header.base_offset.0 + i64::from(record.offset_delta)),
                 transaction_of,
-                key: record.key.map(|key| key.of(bytes)).unwrap_or_default(),
+                key: record.key.map_or_default(|key| key.of(bytes)),
                 value: record.value.map(|value| value.of(bytes)),
             };
             match self.shard.replay(record) {

@@ -111,7 +111,7 @@ fn defaults_that_would_delete_what_kafka_has_kept_are_rejected() {
     for dir in &machine.paths.log_dirs {
         let marker = fs::File::open(dir.join(CLEAN_SHUTDOWN_FILE)).unwrap();
         marker
-            .set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_secs(3 * 86_400))
+            .set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_hours(3 * 24))
             .unwrap();
     }
     check(&machine, &[]).unwrap();

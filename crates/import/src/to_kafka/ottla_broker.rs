@@ -168,11 +168,7 @@ impl StoppedOttlaBroker {
         }
         let inventory = ReplicaInventory {
             version: INVENTORY_VERSION,
-            cluster_id: image
-                .cluster_id
-                .as_ref()
-                .map(ToString::to_string)
-                .unwrap_or_default(),
+            cluster_id: image.cluster_id.as_ref().map_or_default(ToString::to_string),
             node_id: node_id.get(),
             metadata_offset: image.offset.map_or(-1, Offset::get),
             live_brokers: image.live_brokers().map(|broker| broker.id.get()).collect(),

@@ -16,7 +16,7 @@ pub const IDS_KEY: &str = node_keys::OTTLA_CORDONED_LOG_DIR_IDS.name;
 /// The broker's effective value of [`PATHS_KEY`].
 pub fn paths(image: &ClusterImage, node: &NodeDefaults) -> String {
     let mut values = node_values(image, BrokerSynonym::of(PATHS_KEY), node);
-    values.next().map(|found| found.value).unwrap_or_default()
+    values.next().map_or_default(|found| found.value)
 }
 
 /// Whether the broker has published the directory as cordoned.

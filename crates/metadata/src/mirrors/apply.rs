@@ -79,7 +79,7 @@ impl ClusterImage {
             local_topics,
             acls,
             quotas,
-            group_settings: old.map(|old| old.group_settings.clone()).unwrap_or_default(),
+            group_settings: old.map_or_default(|old| old.group_settings.clone()),
             differences: differences
                 .or_else(|| Some(Arc::clone(&old?.differences)))
                 .unwrap_or_default(),

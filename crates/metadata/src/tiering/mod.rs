@@ -235,7 +235,7 @@ impl ClusterImage {
 
     /// A directory for a topic that becomes tiered after this image: `LINEAGE/TOPIC_ID.GENERATION`.
     pub fn new_tier_directory(&self, topic: TopicId) -> String {
-        let lineage = self.lineage.map(|lineage| lineage.id).unwrap_or_default();
+        let lineage = self.lineage.map_or_default(|lineage| lineage.id);
         self.unused_directory(&format!("{lineage}/{topic}"))
     }
 

@@ -126,7 +126,7 @@ pub fn create_table_records(image: &ClusterImage, topic_id: &[u8]) -> Result<Vec
     if image.tiering.tables.contains_key(&id) {
         return Ok(Vec::new());
     }
-    let lineage = image.lineage.map(|lineage| lineage.id).unwrap_or_default();
+    let lineage = image.lineage.map_or_default(|lineage| lineage.id);
     let directory = image.unused_directory(&format!("{lineage}/{TABLES_DIRECTORY}/{name:.NAME_BYTES$}-{id}"));
     let pointer = TablePointer {
         directory,

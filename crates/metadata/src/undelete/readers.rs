@@ -153,7 +153,7 @@ fn new_readers<'a>(
     without_acl: NoAclPolicy,
     has_groups: bool,
 ) -> Vec<Clients<'a>> {
-    let [allowed_then, denied_then] = then.map(|then| readers(then, without_acl)).unwrap_or_default();
+    let [allowed_then, denied_then] = then.map_or_default(|then| readers(then, without_acl));
     let [allowed, denied] = readers(now, without_acl);
     let granted = allowed
         .iter()

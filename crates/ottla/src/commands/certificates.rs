@@ -22,7 +22,7 @@ pub(super) const AUTHORITY: &str = "ca.pem";
 const AUTHORITY_KEY: &str = "ca.key";
 /// The default host names in a node's certificate.
 const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
 /// The default validity of a certificate, in days.
 const VALID_DAYS: u32 = 825;
 /// The default validity of a CA, in days.

@@ -307,7 +307,7 @@ mod tests {
     fn a_new_cluster_is_formatted_completely_and_only_once() {
         let root = tempfile::tempdir().expect("temp dir");
         let root = root.path();
-        quorum(root).run().expect("blank directories");
+        assert_eq!(quorum(root).run().expect("blank directories"), ExitCode::SUCCESS);
         let first = [101, 102, 103].map(|id| identity(root, id).expect("formatted"));
         assert!(root.join("103").join(first_credentials::FILE_NAME).exists());
         assert!(first[0].cluster_id.is_some());
@@ -316,7 +316,10 @@ mod tests {
                 .iter()
                 .all(|controller_dir| controller_dir.cluster_id == first[0].cluster_id)
         );
-        quorum(root).run().expect("formatted directories");
+        assert_eq!(
+            quorum(root).run().expect("formatted directories"),
+            ExitCode::SUCCESS
+        );
         assert_eq!(
             first,
             [101, 102, 103].map(|id| identity(root, id).expect("formatted"))
@@ -345,9 +348,9 @@ mod tests {
     fn an_interrupted_format_is_completed() {
         let root = tempfile::tempdir().expect("temp dir");
         let root = root.path();
-        quorum(root).run().expect("blank directories");
+        assert_eq!(quorum(root).run().expect("blank directories"), ExitCode::SUCCESS);
         fs::remove_dir_all(root.join("102")).expect("removed");
-        quorum(root).run().expect("nobody has run");
+        assert_eq!(quorum(root).run().expect("nobody has run"), ExitCode::SUCCESS);
         assert_eq!(
             identity(root, 102).expect("formatted").cluster_id,
             identity(root, 101).expect("formatted").cluster_id
@@ -358,10 +361,13 @@ mod tests {
     fn a_lost_directory_is_not_reformatted() {
         let root = tempfile::tempdir().expect("temp dir");
         let root = root.path();
-        quorum(root).run().expect("blank directories");
+        assert_eq!(quorum(root).run().expect("blank directories"), ExitCode::SUCCESS);
         fs::create_dir(root.join("103/__cluster_metadata-0")).expect("made");
         fs::remove_file(root.join("102/meta.properties")).expect("removed");
-        quorum(root).run().expect("the others may start");
+        assert_eq!(
+            quorum(root).run().expect("the others may start"),
+            ExitCode::SUCCESS
+        );
         assert_eq!(identity(root, 102), None);
     }
 
@@ -369,7 +375,7 @@ mod tests {
     fn mismatched_directories_are_rejected() {
         let root = tempfile::tempdir().expect("temp dir");
         let root = root.path();
-        quorum(root).run().expect("blank directories");
+        assert_eq!(quorum(root).run().expect("blank directories"), ExitCode::SUCCESS);
 
         let mut other_cluster = quorum(root);
         other_cluster.cluster_id = Some("other".to_owned());

@@ -14,10 +14,7 @@ fn check_examples(command: &clap::Command, path: &[&str]) {
         path.push(subcommand.get_name());
         check_examples(subcommand, &path);
     }
-    let help = command
-        .get_after_help()
-        .map(ToString::to_string)
-        .unwrap_or_default();
+    let help = command.get_after_help().map_or_default(ToString::to_string);
     let examples: Vec<&str> = help.lines().filter(|line| line.starts_with("  ottla ")).collect();
     assert!(!examples.is_empty(), "the help of {path:?} has no example");
     for example in examples {

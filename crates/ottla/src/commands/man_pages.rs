@@ -30,7 +30,7 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         let directory = parent.path().join("man1");
         let page = directory.join("ottla-topics-create.1");
-        ManPagesArgs { directory }.run().unwrap();
+        assert_eq!(ManPagesArgs { directory }.run().unwrap(), ExitCode::SUCCESS);
         let page = fs::read_to_string(page).unwrap();
         assert!(page.contains(r"\-\-replication\-factor"), "{page}");
     }

@@ -470,8 +470,7 @@ fn console(reader: &ConfigReader<'_>) -> anyhow::Result<ConsoleSettings> {
         hosts: reader.list(node_keys::OTTLA_CONSOLE_HOSTS.name),
         cluster_name: reader
             .text(node_keys::OTTLA_CONSOLE_CLUSTER_NAME.name)
-            .map(|name| name.trim().to_owned())
-            .unwrap_or_default(),
+            .map_or_default(|name| name.trim().to_owned()),
     })
 }
 

@@ -130,7 +130,7 @@ impl<'a> ConfigReader<'a> {
     pub(super) fn millis_or_never(&self, key: NodeKey<i64>) -> anyhow::Result<Duration> {
         /// The duration that stands for "never". It is longer than any process runs, but small enough to add to a clock
         /// without overflow.
-        const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+        const NEVER: Duration = Duration::from_hours(100 * 365 * 24);
         let millis: i64 = self.number(key)?;
         Ok(u64::try_from(millis).map_or(NEVER, |millis| Duration::from_millis(millis).min(NEVER)))
     }

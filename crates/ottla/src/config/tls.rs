@@ -235,7 +235,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).expect("written");
         let placeholder = |name: &str| format!("${{dir:{}:{name}}}", folder.path().display());
-        let valid = std::time::Duration::from_secs(86_400);
+        let valid = std::time::Duration::from_hours(24);
         let authority = transport::CertificateAuthority::create("CA", valid).expect("a CA");
         let issue = |hosts: &[&str]| {
             let subject = transport::CertificateSubject {

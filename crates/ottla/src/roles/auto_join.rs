@@ -84,7 +84,7 @@ async fn remove_predecessor(controllers: &ControllerClient, node_id: i32, own: &
     let quorum = controllers
         .describe_quorum(DescribeQuorumRequest {}, deadline)
         .await;
-    let voters = quorum.map(|quorum| quorum.voters).unwrap_or_default();
+    let voters = quorum.map_or_default(|quorum| quorum.voters);
     let other = voters
         .into_iter()
         .find(|voter| voter.node_id == node_id && *voter.directory_id != *own);

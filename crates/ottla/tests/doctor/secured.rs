@@ -9,7 +9,7 @@ use super::run::{doctor, expect};
 use harness::free_port;
 use harness::server_node::{ServerNode, loopback};
 
-const YEAR: Duration = Duration::from_secs(365 * 86_400);
+const YEAR: Duration = Duration::from_hours(365 * 24);
 
 /// Starts broker 1 with a PLAINTEXT listener at `port`, and the additional `listeners`.
 fn broker(cluster: &DoctorCluster, port: u16, listeners: &str, settings: &[&str]) -> ServerNode {

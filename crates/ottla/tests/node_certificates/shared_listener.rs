@@ -113,7 +113,7 @@ impl SharedCluster {
 
     /// Issues `NAME.pem` for each name, and `ca.pem`. Only `node-ID` gets a node URI.
     fn issue(&self, names: &[&str]) {
-        let valid = Duration::from_secs(86_400);
+        let valid = Duration::from_hours(24);
         let authority = CertificateAuthority::create("Example CA", valid).unwrap();
         self.write("ca.pem", authority.certificate());
         for name in names {

@@ -72,7 +72,7 @@ pub(crate) struct TailCacheMemoryBudget {
 impl TailCacheMemoryBudget {
     fn take(&self, bytes: usize) -> bool {
         self.taken
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |taken| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |taken| {
                 taken
                     .checked_add(bytes)
                     .filter(|&sum| sum <= Share::ReplicationTails.bytes())

@@ -67,7 +67,7 @@ impl AppendTurn {
 #[derive(Default)]
 struct SlowReplicas {
     is_member_lagging: bool,
-    copies: SmallVec<[PacedCopy; 2]>,
+    copies: SmallVec<PacedCopy, 2>,
 }
 
 /// A follower's place in its log directory's queue, from its pause until its next batches arrive.

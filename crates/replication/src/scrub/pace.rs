@@ -7,7 +7,7 @@ use metadata::configs::ScrubSettings;
 /// The scrubber reads for one part in this many of the time, so that it does not keep a disk busy forever.
 const DUTY_CYCLE: u32 = 5;
 /// The interval between passes beyond which the scrubber rests less, and finally reads faster.
-const LONGEST_INTERVAL: Duration = Duration::from_secs(7 * 24 * 3600);
+const LONGEST_INTERVAL: Duration = Duration::from_hours(7 * 24);
 /// The default rate grows to at most 1 MiB/s for each GiB of memory.
 const MEMORY_PER_RATE: u64 = 1024;
 /// Above the configured rate, reads take at most one part in this many of a disk's time.

@@ -235,7 +235,7 @@ fn open(name: &str, text: &str) -> Result<File, String> {
 
 /// Rejects names with an empty part, which only a descriptor can have. prost-reflect panics when it looks them up.
 fn check_top_level_names(file: &FileDescriptorProto) -> Result<(), String> {
-    let package = Some(&file.package).filter(|_| !file.package().is_empty());
+    let package = (!file.package().is_empty()).then_some(&file.package);
     let names = package
         .into_iter()
         .chain(file.message_type.iter().map(|message| &message.name))

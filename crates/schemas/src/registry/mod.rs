@@ -136,9 +136,7 @@ impl Registry {
             Some(name) => (None, name),
             None => (Some(subject::split(prefix).0), subject::split(prefix).1),
         };
-        let start = context
-            .map(|context| subject::qualify(context, name))
-            .unwrap_or_default();
+        let start = context.map_or_default(|context| subject::qualify(context, name));
         let versions = self
             .versions
             .range((Arc::from(start.as_str()), i32::MIN)..)

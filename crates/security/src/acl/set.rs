@@ -268,7 +268,7 @@ pub(super) struct MatchingAclPrefixIterator<'a> {
 impl<'a> MatchingAclPrefixIterator<'a> {
     pub(super) fn of(name: &'a str, keys: &'a OrdMap<String, AclsByPrincipal>) -> Self {
         Self {
-            left: Some(name).filter(|_| !keys.is_empty()),
+            left: (!keys.is_empty()).then_some(name),
             keys,
         }
     }

@@ -14,7 +14,7 @@ use super::*;
 
 const SERVICE: &str = "kafka/host@HOME";
 /// 2024-02-29 12:00:00 UTC.
-const NOW: Duration = Duration::from_secs(1_709_208_000);
+const NOW: Duration = Duration::from_hours(474_780);
 
 fn name(text: &str) -> KerberosName {
     KerberosName::parse(text, None).expect("valid")

@@ -27,7 +27,7 @@ pub enum LoginFailureReason {
         user: String,
     },
     /// A SCRAM exchange failed.
-    #[error("{why}{}", .user.as_ref().map(|user| format!(" (user {user:?})")).unwrap_or_default())]
+    #[error("{why}{}", .user.as_ref().map_or_default(|user| format!(" (user {user:?})")))]
     Scram {
         /// The user name that the client tried to log in with, if it sent one.
         user: Option<String>,

@@ -160,9 +160,7 @@ async fn accept_connections(
     let clients_stop = services.clients.as_ref().map_or(&stop, |clients| &clients.stop);
     // On a shared port, the broker waits for this tracker itself, because its clients are stopped before the nodes.
     let clients = services.clients.as_ref();
-    let client_work = clients
-        .map(|clients| clients.connections.clone())
-        .unwrap_or_default();
+    let client_work = clients.map_or_default(|clients| clients.connections.clone());
     let port = Arc::new(ListenerState {
         abandoned: AbandonedChanges::new(clients_stop.clone(), client_work.clone()),
         services,

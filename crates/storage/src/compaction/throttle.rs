@@ -94,7 +94,7 @@ mod tests {
         throttle.set_rate(f64::INFINITY);
         assert_eq!(throttle.take(u64::MAX, later), Duration::ZERO);
         throttle.set_rate(f64::MIN_POSITIVE);
-        assert!(throttle.take(u64::MAX, later) > Duration::from_secs(3000));
+        assert!(throttle.take(u64::MAX, later) > Duration::from_mins(50));
     }
 
     #[test]

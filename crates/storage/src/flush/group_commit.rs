@@ -178,7 +178,7 @@ impl GroupCommitQueue {
             requests.dedup_by_key(|request| (request.log.serial, Arc::as_ptr(&request.listener).addr()));
             FLUSH_REQUESTS.increment((submitted - requests.len()) as u64);
             let direct_syncs = DirectSyncs::start(&mut requests, budget.into(), flusher);
-            requests.insert_many(0, carried);
+            requests.splice(0..0, carried);
             let (outcomes, bytes) = self.write_groups(&mut requests, is_sustained, flusher);
             let group = CommittedGroup {
                 submissions,

@@ -34,9 +34,7 @@ pub struct CleanShutdown {
 
 /// The kernel's boot id. It is empty if unavailable, and every startup is then safely treated as a reboot.
 pub fn boot_id() -> String {
-    crate::os::raw_boot_id()
-        .map(|id| id.trim().to_owned())
-        .unwrap_or_default()
+    crate::os::raw_boot_id().map_or_default(|id| id.trim().to_owned())
 }
 
 /// Whether the boot ids `a` and `b` are known and equal, which means that the machine has not rebooted in between.

@@ -149,7 +149,7 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<SnapshotEntry>, SnapshotError> {
             actual: bytes.len(),
         });
     }
-    let read = |(index, entry)| {
+    let read = |(index, entry): (usize, &[u8; ENTRY_LEN])| {
         let entry = SnapshotEntry::read(entry);
         if entry.is_possible() {
             Ok(entry)
@@ -157,7 +157,13 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<SnapshotEntry>, SnapshotError> {
             Err(SnapshotError::Entry(index))
         }
     };
-    fields.chunks_exact(ENTRY_LEN).enumerate().map(read).collect()
+    fields
+        .as_chunks::<ENTRY_LEN>()
+        .0
+        .iter()
+        .enumerate()
+        .map(read)
+        .collect()
 }
 
 impl ProducerState {

@@ -322,7 +322,7 @@ pub(crate) fn groups(id: JournalFileId, file: &[u8]) -> impl Iterator<Item = Gro
 
 /// The highest sequence number in any group header of the file `id`, even if that group's checksum is wrong.
 pub(crate) fn last_begun(id: JournalFileId, file: &[u8]) -> Option<u64> {
-    let sequences = file.chunks_exact(BLOCK).filter_map(|block| {
+    let sequences = file.as_chunks::<BLOCK>().0.iter().filter_map(|block| {
         let mut fields = &block[CHECKED_FROM..];
         (fields.get_u64() == id.0).then(|| fields.get_u64())
     });

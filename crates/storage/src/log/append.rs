@@ -168,7 +168,7 @@ impl PendingBatch {
 
 /// Checks that `bytes` are whole batches, back to back, and lists them in the empty `batches`. Returning the list would copy
 /// it twice for every append.
-fn parse(bytes: &[u8], batches: &mut SmallVec<[PendingBatch; 4]>) -> Result<(), AppendError> {
+fn parse(bytes: &[u8], batches: &mut SmallVec<PendingBatch, 4>) -> Result<(), AppendError> {
     let mut at = 0;
     while at < bytes.len() {
         let header = BatchHeader::parse(&bytes[at..])?;

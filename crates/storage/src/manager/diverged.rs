@@ -23,7 +23,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// The size at which the copy starts another segment file.
 const SEGMENT_BYTES: u64 = 1 << 30;
 /// How long the copy of [`LogManager::keep_truncated`] is kept.
-const COPY_RETENTION: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+const COPY_RETENTION: Duration = Duration::from_hours(7 * 24);
 /// The most free space above the disk reserve that takes precedence over such a copy.
 const MARGIN_BYTES_MAX: u64 = 2 << 30;
 

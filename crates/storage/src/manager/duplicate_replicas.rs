@@ -201,8 +201,7 @@ impl LogManager {
                     path: meant
                         .first()
                         .or_else(|| others.first())
-                        .map(ReplicaCopy::dir)
-                        .unwrap_or_default(),
+                        .map_or_default(ReplicaCopy::dir),
                     reason: format!(
                         "the replica exists in {dirs}, and the metadata has it in {how_many} of these: move all \
                          but one out of the log directories and restart the broker"

@@ -423,9 +423,11 @@ impl LogManager {
         };
         let partition = TopicPartition::new(topic_id, name.1);
         // The directory may have been replaced by one of another topic with the same name.
-        let offsets = Some(checkpoints.of(name))
-            .filter(|_| known.is_none_or(|known| known == topic_id))
-            .unwrap_or_default();
+        let offsets = if known.is_none_or(|known| known == topic_id) {
+            checkpoints.of(name)
+        } else {
+            PartitionOffsets::default()
+        };
         let options = OpenOptions {
             clean_shutdown: last_run.is_clean,
             has_page_cache: last_run.has_page_cache,

@@ -204,7 +204,7 @@ impl StrayLog {
             expires_ms: note.as_ref().and_then(|note| note.expires_ms),
             last_epoch: last_epoch(path),
             log_end: note.as_ref().and_then(|note| note.log_end),
-            offsets: note.map(|note| note.offsets).unwrap_or_default(),
+            offsets: note.map_or_default(|note| note.offsets),
             name,
         }
     }

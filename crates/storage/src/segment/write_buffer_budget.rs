@@ -51,7 +51,7 @@ impl WriteBufferBudget {
 
     pub(crate) fn reserve(&self, bytes: usize) -> bool {
         let add = |used: usize| Some(used + bytes).filter(|&sum| sum <= self.limit);
-        self.used.fetch_update(SeqCst, SeqCst, add).is_ok()
+        self.used.try_update(SeqCst, SeqCst, add).is_ok()
     }
 
     pub(crate) fn release(&self, bytes: usize) {

@@ -28,7 +28,7 @@ impl ManifestFormat {
     fn days(&self, entries: &[ManifestEntry]) -> Option<[i32; 2]> {
         let days = entries.iter().map(|entry| entry.file.day());
         // `None` is the smallest value.
-        Some([days.clone().min()??, days.max()??]).filter(|_| self.layout == Layout::Daily)
+        (self.layout == Layout::Daily).then_some([days.clone().min()??, days.max()??])
     }
 }
 

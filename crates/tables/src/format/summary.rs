@@ -33,7 +33,7 @@ impl Summary {
         parent: Option<&Self>,
         entries: impl Iterator<Item = &'a ManifestEntry>,
     ) -> Self {
-        let before = parent.map(|parent| parent.counts).unwrap_or_default();
+        let before = parent.map_or_default(|parent| parent.counts);
         let mut counts = before.map(|[_, _, total]| [0, 0, total]);
         for ManifestEntry { status, file, .. } in entries {
             let sizes = match file.referenced_file() {

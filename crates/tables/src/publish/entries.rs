@@ -101,12 +101,7 @@ impl CatalogNamespace<'_> {
 
     /// The directory of one of this cluster's tables, if `text` has its URL.
     fn directory_in(self, text: &str) -> Option<String> {
-        let lineage = self
-            .host
-            .image()
-            .lineage
-            .map(|lineage| lineage.id)
-            .unwrap_or_default();
+        let lineage = self.host.image().lineage.map_or_default(|lineage| lineage.id);
         let parent = format!("{lineage}/{TABLES_DIRECTORY}/");
         let name = text
             .split_once(&parent)?

@@ -54,9 +54,7 @@ pub(crate) struct PublicationStatus {
 impl PublicationStatus {
     pub(crate) fn describe(&self, metadata_file: Option<&String>) -> TablePublication {
         let failure = self.failure.clone();
-        let (error, failing) = failure
-            .map(|(error, since)| (error, since.elapsed()))
-            .unwrap_or_default();
+        let (error, failing) = failure.map_or_default(|(error, since)| (error, since.elapsed()));
         TablePublication {
             name: self.name.clone(),
             is_current: metadata_file.is_some() && self.metadata_file.as_ref() == metadata_file,

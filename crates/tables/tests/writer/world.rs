@@ -226,8 +226,7 @@ impl World {
             .tiering
             .tables
             .get(&self.topic)
-            .map(|table| (**table).clone())
-            .unwrap_or_default()
+            .map_or_default(|table| (**table).clone())
     }
 
     /// Deletes the table, and waits until the next one has been built.
@@ -253,11 +252,7 @@ impl World {
     /// The data files of the current snapshot. Every file of every snapshot must exist.
     pub(crate) fn data_files(&self) -> Vec<Bytes> {
         let mut current = Vec::new();
-        for snapshot in self
-            .metadata()
-            .map(|metadata| metadata.snapshots)
-            .unwrap_or_default()
-        {
+        for snapshot in self.metadata().map_or_default(|metadata| metadata.snapshots) {
             let manifests = read_manifest_list(&self.file(&snapshot.manifest_list)).unwrap();
             let entries = manifests
                 .iter()

@@ -297,11 +297,7 @@ pub(crate) fn cluster_backup(image: &ClusterImage, node: &NodeDefaults) -> Clust
     let mut omitted = StateKind::present_in(image);
     omitted.retain(|&kind| kind.treatment().backup == Carried::No || kind == StateKind::Users && !has_users);
     ClusterBackup {
-        cluster_id: image
-            .cluster_id
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
+        cluster_id: image.cluster_id.as_ref().map_or_default(ToString::to_string),
         written_ms: 0,
         metadata_offset: 0,
         generation: 0,
@@ -319,8 +315,7 @@ pub(crate) fn cluster_backup(image: &ClusterImage, node: &NodeDefaults) -> Clust
         users: users.collect(),
         schemas_id: image
             .topic(SCHEMAS_TOPIC)
-            .map(|topic| topic.id.to_string())
-            .unwrap_or_default(),
+            .map_or_default(|topic| topic.id.to_string()),
         omitted: omitted
             .iter()
             .map(|kind| kind.treatment().name.to_owned())

@@ -138,11 +138,7 @@ async fn has_objects(bucket: &dyn Bucket, directory: &str) -> Result<bool, Store
 
 /// The directory of all of a cluster's objects.
 pub(crate) fn cluster_directory(image: &ClusterImage) -> String {
-    image
-        .lineage
-        .map(|lineage| lineage.id)
-        .unwrap_or_default()
-        .to_string()
+    image.lineage.map_or_default(|lineage| lineage.id).to_string()
 }
 
 pub(crate) fn metadata_directory(cluster: &str) -> String {

@@ -210,7 +210,7 @@ impl Backups<'_> {
             .rev()
             .map(|topic| (topic.name.as_str(), coverage(cut, topic)))
             .collect();
-        let at_cut = cut.map(|cut| &cut.groups[..]).unwrap_or_default();
+        let at_cut = cut.map_or_default(|cut| &cut.groups[..]);
         Ok(restored_groups(at_cut, &latest, |name| {
             topics.get(name).copied().unwrap_or(Coverage::Unknown)
         }))

@@ -36,7 +36,7 @@ struct PassPermit(Arc<AtomicUsize>);
 impl PassPermit {
     fn acquire(running: &Arc<AtomicUsize>, limit: usize) -> Option<Self> {
         let has_room = running.fetch_add(1, Ordering::Relaxed) < limit;
-        Some(Self(Arc::clone(running))).filter(|_| has_room)
+        has_room.then_some(Self(Arc::clone(running)))
     }
 }
 

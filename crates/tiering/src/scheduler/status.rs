@@ -296,7 +296,7 @@ impl TieredStorage {
                 .or_else(|| self.task_errors.lock().values().next().cloned())
                 .unwrap_or_default(),
             unknown_objects,
-            damaged_object: damage.map(|error| error.to_string()).unwrap_or_default(),
+            damaged_object: damage.map_or_default(|error| error.to_string()),
         };
         DescribeTieringResponse {
             brokers: vec![broker],

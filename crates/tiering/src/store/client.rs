@@ -26,7 +26,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(8);
 /// The time for a write including its retries. It also bounds a write to a folder whose server hangs.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time for a listing or a bulk deletion, which may take many requests.
-const BULK_TIMEOUT: Duration = Duration::from_secs(900);
+const BULK_TIMEOUT: Duration = Duration::from_mins(15);
 /// Marks the error of a store that could not be opened.
 const UNOPENED: &str = "unopened";
 

@@ -17,7 +17,7 @@ pub(super) const DRIVER_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 100);
 /// Holds every path that is on no other disk. It never fails.
 pub(super) const ROOT_DISK: DiskId = 0;
 /// The wall-clock time at which every run starts: 2026-01-01.
-const START: Duration = Duration::from_secs(1_767_225_600);
+const START: Duration = Duration::from_hours(490_896);
 
 pub(super) struct Machine {
     pub(super) address: Ipv4Addr,

@@ -49,7 +49,7 @@ pub(super) fn problems(image: &ClusterImage) -> Vec<HealthProblem> {
             named("topic", &topics)
         );
         HealthProblem {
-            topic: only.map(|&name| name.to_owned()).unwrap_or_default(),
+            topic: only.map_or_default(|&name| name.to_owned()),
             ..problem(level, "single-replica", sentence, advice)
         }
     });

@@ -98,7 +98,7 @@ impl LastAppliedMetadataOffsetFile {
 }
 
 fn render(position: MetadataLogPosition) -> Vec<u8> {
-    let lineage = position.lineage.map(|id| id.to_string()).unwrap_or_default();
+    let lineage = position.lineage.map_or_default(|id| id.to_string());
     Framing::Lines.encode(format!(
         "{VERSION}lineage.id={lineage}\ncontroller.epoch={}\noffset={}\n",
         position.epoch, position.offset

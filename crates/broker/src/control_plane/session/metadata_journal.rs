@@ -102,7 +102,7 @@ fn decode(bytes: &[u8], mut history: Option<&mut AssignmentHistory>) -> Result<C
 /// Whether the bytes from an invalid frame on end with a valid frame, and so are damaged and not torn.
 fn has_later_entry(rest: &[u8]) -> bool {
     // A power loss can keep the end of one write and lose an earlier sector of it, which then reads as zeroes.
-    let has_hole = rest.starts_with(&[0; 8]) || rest.chunks_exact(256).any(|chunk| chunk == [0; 256]);
+    let has_hole = rest.starts_with(&[0; 8]) || rest.as_chunks().0.contains(&[0; 256]);
     let is_last_frame = |mut frame: &[u8]| {
         frame
             .first_chunk()

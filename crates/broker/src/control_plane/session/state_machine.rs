@@ -283,11 +283,7 @@ impl<'a> ControllerSessionStateMachine<'a> {
         if !chunk.last {
             return Ok(SessionAction::Nothing);
         }
-        let image = self
-            .snapshot
-            .take()
-            .map(SnapshotReader::finish)
-            .unwrap_or_default();
+        let image = self.snapshot.take().map_or_default(SnapshotReader::finish);
         if image.offset < self.memory.image.offset {
             return Err(SessionEndReason::Broken(format!(
                 "received a metadata snapshot at {:?}, which is older than this broker's image at {:?}",

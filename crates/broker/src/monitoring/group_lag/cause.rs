@@ -520,9 +520,7 @@ fn diagnosis(
         title: title.to_owned(),
         explanation,
         next_step: next_step.to_owned(),
-        topic: record
-            .map(|(partition, _)| partition.topic.to_string())
-            .unwrap_or_default(),
+        topic: record.map_or_default(|(partition, _)| partition.topic.to_string()),
         partition: record.map_or(0, |(partition, _)| partition.partition),
         offset: record.map_or(0, |(_, offset)| offset),
         ..LagDiagnosis::default()

@@ -244,7 +244,7 @@ impl GroupHistory {
             if has_advanced {
                 self.advanced_at = Some(now);
             }
-            let mut usual_wait = known.map(|known| known.usual_wait).unwrap_or_default();
+            let mut usual_wait = known.map_or_default(|known| known.usual_wait);
             usual_wait.take(lag.behind, has_advanced);
             // A subscription outlasts a rebalance and the usual pause of a batch job. A group that has stopped is judged by
             // all its offsets, because its members may have left one topic at a time.

@@ -195,7 +195,7 @@ impl KnownPartitions {
                 let known = before
                     .remove(name)
                     .filter(|known| known.metadata.id == metadata.id);
-                let partitions = known.map(|known| known.partitions).unwrap_or_default();
+                let partitions = known.map_or_default(|known| known.partitions);
                 self.topics
                     .insert(Arc::clone(name), KnownTopic { metadata, partitions });
             }

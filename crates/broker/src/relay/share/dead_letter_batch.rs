@@ -28,7 +28,7 @@ pub struct OriginalIdentity {
 impl OriginalIdentity {
     /// Dead letters store this text, so it may only get further fields.
     fn render(self) -> String {
-        let timestamp = self.timestamp_ms.map(|ms| ms.to_string()).unwrap_or_default();
+        let timestamp = self.timestamp_ms.map_or_default(|ms| ms.to_string());
         format!("{}:{}:{timestamp}", self.topic_id, self.letter_topic_id)
     }
 

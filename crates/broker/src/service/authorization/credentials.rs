@@ -57,9 +57,7 @@ impl ScramUsers {
     /// The salt of one of the user's credentials. It is no secret, because SCRAM sends it before the client's proof.
     pub fn salt(&self, user: &str, mechanism: ScramMechanism) -> Vec<u8> {
         let credential = self.0.scram_credentials.get(&(user.to_owned(), mechanism));
-        credential
-            .map(|credential| credential.salt.clone())
-            .unwrap_or_default()
+        credential.map_or_default(|credential| credential.salt.clone())
     }
 }
 

@@ -68,10 +68,7 @@ pub async fn follow(broker: Arc<BrokerContext>) {
         (failing_since, logged) = (None, None);
         let is_confirmed = is_requested || replay.is_some();
         cache.publish(RegistrySnapshot {
-            registry: replay
-                .as_ref()
-                .map(|replay| replay.registry.clone())
-                .unwrap_or_default(),
+            registry: replay.as_ref().map_or_default(|replay| replay.registry.clone()),
             position: replay.as_ref().map(|replay| (replay.topic_id, replay.next)),
             current_at: if is_confirmed {
                 Some(began)

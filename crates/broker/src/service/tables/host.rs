@@ -53,8 +53,7 @@ fn offset_of(answer: &OffsetAnswer) -> Result<i64, String> {
         answer
             .error
             .as_ref()
-            .map(|error| error.message.clone())
-            .unwrap_or_default()
+            .map_or_default(|error| error.message.clone())
     };
     answer.offset.ok_or_else(why)
 }
@@ -92,7 +91,7 @@ impl BrokerTableHost {
                     .await,
             );
         }
-        let offsets = answers.chunks_exact(2).map(|pair| {
+        let offsets = answers.as_chunks::<2>().0.iter().map(|pair| {
             let (start, end) = (offset_of(&pair[0])?, offset_of(&pair[1])?);
             Ok(start..end.max(start))
         });

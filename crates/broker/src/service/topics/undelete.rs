@@ -197,7 +197,7 @@ impl CallerScopedBrokerService {
             .filter(|_| request.replace);
         let change = UndeleteChange {
             reports,
-            replaced_topic_id: replaced.map(TopicId::to_vec).unwrap_or_default().into(),
+            replaced_topic_id: replaced.map_or_default(TopicId::to_vec).into(),
             accept_data_loss: request.accept_data_loss,
             limit_partitions: !self.view().may_with_cluster(Operation::Alter),
         };

@@ -96,7 +96,7 @@ impl SourceArgs {
     /// The topics that a link with the same patterns copies.
     fn selection(&self) -> anyhow::Result<LinkSelection> {
         let [topics, exclude_topics] = [&self.topics, &self.exclude_topics]
-            .map(|pattern| pattern.as_ref().map(Regex::to_string).unwrap_or_default());
+            .map(|pattern| pattern.as_ref().map_or_default(Regex::to_string));
         Ok(LinkSelection::new(&MirrorLinkSettings {
             topics,
             exclude_topics,

@@ -56,7 +56,7 @@ impl RegistryClient {
         target: &str,
         body: Option<Value>,
     ) -> anyhow::Result<T> {
-        let body = Full::from(body.map(|body| body.to_string()).unwrap_or_default());
+        let body = Full::from(body.map_or_default(|body| body.to_string()));
         let request = Request::builder()
             .method(method)
             .uri(target)

@@ -78,7 +78,7 @@ pub(super) fn groups(known: &ClusterSnapshot) -> Table {
     let rows = groups.map(|group| {
         let lag = known.lags.get(&group.group_id);
         let newest = lag.and_then(|lag| lag.newest);
-        let trend = match lag.map(|lag| lag.trend).unwrap_or_default() {
+        let trend = match lag.map_or_default(|lag| lag.trend) {
             LagTrend::TrendUnknown => TableCell::text("-"),
             LagTrend::Steady => TableCell::text("steady").with_weight(0.0),
             LagTrend::CatchingUp => TableCell::text("catching up").with_weight(1.0),

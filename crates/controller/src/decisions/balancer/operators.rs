@@ -27,9 +27,7 @@ pub(super) fn pinned(image: &ClusterImage, tp: TopicPartition) -> Vec<BrokerId> 
         Some(origin) => origin.pinned.clone(),
         None => {
             let in_progress = image.partition(tp).filter(|partition| partition.is_reassigned());
-            in_progress
-                .map(|partition| partition.target())
-                .unwrap_or_default()
+            in_progress.map_or_default(|partition| partition.target())
         }
     }
 }

@@ -49,11 +49,7 @@ impl LinkDecision<'_> {
 
     pub(super) fn sync_quota(self, change: &ClientQuotaRecord) -> ChangeResult {
         let link = self.running_link()?;
-        let entity = change
-            .entity
-            .as_ref()
-            .map(access::entity_from_wire)
-            .unwrap_or_default();
+        let entity = change.entity.as_ref().map_or_default(access::entity_from_wire);
         let key = QuotaKey::from_text(&change.key);
         let key = key.ok_or_else(|| MirrorError::Invalid(format!("{:?} is not a quota key", change.key)))?;
         let is_owned = link.quotas.contains(&(entity.clone(), key));

@@ -192,8 +192,7 @@ impl LinkDecision<'_> {
                 .mirrors
                 .partitions
                 .get(&tp)
-                .map(|old| (**old).clone())
-                .unwrap_or_default();
+                .map_or_default(|old| (**old).clone());
             partition.tombstone_horizon_ms = partition.tombstone_horizon_ms.max(horizon_ms);
             mirrors::partition_record(tp, &partition)
         });

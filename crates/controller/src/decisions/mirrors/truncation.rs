@@ -123,12 +123,7 @@ impl LinkDecision<'_> {
             return Err(MirrorError::FencedLeaderEpoch { presented, current });
         }
         let state = self.image().mirrors.partitions.get(&tp);
-        Ok((
-            tp,
-            state
-                .map(|state| MirrorPartition::clone(state))
-                .unwrap_or_default(),
-        ))
+        Ok((tp, state.map_or_default(|state| MirrorPartition::clone(state))))
     }
 }
 

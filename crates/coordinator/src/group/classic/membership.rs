@@ -244,7 +244,7 @@ impl ClassicGroup {
             .with_generation_id(self.generation.0)
             .with_protocol_type(self.protocol_type.as_deref().map(wire))
             .with_protocol_name(Some(wire(protocol)))
-            .with_leader(self.leader.as_ref().map(MemberId::to_wire).unwrap_or_default())
+            .with_leader(self.leader.as_ref().map_or_default(MemberId::to_wire))
             .with_member_id(member_id.to_wire())
             .with_members(members.collect())
     }

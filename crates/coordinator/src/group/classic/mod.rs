@@ -287,7 +287,7 @@ impl ClassicGroup {
                 .with_group_id(group.clone())
                 .with_group_state(StrBytes::from_static_str(self.state.name()))
                 .with_protocol_type(wire(self.protocol_type()))
-                .with_protocol_data(protocol.map(wire).unwrap_or_default())
+                .with_protocol_data(protocol.map_or_default(wire))
                 .with_members(members.collect()),
         )
     }

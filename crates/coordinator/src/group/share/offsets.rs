@@ -89,7 +89,7 @@ impl ShareGroup {
     ) {
         let at = TopicPartition::new(topic.id, partition);
         let old = self.stored.windows.get(&at).and_then(|old| old.window.as_ref());
-        let mut given_up = old.map(|old| old.given_up.clone()).unwrap_or_default();
+        let mut given_up = old.map_or_default(|old| old.given_up.clone());
         given_up::retain(&mut given_up, 0..start_offset.max(0));
         let record = ShareWindowRecord {
             topic: topic.name.as_str().into(),
@@ -144,7 +144,7 @@ impl ShareGroup {
             });
             AlterShareGroupOffsetsResponseTopic::default()
                 .with_topic_name(requested.topic_name.clone())
-                .with_topic_id(topic.map(|topic| topic.id.0).unwrap_or_default())
+                .with_topic_id(topic.map_or_default(|topic| topic.id.0))
                 .with_partitions(partitions.collect())
         });
         let response = AlterShareGroupOffsetsResponse::default().with_responses(topics.collect());
@@ -167,7 +167,7 @@ impl ShareGroup {
             let id = view.topic_by_name(&requested.topic_name).map(|topic| topic.id);
             let result = DeleteShareGroupOffsetsResponseTopic::default()
                 .with_topic_name(requested.topic_name.clone())
-                .with_topic_id(id.map(|id| id.0).unwrap_or_default());
+                .with_topic_id(id.map_or_default(|id| id.0));
             let why = match id {
                 Some(id) if consumed.contains(&id) => {
                     deleted.insert(id);

@@ -123,9 +123,7 @@ type ExplainedValue = (String, Option<&'static str>);
 impl EffectiveValues<'_> {
     fn configured(&self, def: &'static ConfigDef) -> String {
         let found = topic_values(self.image, self.topic, def, self.node).next();
-        found
-            .map(|found| found.value.trim().to_owned())
-            .unwrap_or_default()
+        found.map_or_default(|found| found.value.trim().to_owned())
     }
 
     /// Returns `None` if the subject has no bearing on this topic.

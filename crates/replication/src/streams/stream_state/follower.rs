@@ -470,7 +470,7 @@ impl FollowerStream {
             .following(partition)
             .filter(|at| at.leader == self.leader && at.leader_epoch == followed.leader_epoch);
         let lacks_room = following.is_some_and(|at| at.lacks_room);
-        let compaction = following.map(|at| at.compaction).unwrap_or_default();
+        let compaction = following.map_or_default(|at| at.compaction);
         let is_talking = matches!(
             followed.phase,
             FollowerFetchSessionPhase::Starting | FollowerFetchSessionPhase::Open

@@ -518,7 +518,7 @@ fn build_update(
         leader_epoch: fetch.leader_epoch,
         high_watermark: positions.map_or(Offset::ZERO, |at| at.high_watermark),
         log_start: positions.map_or(Offset::ZERO, |at| at.log_start),
-        removal: positions.map(|at| at.removal).unwrap_or_default(),
+        removal: positions.map_or_default(|at| at.removal),
         append_times: None,
         content,
     }

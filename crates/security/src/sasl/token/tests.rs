@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::*;
 
-const NOW: Duration = Duration::from_secs(1_800_000_000);
+const NOW: Duration = Duration::from_hours(500_000);
 
 struct Provider(EcdsaKeyPair);
 

@@ -6,7 +6,7 @@ use super::*;
 use crate::LogConfig;
 use crate::test_support::{TestLog, clean, lead, read, sequenced, unclean, valued};
 
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
 const DAY_MS: i64 = DAY.as_millis() as i64;
 
 fn ids(log: &Log) -> Vec<i64> {

@@ -145,7 +145,7 @@ fn the_copy_that_the_metadata_names_wins_even_if_it_is_shorter() {
         assert_eq!(log.log_end_offset(), Offset(records + 1));
         ground
             .manager
-            .remove_due(Instant::now() + Duration::from_secs(1000 * 60 * 60));
+            .remove_due(Instant::now() + Duration::from_hours(1000));
         assert_eq!(ground.lies_in().1, [rest], "not deleted unasked");
     }
 }

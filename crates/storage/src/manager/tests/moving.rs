@@ -341,7 +341,7 @@ fn the_old_log_is_kept_where_the_new_one_may_not_be_durable() {
     };
     faults::with(hook, || ground.swap()).expect("the future has taken the place");
     assert_eq!(ground.manager.offline_directories(), [ground.to]);
-    let later = Instant::now() + Duration::from_secs(1000 * 60 * 60);
+    let later = Instant::now() + Duration::from_hours(1000);
     ground.manager.remove_due(later);
     let old_home = ground.dir.path().join("a");
     let kept = || {

@@ -2,7 +2,7 @@
 
 use super::*;
 
-const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+const YEAR: Duration = Duration::from_hours(365 * 24);
 
 /// A manager with one partition of one record, which became a stray because the metadata did not list it.
 fn one_aside(dir: &Path) -> (Arc<LogManager>, TopicPartition) {

@@ -103,13 +103,12 @@ unsafe extern "C" fn start(start: *mut c_void) -> *mut c_void {
     (start.main)(start.argument)
 }
 
-/// parking_lot sometimes hands a lock to a waiter, at times that depend on the lock's address. Its table of timers is
+/// sled's version of parking_lot sometimes hands a lock to a waiter, at times that depend on the lock's address. Its table of timers is
 /// created, or replaced by a larger one, when a thread first parks. A table from the far future never times out.
 unsafe fn disable_fair_unlocking() {
-    use {parking_lot_core as new, parking_lot_core_of_sled as old};
+    use parking_lot_core_of_sled::{DEFAULT_PARK_TOKEN, park};
     system::in_far_future(|| {
-        new::park(0, || false, || (), |_, _| (), new::DEFAULT_PARK_TOKEN, None);
-        old::park(0, || false, || (), |_, _| (), old::DEFAULT_PARK_TOKEN, None);
+        park(0, || false, || (), |_, _| (), DEFAULT_PARK_TOKEN, None);
     });
 }
 

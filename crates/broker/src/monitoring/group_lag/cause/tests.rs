@@ -201,7 +201,7 @@ fn lag_without_overdue_records_is_explained() {
     }));
     assert_eq!(retrying.unwrap().status, "waiting for retries");
     let delayed = diagnosed(each(|partition| {
-        (partition.unread, partition.delay) = (0, Duration::from_secs(900));
+        (partition.unread, partition.delay) = (0, Duration::from_mins(15));
     }));
     assert!(delayed.unwrap().explanation.ends_with("delay of 15 min."));
 }

@@ -132,7 +132,7 @@ impl<'a> ClusterPair<'a> {
         let reverse = MirrorLinkSettings {
             source_config: arguments.reverse_config.unwrap_or_default(),
             source_servers: arguments.reverse_servers.unwrap_or_default(),
-            ..link.as_ref().map(reverse_settings).unwrap_or_default()
+            ..link.as_ref().map_or_default(reverse_settings)
         };
         if let Some(link) = &link {
             print_other_topics(link);

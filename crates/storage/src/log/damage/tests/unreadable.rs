@@ -102,7 +102,7 @@ fn a_repair_keeps_the_old_file_only_if_it_has_other_unreadable_bytes() {
         .unwrap();
         scrub(&log);
         assert_eq!(ranges(&log).len(), positions.len() - 1);
-        assert!(kept_files(&log) == vec![intact; positions.len() - 1]);
+        assert_eq!(kept_files(&log), vec![intact; positions.len() - 1]);
     }
 }
 
