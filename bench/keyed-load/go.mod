@@ -1,12 +1,13 @@
 module ottla.bench/keyed-load
 
-go 1.24.0
-
-require github.com/twmb/franz-go v1.20.7
-
-require github.com/twmb/franz-go/pkg/kmsg v1.12.0
+go 1.27
 
 require (
-	github.com/klauspost/compress v1.18.4 // indirect
-	github.com/pierrec/lz4/v4 v4.1.25 // indirect
+	github.com/twmb/franz-go v1.22.6
+	github.com/twmb/franz-go/pkg/kmsg v1.15.3
+)
+
+require (
+	github.com/klauspost/compress v1.21.1 // indirect
+	github.com/pierrec/lz4/v4 v4.2.1 // indirect
 )

@@ -1,9 +1,9 @@
 module ottla.bench/light-load
 
-go 1.24.0
+go 1.27
 
 require (
-	github.com/klauspost/compress v1.18.4
-	github.com/pierrec/lz4/v4 v4.1.25
-	github.com/twmb/franz-go/pkg/kmsg v1.12.0
+	github.com/klauspost/compress v1.21.1
+	github.com/pierrec/lz4/v4 v4.2.1
+	github.com/twmb/franz-go/pkg/kmsg v1.15.3
 )

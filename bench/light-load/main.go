@@ -108,11 +108,9 @@ func drain(admin *connection) {
 	var running sync.WaitGroup
 	leaders, began := must(findLeaders(admin)), time.Now()
 	for address, partitions := range leaders {
-		running.Add(1)
-		go func() {
-			defer running.Done()
+		running.Go(func() {
 			consume(dial(address), partitions, &counted, true)
-		}()
+		})
 	}
 	running.Wait()
 	counted.print(began)

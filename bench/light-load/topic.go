@@ -28,7 +28,7 @@ func awaitBrokers(admin *connection) {
 func createTopic(admin *connection) (leaders map[string][]int32) {
 	request := &kmsg.CreateTopicsRequest{Version: 4, TimeoutMillis: requestTimeoutMillis, Topics: []kmsg.CreateTopicsRequestTopic{{
 		Topic: *topic, NumPartitions: int32(*partitionCount), ReplicationFactor: int16(*replicas),
-		Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: kmsg.StringPtr(fmt.Sprint(*replicas))}},
+		Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: new(fmt.Sprint(*replicas))}},
 	}}}
 	if *oneLeader {
 		assignToFirstBrokers(&request.Topics[0])
