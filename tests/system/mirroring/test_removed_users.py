@@ -4,12 +4,22 @@ import json
 import shutil
 
 from support.site import Site
+from support.waiting import wait_for
 
 SETTINGS = {"super.users": "User:ANONYMOUS;User:admin"}
 
 
 def users(site: Site) -> set[str]:
     return {row["user"] for row in json.loads(site.ottla("users", "list", "--output", "json"))}
+
+
+def lose_volumes(site: Site) -> None:
+    """The chart gives a cluster the same id again after its volumes were lost."""
+    site.stop()
+    identity = dict(line.split("=") for line in (site.data / "meta.properties").read_text().splitlines() if "=" in line)
+    shutil.rmtree(site.data)
+    site.format(identity["cluster.id"])
+    site.start()
 
 
 def test_a_removal_reaches_the_standby_and_outlasts_a_failback() -> None:
@@ -48,13 +58,8 @@ def test_a_source_that_returns_empty_takes_no_user_away() -> None:
         west.link(east)
         west.wait_for_status('user "uncopied"')
 
-        # The chart gives a cluster the same id again after its volumes were lost.
         west.pause()
-        east.stop()
-        identity = dict(line.split("=") for line in (east.data / "meta.properties").read_text().splitlines() if "=" in line)
-        shutil.rmtree(east.data)
-        east.format(identity["cluster.id"])
-        east.start()
+        lose_volumes(east)
         east.create("new")
         west.mirror("resume")
         west.wait_for_status("the source had lost the link's topics too")
@@ -66,3 +71,43 @@ def test_a_source_that_returns_empty_takes_no_user_away() -> None:
         west.wait_for_status('user "later"')
         assert "the source had lost the link's topics too" in west.mirror("status", succeeds=None)
         assert users(west) == {"app"}
+
+
+def test_a_source_that_returns_empty_leaves_the_standby_protected() -> None:
+    settings = SETTINGS | {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
+    with Site(settings) as east, Site(settings) as west:
+
+        def compare_again() -> None:
+            west.pause()
+            west.mirror("resume")
+
+        def acls() -> set[str]:
+            return {row["name"] for row in json.loads(west.ottla("acls", "list", "--output", "json"))}
+
+        east.create("orders")
+        east.ottla("acls", "add", "--principal", "User:app", "--operation", "read", "--topic", "orders", "--group", "billing")
+        east.ottla("quotas", "set", "--user", "app", "producer_byte_rate=1000")
+        east.ottla("configs", "alter", "--group", "billing", "--set", "share.delivery.count.limit=7")
+        west.link(east)
+        wait_for("the group's setting", lambda: "share.delivery.count.limit" in west.ottla("apply", "--export"))
+
+        west.pause()
+        lose_volumes(east)
+        east.create("new")
+        reads_new = ["--principal", "User:app", "--operation", "read", "--topic", "new"]
+        east.ottla("acls", "add", *reads_new)
+        west.mirror("resume")
+        west.wait_for_status("that the source lacks stay here")
+        assert acls() == {"orders", "billing", "new"}
+
+        # The link now has a topic that the source has too, and follows a revocation for it.
+        east.ottla("acls", "remove", *reads_new)
+        compare_again()
+        wait_for("the revocation", lambda: "new" not in acls())
+        assert acls() == {"orders", "billing"}
+        exported = west.ottla("apply", "--export")
+        assert "producer_byte_rate" in exported and "share.delivery.count.limit" in exported
+
+        west.ottla("topics", "delete", "orders")
+        compare_again()
+        wait_for("the link to follow the source again", lambda: acls() == set())

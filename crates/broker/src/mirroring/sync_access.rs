@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use kafka_client::{ClientError, ClusterMetadata};
 use mirror::link::differences::describe_differences;
+use mirror::link::lost_source::LostTopics;
 use mirror::link::{LinkNotes, abridged, access};
 use protocol::grpc::v1::{AccessAdoption, MirrorDifferences};
 use tokio::time::{Instant, timeout_at};
@@ -66,7 +67,7 @@ impl MirrorManager {
         notes.extend(sync.copy_access(&source).await);
         // A reversal does not fail for the groups' settings, because the link's next round adopts them too.
         let last = MirrorDifferences::default();
-        if let Ok(Ok(kept)) = timeout_at(groups_deadline, sync.copy_group_settings(&last)).await {
+        if let Ok(Ok(kept)) = timeout_at(groups_deadline, sync.copy_group_settings(false, &last)).await {
             let node = &self.broker.node_defaults;
             notes.warnings.extend(describe_differences(
                 &self.image(),
@@ -85,6 +86,8 @@ impl LinkSync<'_> {
         let (image, settings) = (self.manager.image(), &self.link.settings);
         let mut notes = LinkNotes::default();
         let link = &self.link.name;
+        let lost = LostTopics::of(&image, link, source);
+        notes.warnings.extend(lost.as_ref().map(LostTopics::warning));
         let mut plans = Vec::new();
         if !settings.skip_acls {
             let without_acl = self.manager.without_acl().unwrap_or_default();
@@ -122,7 +125,7 @@ impl LinkSync<'_> {
             ));
         }
         for (what, flag, plan) in plans {
-            let plan = match plan {
+            let mut plan = match plan {
                 Ok(plan) => plan,
                 Err(error) => {
                     notes.problems.push(format!(
@@ -131,6 +134,9 @@ impl LinkSync<'_> {
                     continue;
                 }
             };
+            if let Some(lost) = &lost {
+                lost.keep_copies(&mut plan);
+            }
             notes.warnings.extend(plan.warnings);
             match self.manager.alter(&self.link.name, plan.changes, false).await {
                 Ok(results) => {

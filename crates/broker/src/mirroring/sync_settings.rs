@@ -10,7 +10,7 @@ use metadata::ClusterImage;
 use mirror::link::LinkNotes;
 use mirror::link::differences::{Differences, describe_differences};
 use mirror::link::group_settings::GroupSettingsPlanner;
-use mirror::link::users::has_lost_topics;
+use mirror::link::lost_source::{LostTopics, has_lost_topics};
 use protocol::features::SITE_SWITCHOVER;
 use protocol::grpc::v1::{
     MirrorDifferenceKind as Kind, MirrorDifferences, SyncGroupChange, mirror_change::Change,
@@ -59,8 +59,7 @@ impl LinkSync<'_> {
             .mirrors
             .links
             .get(name)
-            .map(|link| link.differences.clone())
-            .unwrap_or_default();
+            .map_or_default(|link| link.differences.clone());
         let mut differences = Differences::default();
         // The ACLs come first, so that they protect a new topic from the start.
         let mut notes = self.copy_access(source).await;
@@ -70,13 +69,14 @@ impl LinkSync<'_> {
         if !notes.problems.is_empty() {
             differences.keep(Kind::Access, &last);
         }
+        let has_lost_source = LostTopics::of(&image, name, source).is_some();
         let (problems, skipped) = self.copy_topics(source).await?;
         if !problems.is_empty() {
             differences.keep(Kind::Topic, &last);
         }
         notes.problems.extend(problems);
         differences.extend(skipped);
-        differences.extend(self.copy_group_settings(&last).await?);
+        differences.extend(self.copy_group_settings(has_lost_source, &last).await?);
         self.compare_uncopied(
             source,
             has_lost_topics(&image, name, source),
@@ -98,8 +98,12 @@ impl LinkSync<'_> {
         Ok(SettingsSyncOutcome { notes, is_settled })
     }
 
-    /// Copies the settings of the selected groups, and returns those that stay different.
-    pub(super) async fn copy_group_settings(&self, last: &MirrorDifferences) -> OperationResult<Differences> {
+    /// Copies the settings of the selected groups, and returns those that stay different. With `keeps_copies`, it removes none.
+    pub(super) async fn copy_group_settings(
+        &self,
+        keeps_copies: bool,
+        last: &MirrorDifferences,
+    ) -> OperationResult<Differences> {
         let image = self.manager.image();
         let Some(mut planner) = GroupSettingsPlanner::new(&image, &self.link.name, &self.selection) else {
             return Ok(Differences::default());
@@ -128,7 +132,13 @@ impl LinkSync<'_> {
                 Ok(described) => {
                     let changes = described
                         .iter()
-                        .filter_map(|(group, source)| planner.plan(group, source))
+                        .filter_map(|(group, source)| {
+                            let mut change = planner.plan(group, source)?;
+                            change
+                                .configs
+                                .retain(|config| !keeps_copies || config.value.is_some());
+                            (!change.configs.is_empty()).then_some(change)
+                        })
                         .collect();
                     self.store_group_settings(&mut planner, changes).await?;
                 }

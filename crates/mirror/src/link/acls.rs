@@ -38,7 +38,10 @@ fn prefix_of(acl: &AclBinding) -> Option<&str> {
     }
 }
 
-fn matching<'a>(topics: &'a BTreeSet<&'a str>, acl: &'a AclBinding) -> impl Iterator<Item = &'a str> {
+pub(super) fn matching<'a>(
+    topics: &'a BTreeSet<&'a str>,
+    acl: &'a AclBinding,
+) -> impl Iterator<Item = &'a str> {
     let prefix = prefix_of(acl);
     let from = topics.range(prefix.unwrap_or(&acl.resource_name)..).copied();
     from.take_while(move |name| {

@@ -8,6 +8,7 @@ pub mod copy;
 pub mod differences;
 pub mod group_settings;
 pub mod groups;
+pub mod lost_source;
 pub mod promotion;
 pub mod reports;
 pub mod reversal;

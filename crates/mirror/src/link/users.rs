@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kafka_client::{ClusterMetadata, ScramUser};
+use kafka_client::ScramUser;
 use metadata::ClusterImage;
 use metadata::mirrors::MirrorLink;
 use security::Principal;
@@ -99,27 +99,10 @@ fn exists(image: &ClusterImage, user: &str) -> bool {
     UserCredentials::of(&image.scram_credentials, user).exist()
 }
 
-/// Whether `source` has none of the topics that the link `name` copies, as after the loss of all its disks. `image` must be from
-/// before the link has added the source's new topics.
-pub fn has_lost_topics(image: &ClusterImage, name: &str, source: &ClusterMetadata) -> bool {
-    let copied = image
-        .mirrors
-        .topics_of(name)
-        .filter(|(_, mirror)| mirror.follows_source());
-    let mut are_missing = copied
-        .map(|(id, mirror)| {
-            let topic = image.topics.get(&id);
-            let found = topic.and_then(|topic| source.topics.get(&topic.name));
-            found.is_none_or(|found| found.as_ref().is_ok_and(|it| it.id != mirror.source_topic_id))
-        })
-        .peekable();
-    are_missing.peek().is_some() && are_missing.all(|is_missing| is_missing)
-}
-
 /// Compares the source's users with those that the link `name` remembers. `link_user` is its login at the source, which a
 /// reversed link needs here.
 ///
-/// If the source [`has_lost_topics`], nobody has removed its users, and their passwords here are the last copies. They become
+/// If the source [`has_lost_topics`](super::lost_source::has_lost_topics), nobody has removed its users, and their passwords here are the last copies. They become
 /// this cluster's own, so that they also stay once the source has topics again.
 pub fn plan_users(
     image: &ClusterImage,

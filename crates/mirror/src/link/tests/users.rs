@@ -7,7 +7,8 @@ use security::acl::{Authorizer, CLUSTER, Operation, PatternType, Permission, Res
 use security::scram::{ScramCredential, ScramMechanism};
 
 use super::*;
-use crate::link::users::{ClusterLogins, UserPlan, has_lost_topics, plan_users, removed_users};
+use crate::link::lost_source::has_lost_topics;
+use crate::link::users::{ClusterLogins, UserPlan, plan_users, removed_users};
 
 /// Gives the image the users `here`, and lets its link remember `shared`.
 fn with_users(image: &ClusterImage, here: &[&str], shared: &[&str]) -> ClusterImage {
