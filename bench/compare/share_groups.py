@@ -44,7 +44,7 @@ class Benchmark:
         """Returns the records per broker CPU-second, and per second."""
         group = uuid.uuid4().hex
         entity = ["--entity-type", "groups", "--entity-name", group]
-        self.tool("kafka.admin.ConfigCommand", "--alter", *entity, "--add-config", "share.auto.offset.reset=earliest")
+        self.tool("org.apache.kafka.tools.ConfigCommand", "--alter", *entity, "--add-config", "share.auto.offset.reset=earliest")
         options = ["--topic", TOPIC, "--group", group, "--num-records", records, "--threads", self.arguments.consumers]
         options += ["--command-property", f"max.poll.records={per_fetch}", "--command-property", "share.acquire.mode=record_limit"]
         # The tool's timeout limits the whole run.

@@ -14,7 +14,7 @@ _MAIN = {
     "kafka-broker-api-versions": "org.apache.kafka.tools.BrokerApiVersionsCommand",
     "kafka-client-metrics": "org.apache.kafka.tools.ClientMetricsCommand",
     "kafka-cluster": "org.apache.kafka.tools.ClusterTool",
-    "kafka-configs": "kafka.admin.ConfigCommand",
+    "kafka-configs": "org.apache.kafka.tools.ConfigCommand",
     "kafka-console-consumer": "org.apache.kafka.tools.consumer.ConsoleConsumer",
     "kafka-console-producer": "org.apache.kafka.tools.ConsoleProducer",
     "kafka-console-share-consumer": "org.apache.kafka.tools.consumer.ConsoleShareConsumer",
@@ -41,7 +41,7 @@ _MAIN = {
     "kafka-verifiable-producer": "org.apache.kafka.tools.VerifiableProducer",
 }
 # A JVM that starts fast: these tools live for a second.
-SHORT_LIVED = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m"]
+SHORT_LIVED = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m", "--enable-native-access=ALL-UNNAMED"]
 # side_by_side.py makes this archive of loaded classes, which halves a start. The class path must begin with the sorted KAFKA_JARS.
 if _archive := os.environ.get("KAFKA_CLASS_ARCHIVE"):
     SHORT_LIVED += [f"-XX:SharedArchiveFile={_archive}", "-Xlog:disable"]

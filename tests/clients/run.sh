@@ -35,7 +35,7 @@ jars tests/clients/java/kafka-3/pom.xml "$KAFKA_3_JARS"
 export JAVA_PROGRAMS="$clients/java-programs" FRANZ_GO="$clients/franz-go"
 if [ -n "$(find tests/clients/java -newer "$JAVA_PROGRAMS/built" 2>&1)" ]; then
   rm -rf "$JAVA_PROGRAMS"
-  javac -J-XX:TieredStopAtLevel=1 -proc:none --release 17 -d "$JAVA_PROGRAMS" -cp "$KAFKA_JARS/*" tests/clients/java/src/*.java
+  javac -J-XX:TieredStopAtLevel=1 -proc:none --release 25 -d "$JAVA_PROGRAMS" -cp "$KAFKA_JARS/*" tests/clients/java/src/*.java
   touch "$JAVA_PROGRAMS/built"
 fi
 install_available go

@@ -18,7 +18,6 @@ folder=$(realpath -m "${CARGO_TARGET_DIR:-target}/conformance")
 cmp -s "$here/pom.xml" "$folder/pom.xml" || rm -rf "$folder"
 # The excluded jars have older or second copies of classes and resources in the others.
 fetch_jars "$here/pom.xml" "$folder" -DexcludeArtifactIds=bcprov-jdk15on,api-ldap-schema-data,logback-classic
-cp "$here/pom.xml" "$folder"
 
 # The adapter comes first, because it replaces four of Kafka's classes.
 export CLASSPATH="$folder/classes:$here/resources:$folder/libs/*"

@@ -28,7 +28,7 @@ public class RunningClients {
         try {
             run(arguments[0]);
         } catch (Exception error) {
-            // Java 17's source launcher hides an exception without a stack trace, such as Kafka's, behind one of its own.
+            // Java's source launcher hides an exception without a stack trace, such as Kafka's, behind one of its own.
             error.printStackTrace();
             System.exit(1);
         }

@@ -8,7 +8,8 @@ from xml.etree import ElementTree
 
 from support.paths import ROOT, TARGET
 
-JAVA = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+# The codecs, RocksDB and SQLite load native libraries.
+JAVA = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "--enable-native-access=ALL-UNNAMED"]
 # The benchmarks keep the same jars here.
 FOLDER = TARGET / "bench"
 BROKER_POM, CLIENT_POM = "bench/kafka/pom.xml", "tests/clients/java/pom.xml"
