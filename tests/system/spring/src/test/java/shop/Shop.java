@@ -4,12 +4,12 @@ import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.context.annotation.Bean;
+import org.springframework.kafka.annotation.BackOff;
 import org.springframework.kafka.annotation.KafkaListener;
 import org.springframework.kafka.annotation.RetryableTopic;
 import org.springframework.kafka.core.KafkaTemplate;
 import org.springframework.kafka.listener.DeadLetterPublishingRecoverer;
 import org.springframework.kafka.listener.DefaultErrorHandler;
-import org.springframework.retry.annotation.Backoff;
 import org.springframework.util.backoff.FixedBackOff;
 
 /** Consumes one topic with blocking retries, and one with retry topics. Both make three attempts. */
@@ -31,7 +31,7 @@ class Shop {
         process(order);
     }
 
-    @RetryableTopic(backoff = @Backoff(100))
+    @RetryableTopic(backOff = @BackOff(100))
     @KafkaListener(id = "shipping", topics = "parcels")
     void ship(Order order) {
         process(order);
