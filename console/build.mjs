@@ -66,7 +66,7 @@ async function bundles() {
 /** The notices that the licences of what is bundled ask for. */
 async function licences() {
   const parts = [];
-  for (const path of ["oauth4webapi/LICENSE.md", "preact/LICENSE", "uplot/LICENSE"]) {
+  for (const path of ["diff/LICENSE", "oauth4webapi/LICENSE.md", "preact/LICENSE", "uplot/LICENSE"]) {
     parts.push(`${path.split("/")[0]}\n\n${await readFile(`${here}node_modules/${path}`, "utf8")}`);
   }
   return parts.join("\n\n");

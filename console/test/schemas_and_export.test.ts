@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { createHash, createHmac, pbkdf2Sync } from "node:crypto";
 import { test } from "node:test";
 import type { AdminAcl, DecodedPayload, FetchedRecord } from "../src/api/proto.ts";
-import { diff } from "../src/lib/diff.ts";
 import { csvLine, jsonLine, textCell } from "../src/lib/export.ts";
 import { scramKeys } from "../src/lib/scram.ts";
 import { aclProblem } from "../src/pages/access_changes.tsx";
 import { parseReferences } from "../src/pages/schemas.tsx";
+import { changes } from "../src/pages/subject.tsx";
 
 const base64 = (bytes: string | number[]): string => Buffer.from(bytes as string).toString("base64");
 
@@ -17,13 +17,21 @@ const row = (fields: Partial<FetchedRecord>) => ({
 
 test("a diff turns one text into the other with few changes", () => {
   const shown = (before: string, after: string): string =>
-    diff(before.replaceAll(" ", "\n"), after.replaceAll(" ", "\n"))
-      .map(({ change, text }) => ({ same: "", added: "+", removed: "-" })[change] + text)
+    changes(before.replaceAll(" ", "\n"), after.replaceAll(" ", "\n"))
+      .flatMap(({ added, removed, value }) => value.map((line) => (added ? "+" : removed ? "-" : "") + line))
       .join(" ");
   assert.equal(shown("a b c d", "a c x d"), "a -b c +x d");
   assert.equal(shown("a a", "a a a"), "a a +a");
-  const many = (name: string): string => Array.from({ length: 5_000 }, (_, at) => name + at).join("\n");
-  assert.equal(diff(many("a"), many("b")).length, 10_000);
+  assert.equal(shown("a b c", "a x c"), "a -b +x c");
+});
+
+test("a diff that would block the page shows the text as replaced", () => {
+  const lines = Array.from({ length: 100_000 }, (_, at) => `line ${at}`);
+  const reversed = lines.toReversed();
+  assert.deepEqual(changes(lines.join("\n"), reversed.join("\n")), [
+    { added: false, removed: true, value: lines },
+    { added: true, removed: false, value: reversed },
+  ]);
 });
 
 test("JSON Lines keep numbers, bytes, tombstones and byte order marks", () => {

@@ -1,10 +1,10 @@
 // One subject: its versions, the differences between them, and its compatibility level.
 
+import { diffArrays } from "diff";
 import { useMemo, useState } from "preact/hooks";
 import { useMay } from "../api/permissions.ts";
 import { refresh } from "../api/poll.ts";
 import { registry, type SchemaVersion, subjectPath, TYPE_NAMES, useRegistry } from "../api/registry.ts";
-import { diff } from "../lib/diff.ts";
 import { counted } from "../lib/format.ts";
 import { isJson } from "../lib/json.ts";
 import { go, type Query, refine, to } from "../lib/route.ts";
@@ -18,7 +18,6 @@ import { Text } from "../parts/text.tsx";
 import { Register, readable } from "./schemas.tsx";
 
 const LEVELS = ["BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE"];
-const SIGNS = { same: "  ", added: "+ ", removed: "- " };
 
 const useVersion = (subject: string, version: number | string) =>
   useRegistry<SchemaVersion>(`${subjectPath(subject)}/versions/${version}`);
@@ -38,22 +37,30 @@ function folded(lines: string[]): string[] {
   return [...lines.slice(0, CONTEXT), `  ⋯ ${hidden} unchanged lines\n`, ...lines.slice(-CONTEXT)];
 }
 
+/** A comparison blocks the page. One that takes longer than this shows the whole text as replaced. */
+const MAX_COMPARISON_MS = 500;
+
+/** The runs of unchanged, removed and added lines that turn one text into the other. */
+export function changes(beforeText: string, afterText: string) {
+  const [before, after] = [beforeText.split("\n"), afterText.split("\n")];
+  return (
+    diffArrays(before, after, { timeout: MAX_COMPARISON_MS }) ?? [
+      { added: false, removed: true, value: before },
+      { added: true, removed: false, value: after },
+    ]
+  );
+}
+
 function Differences({ before, after }: { before: SchemaVersion; after: SchemaVersion }) {
-  const runs = useMemo(() => {
-    const found: { change: keyof typeof SIGNS; lines: string[] }[] = [];
-    for (const { change, text } of diff(comparable(before), comparable(after))) {
-      if (found.at(-1)?.change !== change) found.push({ change, lines: [] });
-      found.at(-1)?.lines.push(`${SIGNS[change]}${text}\n`);
-    }
-    return found;
-  }, [before.id, after.id]);
+  const runs = useMemo(() => changes(comparable(before), comparable(after)), [before.id, after.id]);
   return (
     <>
-      {runs.map(({ change, lines }, at) => {
-        const Run = change === "added" ? "ins" : change === "removed" ? "del" : "span";
+      {runs.map(({ added, removed, value }, at) => {
+        const Run = added ? "ins" : removed ? "del" : "span";
+        const lines = value.map((line) => `${added ? "+" : removed ? "-" : " "} ${line}\n`);
         return (
           <Run key={at}>
-            <Text of={(change === "same" ? folded(lines) : lines).join("")} />
+            <Text of={(added || removed ? lines : folded(lines)).join("")} />
           </Run>
         );
       })}
