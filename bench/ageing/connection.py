@@ -6,9 +6,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
 
 from support import kafka_requests, wire
+from support.waiting import wait_for
 
 from ..compare.wire import Refused, check
-from ..faults.waiting import until
 
 NODE, LATEST = 1, -1
 _TIMEOUT_MS = 120_000
@@ -50,7 +50,7 @@ class Connection(wire.Connection):
                 waiting.pop()
             return not waiting
 
-        until(f"the leaders of {names[0]}", have_leaders)
+        wait_for(f"the leaders of {names[0]}", have_leaders, pause=0.05)
 
     def delete_topics(self, names: Sequence[str]) -> None:
         check("DeleteTopics", self.ask(kafka_requests.delete_topics(names, _TIMEOUT_MS)).responses)
@@ -81,7 +81,7 @@ class Connection(wire.Connection):
             ids.extend(response.producer_id for response in responses if not response.error_code)
             return len(ids) == count
 
-        until("producer ids", has_all, pause=0.005)
+        wait_for("producer ids", has_all, pause=0.005)
         return ids
 
     def known_producers(self, topic: str, partition: int) -> int:
@@ -99,8 +99,8 @@ class Connection(wire.Connection):
             waiting[:] = [group for group, error in zip(waiting, errors, strict=True) if error]
             return not waiting
 
-        until("a coordinator", lambda: not self.ask(kafka_requests.find_coordinator("any")).error_code)
-        until("the commits", are_committed, pause=0.2)
+        wait_for("a coordinator", lambda: not self.ask(kafka_requests.find_coordinator("any")).error_code, pause=0.05)
+        wait_for("the commits", are_committed, pause=0.2)
 
     def has_offset(self, group: str, topic: str) -> bool:
         """Whether the coordinator answers with a committed offset for partition 0."""

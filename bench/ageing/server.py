@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Any
 
 from support.launcher import Launcher, node_settings
+from support.waiting import wait_for
 
 from ..compare.client import Client
 from ..compare.clusters import CLUSTER_ID, JAVA, run
 from ..compare.processes import Ended, end_with_parent
 from ..compare.wire import Refused
-from ..faults.waiting import until
 from .connection import NODE, Connection
 
 _PATIENCE_SECONDS = 600
@@ -84,7 +84,7 @@ class Server(Launcher):
             except (OSError, Refused):
                 return False
 
-        until(what, attempt, _PATIENCE_SECONDS, pause)
+        wait_for(what, attempt, _PATIENCE_SECONDS, pause=pause)
 
     def load(self, command: str, topic: str, **options: float) -> Any:
         """Runs the load generator, which uses librdkafka, and returns its figures."""

@@ -20,6 +20,8 @@ from contextlib import ExitStack
 from dataclasses import astuple, dataclass
 from pathlib import Path
 
+from support.waiting import wait_for
+
 from .clusters import BROKERS, JAVA, Cluster, Kafka, Ottla, run
 from .measure import machine
 from .processes import Node
@@ -71,14 +73,17 @@ class Target(Ottla):
                 run([self.program, "format", "--cluster-id", "target", "--config", path], timeout=30)
 
 
-def wait_for(what: str, condition: Callable[[], bool], nodes: list[Node], interval: float) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not condition():
+def wait_while_running(nodes: list[Node], what: str, condition: Callable[[], bool], pause: float) -> None:
+    """Raises Ended if a node ends meanwhile."""
+
+    def attempt() -> bool:
+        if condition():
+            return True
         for node in nodes:
             node.check()
-        if time.monotonic() > deadline:
-            raise TimeoutError(what)
-        time.sleep(interval)
+        return False
+
+    wait_for(what, attempt, TIMEOUT_SECONDS, pause=pause)
 
 
 def stored_bytes(cluster: Cluster) -> int:
@@ -167,7 +172,7 @@ class Benchmark:
             cleanup.callback(target.kill)
             refuse_used_ports(target)
             target.start()
-            wait_for("Ottla's start", has_all_brokers, target.all_nodes(), 0.2)
+            wait_while_running(target.all_nodes(), "Ottla's start", has_all_brokers, 0.2)
             clients = [client] if (client := self.start_filling(way, target)) else []
             for process in clients:
                 cleanup.callback(process.kill)
@@ -181,7 +186,7 @@ class Benchmark:
         nodes = [node for group in groups for node in group]
 
         def sample_at(fraction: float) -> list[float]:
-            wait_for(f"{fraction:.0%} of the data", lambda: stored_bytes(target) >= fraction * total, nodes, 0.05)
+            wait_while_running(nodes, f"{fraction:.0%} of the data", lambda: stored_bytes(target) >= fraction * total, 0.05)
             gigabytes = stored_bytes(target) / bytes_per_value_byte / 1e9
             return [gigabytes, time.monotonic(), *(cpu_seconds([node.pid for node in group]) for group in groups)]
 

@@ -17,6 +17,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+from support.waiting import wait_for
+
 from .client import Client
 from .clusters import Ottla, run
 from .measure import machine, produced
@@ -63,11 +65,7 @@ class Benchmark:
         run([self.arguments.ottla, "configs", "alter", *options, "--bootstrap-server", self.cluster.bootstrap], timeout=60)
 
     def wait_for(self, what: str, condition: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + TIMEOUT_SECONDS
-        while not condition():
-            if time.monotonic() > deadline:
-                raise TimeoutError(what)
-            time.sleep(0.2)
+        wait_for(what, condition, TIMEOUT_SECONDS, pause=0.2)
 
     def create(self, topic: str, configs: list[str]) -> None:
         self.load("create-topic", "--topic", topic, "--partitions", PARTITIONS, "--replication-factor", REPLICAS, *configs)

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from support.launcher import Launcher, node_settings
+from support.waiting import wait_for
 
 from .network import MACHINES, Loopback, Switch, address, host_name, serve_names
-from .waiting import until
 
 CLIENT_PORT, _INTERNAL_PORT, _CONTROLLER_PORT = 9092, 9093, 9094
 BOOTSTRAP = ",".join(f"{address(machine)}:{CLIENT_PORT}" for machine in MACHINES)
@@ -107,7 +107,7 @@ class Cluster(Launcher):
         process = self.processes.pop(node)
         process.terminate()
         try:
-            until(f"node {node} to stop", lambda: process.poll() is not None)
+            wait_for(f"node {node} to stop", lambda: process.poll() is not None, pause=0.05)
         finally:
             process.kill()
 

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from support import kafka_requests, wire
+from support.waiting import wait_for
 
 from .cluster import CLIENT_PORT, Cluster
 from .network import MACHINES, address
-from .waiting import until
 
 PARTITIONS = range(len(MACHINES))
 _TOPIC_ALREADY_EXISTS = 36
@@ -57,7 +57,7 @@ def wait_until_in_sync(cluster: Cluster, topic: str) -> None:
     def is_in_sync(broker: int) -> bool:
         return [each.isr for each in partitions(broker, topic).values()] == [frozenset(MACHINES)] * len(PARTITIONS)
 
-    until(f"all replicas of {topic} to be in sync", lambda: all(map(is_in_sync, cluster.brokers())), pause=0.1)
+    wait_for(f"all replicas of {topic} to be in sync", lambda: all(map(is_in_sync, cluster.brokers())))
 
 
 def create_topic(cluster: Cluster, topic: str, configs: Mapping[str, str] = {}) -> None:
@@ -69,9 +69,9 @@ def create_topic(cluster: Cluster, topic: str, configs: Mapping[str, str] = {}) 
         response = _ask(cluster.brokers()[0], request)
         return bool(response and response.topics[0].error_code in (0, _TOPIC_ALREADY_EXISTS))
 
-    until(f"the creation of {topic}", is_created, pause=0.2)
+    wait_for(f"the creation of {topic}", is_created, pause=0.2)
     wait_until_in_sync(cluster, topic)
-    until(f"a write to each partition of {topic}", lambda: all(write(cluster, topic, n) for n in PARTITIONS))
+    wait_for(f"a write to each partition of {topic}", lambda: all(write(cluster, topic, n) for n in PARTITIONS))
 
 
 def group_coordinated_by(broker: int, prefix: str) -> str:
@@ -84,5 +84,5 @@ def group_coordinated_by(broker: int, prefix: str) -> str:
         response = _ask(broker, kafka_requests.find_coordinator(name))
         return bool(response and not response.error_code and response.node_id == broker)
 
-    until(f"a group on broker {broker}", next_name_fits)
+    wait_for(f"a group on broker {broker}", next_name_fits)
     return name

@@ -11,12 +11,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from confluent_kafka import Producer
+from support.waiting import wait_for
 
 from . import probe
 from .clients import LIBRARIES, Client, Library
 from .cluster import BOOTSTRAP, Cluster
 from .network import MACHINES, Switch
-from .waiting import in_background, seconds_since, until
+from .waiting import in_background, seconds_since
 from .watch import Watch, start_light_load
 
 Results = Iterator[Mapping[str, object]]
@@ -54,9 +55,9 @@ def _fail_over(cluster: Cluster, topic: str, kills_controller: bool) -> Results:
     elections, killed = cluster.elections(), time.monotonic()
     cluster.kill(victim)
     if kills_controller:
-        until("a new active controller", lambda: cluster.elections() != elections, pause=0.02)
+        wait_for("a new active controller", lambda: cluster.elections() != elections, pause=0.02)
         yield {"controller_failover_s": seconds_since(killed)}
-    until("a write to the new leader", lambda: probe.write(cluster, topic, partition))
+    wait_for("a write to the new leader", lambda: probe.write(cluster, topic, partition), pause=0.05)
     yield {"controller_and_leader_failover_s" if kills_controller else "leader_failover_s": seconds_since(killed)}
     restarted = time.monotonic()
     cluster.start(victim)
@@ -79,11 +80,11 @@ def vanished_machine(cluster: Cluster, options: Options) -> Results:
     was_controller, vanished = victim == cluster.active_controller(), time.monotonic()
     cluster.network.unplugged.add(victim)
     cluster.kill(victim)
-    until("a write to the new leader", lambda: probe.write(cluster, "produced", partition))
+    wait_for("a write to the new leader", lambda: probe.write(cluster, "produced", partition), pause=0.05)
     yield {"was_active_controller": was_controller, "leader_failover_s": seconds_since(vanished)}
     time.sleep(options.watch)
     with suppress(TimeoutError):
-        until("the clients to resume", lambda: all(client.is_working() for client in clients), timeout=300)
+        wait_for("the clients to resume", lambda: all(client.is_working() for client in clients), timeout=300)
     for name, copies in rows.items():
         yield {
             "client": name,
@@ -140,7 +141,7 @@ def no_controllers(cluster: Cluster, options: Options) -> Results:
 def _compare(producer: Client, consumer: Client) -> dict[str, int]:
     acknowledged = producer.records()
     with suppress(TimeoutError):
-        until("the consumer to catch up", lambda: acknowledged <= consumer.records(), timeout=60)
+        wait_for("the consumer to catch up", lambda: acknowledged <= consumer.records(), timeout=60)
     return {"acknowledged": len(acknowledged), "lost": len(acknowledged - consumer.records())}
 
 
@@ -179,7 +180,7 @@ def _start(cluster: Cluster) -> float:
 
 
 def _warm_up(clients: list[Client]) -> None:
-    until("the clients to start", lambda: all(client.is_working() for client in clients))
+    wait_for("the clients to start", lambda: all(client.is_working() for client in clients))
     time.sleep(10)
 
 

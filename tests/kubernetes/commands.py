@@ -2,10 +2,11 @@
 
 import json
 import subprocess
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+
+from support.waiting import wait_for
 
 ROOT = Path(__file__).resolve().parents[2]
 Json = dict[str, Any]
@@ -25,16 +26,7 @@ def run(*words: object, stdin: str = "", cwd: Path | None = None) -> str:
 
 def until(what: str, holds: Callable[[], object], timeout: float = 240) -> None:
     """A command or a connection that fails counts as "not yet"."""
-    deadline = time.monotonic() + timeout
-    failure = None
-    while time.monotonic() < deadline:
-        try:
-            if holds():
-                return
-        except (CommandError, OSError) as error:
-            failure = error
-        time.sleep(1)
-    raise TimeoutError(f"not within {timeout} s: {what}") from failure
+    wait_for(f"this: {what}", holds, timeout, retry=(CommandError, OSError), pause=1)
 
 
 def resource(version: str, kind: str, name: str, **fields: object) -> Json:

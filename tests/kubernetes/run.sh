@@ -31,6 +31,6 @@ fi
 
 # The empty environment keeps the caller's proxies and kubeconfig out.
 exec env -i "PATH=$tools/conda/bin:$tools/debian/usr/bin:$tools/debian/usr/sbin:/usr/bin:/usr/sbin" \
-  "CNI_PLUGINS=$tools/debian/usr/lib/cni" "OLDEST_TESTED_RELEASE=${oldest_tested_release:?}" \
+  "PYTHONPATH=$root/tests/system" "CNI_PLUGINS=$tools/debian/usr/lib/cni" "OLDEST_TESTED_RELEASE=${oldest_tested_release:?}" \
   "OTTLA_BIN=$(realpath "$OTTLA_BIN")" "OTTLA_RELEASED_BIN=$(realpath "${OTTLA_RELEASED_BIN:-$OTTLA_BIN}")" \
   tests/kubernetes/sandbox.sh "$(realpath "${venv:?}")/bin/python" -B -m pytest -p no:cacheprovider -v -s --tb=short tests/kubernetes "$@"

@@ -11,7 +11,6 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
 from pathlib import Path
 
 import power_loss
@@ -20,6 +19,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from disks import Disks, run
 from kafka import KafkaAdminClient, TopicPartitionReplica
 from nodes import BROKERS, CONTROLLERS, Nodes
+from support.waiting import wait_for
 
 TIMEOUT = 180.0
 # A scenario is repeated if a checkpoint happened to discard its entries before the power loss.
@@ -31,14 +31,6 @@ power_loss.PARTITIONS.update({"thousand": 1000, "recreated": 12, "truncated": 1,
 power_loss.PARTITIONS["checkpointed"] = 3
 power_loss.PATIENCE = TIMEOUT
 ASSIGNMENTS = {"truncated": [[1, 2]], "moved": [[1]], "failing": [[3]]}
-
-
-def wait_until(what, condition):
-    deadline = time.monotonic() + TIMEOUT
-    while not condition():
-        if time.monotonic() > deadline:
-            raise RuntimeError(f"timed out waiting until {what}")
-        time.sleep(0.05)
 
 
 class TwoDiskNodes(Nodes):
@@ -87,7 +79,7 @@ class Cluster:
 
     def delete(self, topic):
         self.admin.delete_topics([topic], operation_timeout=TIMEOUT, request_timeout=TIMEOUT)[topic].result()
-        wait_until(f"{topic} is deleted", lambda: not list(self.mounts.glob(f"*/{topic}-0")))
+        wait_for(f"the deletion of {topic}", lambda: not list(self.mounts.glob(f"*/{topic}-0")))
 
     def produce(self, topic, marker, rounds=5, acks="all", timeout=TIMEOUT):
         """Writes one record to each partition per round, and waits for each round. Returns the acknowledged ones."""
@@ -171,7 +163,7 @@ class Cluster:
             lost += sum(found.get(place) != value for place, value in expected.items())
             resurrected += sum(value.startswith(b"removed") for value in found.values())
         # Consumers see only the leader, so the follower's files are checked too.
-        wait_until("both replicas are in sync", lambda: self.leader_and_isr("truncated", 2)[1] == [1, 2])
+        wait_for("both replicas to be in sync", lambda: self.leader_and_isr("truncated", 2)[1] == [1, 2])
         for segment in self.mounts.glob("*/truncated-0/*.log"):
             resurrected += segment.read_bytes().count(b"removed")
         return lost, resurrected
@@ -190,7 +182,7 @@ def only_writes(_cluster, stamp):
 
 def truncation(cluster, stamp):
     """The leader journals records that its follower lacks, loses the leadership, and overwrites them."""
-    wait_until("both replicas are in sync", lambda: cluster.leader_and_isr("truncated", 2)[1] == [1, 2])
+    wait_for("both replicas to be in sync", lambda: cluster.leader_and_isr("truncated", 2)[1] == [1, 2])
     leader = cluster.leader_and_isr("truncated", 2)[0]
     follower = 3 - leader
     cluster.write("truncated", "shared")
@@ -201,10 +193,10 @@ def truncation(cluster, stamp):
     restart = threading.Thread(target=cluster.nodes.start)
     restart.start()
     try:
-        wait_until("the follower leads", lambda: cluster.leader_and_isr("truncated", follower)[0] == follower)
+        wait_for("the follower to lead", lambda: cluster.leader_and_isr("truncated", follower)[0] == follower)
     finally:
         cluster.send_signal(leader, signal.SIGCONT)
-    wait_until("both replicas are in sync", lambda: cluster.leader_and_isr("truncated", follower)[1] == [1, 2])
+    wait_for("both replicas to be in sync", lambda: cluster.leader_and_isr("truncated", follower)[1] == [1, 2])
     cluster.write("truncated", "replacement")
     restart.join()
     return f"removed {stamp}"
@@ -214,7 +206,7 @@ def segment_checkpoint(cluster, stamp):
     """Recovery resumes from checkpoints inside the active segments, and the journal has the records after them."""
     cluster.write("checkpointed", "x" * 10_000, rounds=100)
     count = power_loss.PARTITIONS["checkpointed"]
-    wait_until("each has a checkpoint", lambda: len(list(cluster.mounts.glob("*/checkpointed-*/*.summary"))) == count)
+    wait_for("a checkpoint of each", lambda: len(list(cluster.mounts.glob("*/checkpointed-*/*.summary"))) == count)
     cluster.write("checkpointed", f"after the checkpoint {stamp}")
     return f"after the checkpoint {stamp}"
 
@@ -235,7 +227,7 @@ def move(cluster, stamp):
         source = cluster.log_dir_of(1, "moved")
         target = source.with_name("disk-2" if source.name == "disk-1" else "disk-1")
         admin.alter_replica_log_dirs({TopicPartitionReplica("moved", 0, 1): str(target)})
-        wait_until("the replica has moved", (target / "moved-0").exists)
+        wait_for("the replica to move", (target / "moved-0").exists)
         cluster.write("moved", "after a move")
     admin.close()
     return f"before the move {stamp}"
@@ -258,7 +250,7 @@ def failed_journal_volume(cluster, stamp):
         raise RuntimeError("no log directory has its journal on the separate volume")
     fail_disk(cluster.journal_dir)
     cluster.write("thousand", "after the failure", rounds=2)
-    wait_until("no journal is needed", lambda: all("state=obsolete" in file.read_text() for file in locations))
+    wait_for("every journal to be obsolete", lambda: all("state=obsolete" in file.read_text() for file in locations))
     return f"thousand {stamp}"
 
 
@@ -269,7 +261,7 @@ def failed_sync(cluster, stamp):
     if cluster.produce("failing", "x" * 200_000, rounds=1, timeout=2):
         raise RuntimeError("a record was acknowledged on a disk that has failed")
     log = cluster.data / "logs/broker-3.log"
-    wait_until("the directory is offline", lambda: "log directory is offline" in log.read_text())
+    wait_for("the directory to go offline", lambda: "log directory is offline" in log.read_text())
     return f"before the failure {stamp}"
 
 
@@ -280,7 +272,7 @@ def run_scenario(cluster, scenario, name, is_control=False):
         # A log's first flushes after a restart are direct.
         cluster.write("thousand", "warm-up", rounds=3)
         writer = power_loss.Writer(cluster.nodes.bootstrap, "thousand", stamp)
-        wait_until("every partition is written", lambda acknowledged=writer.acknowledged: len(acknowledged) > 2000)
+        wait_for("a write to every partition", lambda acknowledged=writer.acknowledged: len(acknowledged) > 2000)
         cluster.nodes.wait_for_deferred_writes(TIMEOUT)
         marker = scenario(cluster, stamp)
         cluster.cut_power(writer)

@@ -44,4 +44,4 @@ fi
 
 # shellcheck source=/dev/null
 . tests/clients/venv.sh
-PYTHONDONTWRITEBYTECODE=1 exec "${isolate[@]}" "${venv:?}/bin/python" "tests/power-loss/$program" "$@"
+PYTHONPATH=$root/tests/system PYTHONDONTWRITEBYTECODE=1 exec "${isolate[@]}" "${venv:?}/bin/python" "tests/power-loss/$program" "$@"

@@ -12,6 +12,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
+from support.waiting import wait_for
+
 from ..client import Failed
 from ..clusters import Cluster, Floor, Kafka, Ottla, run
 from ..measure import RECORD_BYTES
@@ -38,12 +40,8 @@ KAFKA_SETTINGS = {
 
 
 def await_condition(cluster: Cluster, what: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not condition():
-        cluster.check()
-        if time.monotonic() > deadline:
-            raise Failed(f"{cluster.name} did not {what} within {TIMEOUT_SECONDS} s")
-        time.sleep(0.05)
+    """Raises Ended if a node ends meanwhile."""
+    wait_for(f"{cluster.name} to {what}", lambda: condition() or cluster.check(), TIMEOUT_SECONDS, pause=0.05)
 
 
 def is_listening(port: int) -> bool:

@@ -13,8 +13,9 @@ import urllib.request
 from dataclasses import dataclass
 from pathlib import Path
 
+from support.waiting import wait_for
+
 from ..cluster import Cluster
-from ..waiting import until
 
 _RULES = Path(__file__).parents[3] / "deploy/alerts.yml"
 _ADDRESS = "127.0.0.1:9090"
@@ -69,7 +70,7 @@ class Prometheus:
                 raise ChildProcessError(f"Prometheus ended with {self._process.returncode}")
             return bool(http_get(_ADDRESS, "/-/ready") and self._query("ottla_controller_active_count == 1", "job"))
 
-        until("Prometheus to scrape the nodes", has_scraped, timeout=60, pause=0.5)
+        wait_for("Prometheus to scrape the nodes", has_scraped, timeout=60, pause=0.5)
 
     def alerts(self, began: float, ended: float) -> Alerts:
         """The alerts since `began`. A lasting condition holds from then until `ended`. Both are monotonic times."""

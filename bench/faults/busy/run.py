@@ -9,11 +9,12 @@ from dataclasses import asdict
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec  # type: ignore[attr-defined]
 from confluent_kafka.cimpl import NewTopic
+from support.waiting import wait_for
 
 from .. import probe
 from ..cluster import BOOTSTRAP, Cluster
 from ..network import MACHINES
-from ..waiting import in_background, seconds_since, until
+from ..waiting import in_background, seconds_since
 from . import light_writer
 from .alerts import Prometheus, http_get
 from .load import Load, Plan
@@ -45,7 +46,7 @@ class Run:
         """Without an assignment, the cluster places the heavy topic, and so may balance it."""
         self.cluster.start(*{*self.cluster.controllers, *brokers})
         probe.create_topic(self.cluster, light_writer.TOPIC)
-        until("the brokers", lambda: len(self.admin.list_topics(timeout=60).brokers) == len(brokers), pause=0.2)
+        wait_for("the brokers", lambda: len(self.admin.list_topics(timeout=60).brokers) == len(brokers), pause=0.2)
         self._prometheus = None if self.options.kafka else Prometheus(self.cluster)
         self._partitions = len(assignment) if assignment else self.options.partitions or 24
         configs = {"min.insync.replicas": "2"}
@@ -56,7 +57,7 @@ class Run:
         else:
             topic = NewTopic(HEAVY, self._partitions, len(MACHINES), config=configs)
         self.admin.create_topics([topic])[HEAVY].result()
-        until("the heavy topic", self.is_in_sync, pause=0.2)
+        wait_for("the heavy topic", self.is_in_sync, pause=0.2)
         self.write_to_every_partition()
         self.probe = light_writer.LightWriter(lambda: self.witness)
         in_background(self._sample_isrs)
@@ -100,7 +101,7 @@ class Run:
     def wait(self, what: str, holds: Callable[[], object]) -> bool:
         """Waits for the end of an operation, which is a goal. Raises ChildProcessError if a node ends by itself."""
         try:
-            until(what, lambda: self.cluster.brokers() and holds(), self.options.timeout, pause=0.2)
+            wait_for(what, lambda: self.cluster.brokers() and holds(), self.options.timeout, pause=0.2)
             self.goals[what] = True
         except TimeoutError:
             self.goals[what] = False
@@ -119,7 +120,7 @@ class Run:
                     remaining.difference_update(index for index, code in codes.items() if code == 0)
             return not remaining
 
-        until("a write to every partition", has_written, self.options.timeout, pause=0.1)
+        wait_for("a write to every partition", has_written, self.options.timeout)
 
     def committed_bytes(self) -> int:
         """The values below the heavy topic's high watermarks. A partition that does not respond keeps its last one."""
