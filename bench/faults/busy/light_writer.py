@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from itertools import pairwise
 from math import inf
+from statistics import quantiles
 
 from .. import probe
 from ..waiting import in_background
@@ -34,12 +35,12 @@ class LightWriter:
             gaps += [later - earlier for earlier, later in pairwise(times)]
         return round(max(gaps), 2)
 
-    def latency_ms(self, since: float, quantile: float) -> float:
+    def latency_ms(self, since: float, percentile: int) -> float:
         """A partition without an acknowledgement counts with the whole period."""
         latencies = []
         for writes in self._writes.values():
             latencies += [ended - began for began, ended in writes if ended > since] or [time.monotonic() - since]
-        return round(sorted(latencies)[int(len(latencies) * quantile)] * 1000, 1)
+        return round(quantiles(latencies, n=100, method="inclusive")[percentile - 1] * 1000, 1)
 
     def _keep_writing(self, partition: int) -> None:
         leader = self._find_leader(partition)

@@ -77,7 +77,7 @@ def overload(run: Run) -> None:
     p99_before = run.sample_latency("before")
     load = _Overload(run)
     load.until(1)
-    run.figures["probe_p99_during_ms"] = run.probe.latency_ms(run.began, 0.99)
+    run.figures["probe_p99_during_ms"] = run.probe.latency_ms(run.began, 99)
     run.goals["90 % of the sustainable rate is stored"] = load.end() >= 0.9
     load.wait_for_backlog()
     run.check_recovery(p99_before)

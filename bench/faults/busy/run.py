@@ -135,8 +135,8 @@ class Run:
         """Waits for one period, and returns the probe's p99 in it."""
         began = time.monotonic()
         time.sleep(self.options.sample)
-        self.figures[f"probe_p50_{name}_ms"] = self.probe.latency_ms(began, 0.5)
-        self.figures[f"probe_p99_{name}_ms"] = p99 = self.probe.latency_ms(began, 0.99)
+        self.figures[f"probe_p50_{name}_ms"] = self.probe.latency_ms(began, 50)
+        self.figures[f"probe_p99_{name}_ms"] = p99 = self.probe.latency_ms(began, 99)
         return p99
 
     def check_recovery(self, p99_before: float) -> None:
