@@ -17,12 +17,15 @@ HERE = Path(__file__).parent
 VENV, OLD_VENV = TARGET / "test-engines", TARGET / "test-engines-old"
 FAST, ALL = ("duckdb", "pyiceberg"), ("duckdb", "pyiceberg", "chdb", "spark")
 OLD = "old-polars"
-# On S3, Spark needs the second for the catalog, and the others to read by path. Hadoop's version is the one in pyspark.
 SPARK_JARS = (
     "org.apache.iceberg:iceberg-spark-runtime-4.1_2.13:1.12.0",
+    # These come before the Hadoop 3.4.2 in pyspark, which fails on Java 25.
+    "org.apache.hadoop:hadoop-client-api:3.5.0",
+    "org.apache.hadoop:hadoop-client-runtime:3.5.0",
+    # On S3, Spark needs the first for the catalog, and the others to read by path.
     "org.apache.iceberg:iceberg-aws-bundle:1.12.0",
-    "org.apache.hadoop:hadoop-aws:3.4.2",
-    "software.amazon.awssdk:bundle:2.29.52",
+    "org.apache.hadoop:hadoop-aws:3.5.0",
+    "software.amazon.awssdk:bundle:2.54.3",
 )
 
 

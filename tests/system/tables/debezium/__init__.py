@@ -9,7 +9,6 @@ import shutil
 import signal
 import subprocess
 import tempfile
-import zlib
 from pathlib import Path
 
 from support import java
@@ -62,7 +61,7 @@ def postgresql(port):
 
 
 def jars():
-    folder = java.FOLDER / f"debezium-{zlib.crc32((HERE / 'pom.xml').read_bytes()):08x}"
+    folder = java.FOLDER / "debezium"
     java.install("fetch_jars", HERE / "pom.xml", folder)
     return f"{folder}/libs/*"
 
