@@ -25,7 +25,6 @@ _FIXED = "this key is not dynamic here, or is where Kafka's is not"
 EXPECTED = {
     r"api versions: \.8[3-7] \(only Kafka\)": "only Kafka's brokers call its share coordinator",
     r"api versions: \.7[12] \(only Ottla\)": "Kafka advertises client telemetry only with a plugin",
-    r"api versions: \.(18|28|42|88|89|9[34] \(only Ottla\))": "Kafka 4.4 added these, and the tests run Kafka 4.3",
     r"metadata v[01] of an unknown topic: .*": "created at once, and answered once it can be used",
     r"metadata of neither: .*": _NO_CODE,
     r"create.*: twice in one request: \.topics": _TWICE,
@@ -61,6 +60,7 @@ EXPECTED = {
     rf"values: (accepted|described) by {_BROKERS}: \.\S+ \(only Kafka\)": _FIXED,
     r"values: keys of (topic: \.flush\.messages|topic: \.min\.insync\.replicas)\.(value|config_source|synonyms).*": _DEFAULTS,
     r"values: keys of all brokers: \.min\.insync\.replicas \(only Kafka\)": _DEFAULTS,
+    r"values: keys of group: \.streams\.assignor\.name\.synonyms\[0\]\.name": "there is no group.streams.assignors",
     r"values: keys of broker: \.inter\.broker\.listener\.name\.is_null": _IN_FILE,
     r"values: .* group: \.consumer\.assignment\.interval\.ms\..*": "a consumer group is assigned at once",
     r"values: .*\.control character.*": _MISTAKE,
@@ -93,6 +93,7 @@ EXPECTED = {
     r"produce, compressed elsewhere: LZ4, (linked blocks|no end mark|legacy frame): ": (
         "compressed anew, so that every client can read it; Kafka fails with UNKNOWN_SERVER_ERROR"
     ),
+    r"produce: a new producer at sequence 5: .*\.(error_code|base_offset)": "rejected once, so that it cannot overtake an earlier batch",
     r"produce: append time from a client: .*": "refused; Kafka takes it and clears the mark",
     r"(fetch|in version \d+): .*\.aborted_transactions": "null or an empty list, where there are none: clients read them alike",
     r"in version [4-9]: fetch zstd: .*": "UNSUPPORTED_COMPRESSION_TYPE (KIP-110); Kafka 4 sends what they cannot read",
@@ -108,7 +109,7 @@ EXPECTED = {
         "fenced; Kafka takes it for a repeat, though the transaction had an epoch of the older protocol"
     ),
     r"transaction CompleteAbort \(KIP-890\): EndTxn commits in its last epoch v5: .*": (
-        "PRODUCER_FENCED, as its time was up; Kafka 4.3 says INVALID_TXN_STATE, as to a client that has a fault"
+        "PRODUCER_FENCED, as its time was up; Kafka says INVALID_TXN_STATE, as to a client that has a fault"
     ),
     r"transaction Prepare.*: TxnOffsetCommit v4: .*": "COORDINATOR_NOT_AVAILABLE: clients ask again after either code",
     r"transactional produce v\d+: .*\.log_start_offset": _LOG_START,

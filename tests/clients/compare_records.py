@@ -110,6 +110,7 @@ def cases():
     yield "produce: without a time", lambda s: one(s, 0, batch(timestamp=-1))
     first = {"producer_id": 9000, "epoch": 3}
     yield "produce: a new producer at sequence 5", lambda s: one(s, 1, batch(sequence=5, **first))
+    yield "produce: its retry", lambda s: one(s, 1, batch(sequence=5, **first))
     yield "produce: its next", lambda s: one(s, 1, batch(sequence=6, **first))
     yield "produce: its last again", lambda s: one(s, 1, batch(sequence=6, **first))
     yield "produce: a gap", lambda s: one(s, 1, batch(sequence=9, **first))
