@@ -71,6 +71,7 @@
     <dependency>
       <groupId>org.apache.kafka</groupId><artifactId>kafka-streams</artifactId><version>${kafka.version}</version><classifier>test-fixtures</classifier>
     </dependency>
+    <!-- JUnit and Log4j have the versions that Kafka's own jars depend on. -->
     <dependency>
       <groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter</artifactId><version>5.14.4</version>
     </dependency>
@@ -78,18 +79,18 @@
       <groupId>org.junit.platform</groupId><artifactId>junit-platform-launcher</artifactId><version>1.14.4</version>
     </dependency>
     <dependency>
-      <groupId>org.mockito</groupId><artifactId>mockito-core</artifactId><version>5.20.0</version>
+      <groupId>org.mockito</groupId><artifactId>mockito-core</artifactId><version>5.25.0</version>
     </dependency>
     <dependency>
       <groupId>org.hamcrest</groupId><artifactId>hamcrest</artifactId><version>3.0</version>
     </dependency>
     <dependency>
-      <groupId>org.bouncycastle</groupId><artifactId>bcpkix-jdk18on</artifactId><version>1.80</version>
+      <groupId>org.bouncycastle</groupId><artifactId>bcpkix-jdk18on</artifactId><version>1.87</version>
     </dependency>
     <dependency>
       <groupId>org.apache.logging.log4j</groupId><artifactId>log4j-slf4j-impl</artifactId><version>2.25.5</version>
     </dependency>
-    <!-- The identity provider and the KDC that the OAuth and Kerberos tests start. -->
+    <!-- The identity provider and the KDC that the OAuth and Kerberos tests start. Kafka's classes are compiled against these old APIs. -->
     <dependency>
       <groupId>no.nav.security</groupId><artifactId>mock-oauth2-server</artifactId><version>2.2.1</version>
     </dependency>
@@ -117,7 +118,7 @@
     <plugins>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
       </plugin>
     </plugins>
   </build>
