@@ -38,10 +38,6 @@ pub fn run(data: &[u8]) {
         assert!(matches, "no filter is for all records");
         return;
     }
-    // A filter with a hint may be in the original syntax, where a lone single quote is text. Two copies would form a string.
-    if !filter.hints().is_empty() {
-        return;
-    }
     for (changed, expected) in [
         (format!("({text})"), matches),
         (format!("not ({text})"), !matches),
@@ -49,7 +45,6 @@ pub fn run(data: &[u8]) {
         (format!("({text}) or ({text})"), matches),
     ] {
         match RecordFilter::parse(&changed, NOW_MS) {
-            Ok(changed) if !changed.hints().is_empty() => {}
             Ok(changed) => assert_eq!(changed.matches(&record), expected, "{text:?}"),
             // Only for its size.
             Err(error) => {
@@ -91,7 +86,7 @@ pub fn seeds() -> Vec<(String, Vec<u8>)> {
         "\"open",
         "key.'a b'[*].c = d",
         "time > 2h ago json.id < '1d ago'",
-        "level=error 'tis",
+        "level=error header.png",
         "key >= 17",
     ];
     let seeds = (0..).zip(filters).map(|(number, filter): (usize, _)| {

@@ -12,9 +12,6 @@ use serde_json::value::RawValue;
 use super::Payload;
 use super::term::{ComparisonOperator, SearchPattern};
 
-/// How [`PathStep::AnyElement`] is written.
-pub(super) const ANY_ELEMENT: &str = "[*]";
-
 /// The path to a field.
 #[derive(Debug)]
 pub(super) struct JsonPath(Vec<PathStep>);
@@ -140,7 +137,7 @@ impl JsonCondition {
 }
 
 /// Whether one time has a `T` after its date and the other a space, so that their order as text ignores the time of day.
-/// Other absolute times are compared with strings as text, as in released versions.
+/// Other absolute times are compared with strings as text.
 fn have_other_separators(one: &str, other: &str) -> bool {
     let separators = [one, other].map(|time| time.as_bytes().get("2026-12-24".len()));
     matches!(separators, [Some(b'T'), Some(b' ')] | [Some(b' '), Some(b'T')])
@@ -173,9 +170,9 @@ struct PathSegments<'p> {
 }
 
 impl PathSegments<'_> {
-    fn after(self, count: usize) -> Self {
+    fn rest(self) -> Self {
         Self {
-            steps: &self.steps[count..],
+            steps: &self.steps[1..],
             ..self
         }
     }
@@ -201,17 +198,15 @@ impl<'de> Visitor<'de> for PathSegments<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let (mut found, mut found_literally) = (false, false);
-        while let Some(count) = map.next_key_seed(KeyMatcher(self.steps))? {
-            match count {
-                0 => {
-                    map.next_value::<IgnoredAny>()?;
-                }
-                1 => found = map.next_value_seed(self.after(1))?,
-                _ => found_literally = map.next_value_seed(self.after(count))?,
+        let mut found = false;
+        while let Some(is_step) = map.next_key_seed(KeyMatcher(&self.steps[0]))? {
+            if is_step {
+                found = map.next_value_seed(self.rest())?;
+            } else {
+                map.next_value::<IgnoredAny>()?;
             }
         }
-        Ok(found || found_literally)
+        Ok(found)
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self::Value, A::Error> {
@@ -222,9 +217,9 @@ impl<'de> Visitor<'de> for PathSegments<'_> {
             while Some(passed) != before && items.next_element::<IgnoredAny>()?.is_some() {
                 passed += 1;
             }
-            found = items.next_element_seed(self.after(1))? == Some(true);
+            found = items.next_element_seed(self.rest())? == Some(true);
         } else {
-            while !found && let Some(passes) = items.next_element_seed(self.after(1))? {
+            while !found && let Some(passes) = items.next_element_seed(self.rest())? {
                 found = passes;
             }
         }
@@ -257,42 +252,26 @@ impl<'de> Visitor<'de> for PathSegments<'_> {
     }
 }
 
-/// Counts the steps of a path that an object's key stands for, without allocating the key. A key that is literally
-/// `items[*]` stands for two, because release 0.3.0 read that as one name.
+/// Compares an object's key with a step of a path, without allocating the key.
 #[derive(Clone, Copy)]
-struct KeyMatcher<'p>(&'p [PathStep]);
+struct KeyMatcher<'p>(&'p PathStep);
 
 impl<'de> DeserializeSeed<'de> for KeyMatcher<'_> {
-    type Value = usize;
+    type Value = bool;
 
-    fn deserialize<D: Deserializer<'de>>(self, key: D) -> Result<usize, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, key: D) -> Result<bool, D::Error> {
         key.deserialize_str(self)
     }
 }
 
 impl Visitor<'_> for KeyMatcher<'_> {
-    type Value = usize;
+    type Value = bool;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a key")
     }
 
-    fn visit_str<E>(self, key: &str) -> Result<usize, E> {
-        let [PathStep::Name(name), rest @ ..] = self.0 else {
-            return Ok(0);
-        };
-        let wildcards = rest.iter().take_while(|step| **step == PathStep::AnyElement);
-        Ok(match key.strip_prefix(name.as_str()) {
-            Some("") => 1,
-            Some(end)
-                if wildcards
-                    .clone()
-                    .try_fold(end, |end, _| end.strip_prefix(ANY_ELEMENT))
-                    == Some("") =>
-            {
-                1 + wildcards.count()
-            }
-            _ => 0,
-        })
+    fn visit_str<E>(self, key: &str) -> Result<bool, E> {
+        Ok(matches!(self.0, PathStep::Name(name) if name == key))
     }
 }

@@ -8,7 +8,7 @@
 //! not (a or b) c             adjacent terms are joined by `and`; also `==`, `&&`, `||` and `!`
 //! ```
 //!
-//! Every filter that a release accepted must keep running. A guess that something else was meant is only a hint.
+//! Any other word is search text. A guess that something else was meant is only a hint.
 //!
 //! Any client with read access can send a filter. Recursion is therefore limited to [`MAX_DEPTH`], and matching never
 //! backtracks, so its time is linear in the record's size.

@@ -3,13 +3,12 @@
 use std::cmp::Ordering;
 use std::sync::LazyLock;
 
-use chrono::DateTime;
 use human_units::stored_time::TypedTime;
 use human_units::timestamp;
 use regex::Regex;
 
 use super::foreign_syntax::{self, unknown_operator};
-use super::json::{ANY_ELEMENT, JsonCondition, JsonPath, PathStep};
+use super::json::{JsonCondition, JsonPath, PathStep};
 use super::term::{
     BytesCondition, BytesField, ComparisonOperator, FilterCondition, NumericField, SearchPattern, ShownValue,
 };
@@ -36,16 +35,8 @@ pub struct FilterError {
 
 /// The characters of comparison operators. A run of them is one operator, so that the end of an unknown one is never a value.
 const OPERATOR_CHARS: &str = "=!<>:~";
-/// The operators of [`Syntax::Original`]. Longer ones come first, so that `<=` is not parsed as `<`.
-const ORIGINAL_OPERATORS: [&str; 8] = ["!=", "<=", ">=", "=", "<", ">", ":", "~"];
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Syntax {
-    Current,
-    /// That of release 0.3.0, in which `&&`, `||`, `!`, `'` and `[` are ordinary characters. It applies to a filter that is
-    /// invalid in the current syntax, and must never change.
-    Original,
-}
+/// The step of a path that stands for any element of an array.
+const ANY_ELEMENT: &str = "[*]";
 
 fn operator_of(sign: &str) -> Option<(FilterOperator, Negation)> {
     let operator = match sign {
@@ -110,42 +101,27 @@ struct FilterParser<'a> {
     at: usize,
     depth: usize,
     terms: usize,
-    syntax: Syntax,
     now_ms: i64,
     /// The places at which something else was probably meant.
     guesses: Vec<FilterError>,
 }
 
 pub(super) fn parse(text: &str, now_ms: i64) -> Result<RecordFilter, FilterError> {
-    let parser = |syntax| FilterParser {
+    let mut parser = FilterParser {
         text,
         at: 0,
         depth: 0,
         terms: 0,
-        syntax,
         now_ms,
         guesses: Vec::new(),
     };
-    let mut current = parser(Syntax::Current);
-    let parsed = current.whole();
-    let mut guesses = current.guesses;
-    let expression = match parsed {
-        Ok(expression) => expression,
-        Err(mut error) => {
-            let Ok(expression) = parser(Syntax::Original).whole() else {
-                // In `status = paid`, the guess about `status` explains the error at `=`.
-                return Err(guesses
-                    .into_iter()
-                    .find(|guess| guess.at == error.at)
-                    .unwrap_or(error));
-            };
-            error.why.push_str(
-                ". The filter runs as in Ottla 0.3, which has no ==, &&, ||, !, [ ] or single quotes",
-            );
-            guesses.insert(0, error);
-            expression
-        }
-    };
+    let parsed = parser.whole();
+    let mut guesses = parser.guesses;
+    // In `status = paid`, the guess about `status` explains the error at `=`.
+    let expression = parsed.map_err(|error| {
+        let guess = guesses.iter().find(|guess| guess.at == error.at);
+        guess.cloned().unwrap_or(error)
+    })?;
     guesses.dedup_by_key(|guess| guess.at);
     let hints = guesses
         .iter()
@@ -270,11 +246,11 @@ impl<'a> FilterParser<'a> {
     fn field(&mut self) -> Result<Option<FilterField>, FilterError> {
         let began = self.at;
         let name = self.run(|sign| sign.is_ascii_alphabetic());
-        let is_current = self.syntax == Syntax::Current;
-        let has_steps = self.rest().starts_with('.') || (is_current && self.rest().starts_with('['));
+        let ends_sentence = self.bare_text() == "." && !self.rest().starts_with(".\"");
+        let has_steps = self.rest().starts_with(['.', '[']) && !ends_sentence;
         let field = match name {
-            "key" if is_current && has_steps => self.path_before_separate_operator(BytesField::Key),
-            "json" if is_current && self.rest().starts_with(ANY_ELEMENT) => {
+            "key" if has_steps => self.path_before_separate_operator(BytesField::Key),
+            "json" if self.rest().starts_with(ANY_ELEMENT) => {
                 self.path_before_separate_operator(BytesField::Value)
             }
             "key" => Some(FilterField::Bytes(BytesField::Key)),
@@ -282,24 +258,43 @@ impl<'a> FilterParser<'a> {
             "offset" => Some(FilterField::Number(NumericField::Offset)),
             "partition" => Some(FilterField::Number(NumericField::Partition)),
             "time" => Some(FilterField::Number(NumericField::Time)),
-            "header" if self.take(".") => {
+            "header" if has_steps && self.take(".") => {
                 let name = self.name(|_| false)?;
                 Some(FilterField::Bytes(BytesField::Header(name.into_bytes())))
             }
             "json" if has_steps => Some(FilterField::Json(BytesField::Value, self.json_path()?)),
             _ => None,
         };
+        let rest_of_word = self.bare_text();
         self.skip_space();
-        let needs_operator = is_current && matches!(name, "header" | "json");
-        if field.is_some() && (needs_operator || !self.operator().is_empty()) {
+        if field.is_some() && !self.operator().is_empty() {
             return Ok(field);
+        }
+        if field.is_some() && matches!(name, "header" | "json") {
+            if !rest_of_word.is_empty() {
+                return Err(self.error(format!(
+                    "`{rest_of_word}` is neither an operator nor part of a name; put search text, or a name with special \
+                     characters, in quotes"
+                )));
+            }
+            self.guess(self.at, self.missing_operator());
         }
         self.at = began;
         Ok(None)
     }
 
-    /// Parses a path if its operator is a word of its own, or is followed by a double quote. Without that, as in
-    /// `key.serializer=x`, released versions search for the text.
+    /// The hint for a word such as `header.png`, which would be a field if an operator followed.
+    fn missing_operator(&self) -> String {
+        let word = self.bare_text();
+        if word.is_empty() || matches!(self.word(), Some((FilterKeyword::And | FilterKeyword::Or, _))) {
+            "a field needs an operator and a value, as in json.paid = true or json.name : text".to_owned()
+        } else {
+            unknown_operator(word)
+        }
+    }
+
+    /// Parses a path if its operator is a word of its own, or is followed by a double quote. Anything else, such as
+    /// `key.serializer=x`, is search text.
     fn path_before_separate_operator(&mut self, part: BytesField) -> Option<FilterField> {
         let path = self.json_path().ok()?;
         let has_space = !self.run(char::is_whitespace).is_empty();
@@ -311,16 +306,12 @@ impl<'a> FilterParser<'a> {
 
     /// The operator at the current position, which may be unknown or empty.
     fn operator(&self) -> &'a str {
-        let rest = self.rest();
-        match self.syntax {
-            Syntax::Current => rest.split(|sign| !OPERATOR_CHARS.contains(sign)).next(),
-            Syntax::Original => ORIGINAL_OPERATORS.into_iter().find(|sign| rest.starts_with(sign)),
-        }
-        .unwrap_or_default()
+        let mut runs = self.rest().split(|sign| !OPERATOR_CHARS.contains(sign));
+        runs.next().unwrap_or_default()
     }
 
     fn is_at_quote(&self) -> bool {
-        self.rest().starts_with('"') || (self.syntax == Syntax::Current && self.rest().starts_with('\''))
+        self.rest().starts_with(['"', '\''])
     }
 
     /// Parses steps such as `.items[0]."a b"`.
@@ -329,8 +320,6 @@ impl<'a> FilterParser<'a> {
         loop {
             if self.take(".") {
                 steps.push(PathStep::Name(self.name(|sign| sign == '.')?));
-            } else if self.syntax == Syntax::Original {
-                return Ok(JsonPath::new(steps));
             } else if self.take(ANY_ELEMENT) {
                 steps.push(PathStep::AnyElement);
             } else if self.take("[") {
@@ -351,13 +340,10 @@ impl<'a> FilterParser<'a> {
             let name = String::from_utf8(self.quoted()?);
             return name.map_err(|_| self.error_at(at, "a name must be text"));
         }
-        let special = match self.syntax {
-            Syntax::Current => "=!<>:~()\"[&|*^?+%",
-            Syntax::Original => "=!<>:~()\"",
-        };
+        let special = "=!<>:~()\"[&|*^?+%";
         let name = self.run(|sign| !sign.is_whitespace() && !special.contains(sign) && !ends(sign));
         // `$=` means "ends with" in CSS.
-        if self.syntax == Syntax::Current && (name.is_empty() || name.ends_with('$')) {
+        if name.is_empty() || name.ends_with('$') {
             return Err(
                 self.error("expected a name, an index or [*]; put a name with special characters in quotes")
             );
@@ -366,20 +352,9 @@ impl<'a> FilterParser<'a> {
     }
 
     fn comparison(&mut self, field: FilterField) -> Result<FilterExpression, FilterError> {
-        let began = self.at;
         let sign = self.operator();
+        let (operator, negation) = operator_of(sign).ok_or_else(|| self.error(unknown_operator(sign)))?;
         self.at += sign.len();
-        let Some((operator, negation)) = operator_of(sign) else {
-            let is_joined = matches!(self.word(), Some((FilterKeyword::And | FilterKeyword::Or, _)));
-            let why = match (sign, self.bare_text()) {
-                ("", word) if word.is_empty() || is_joined => {
-                    "a field needs an operator and a value, as in json.paid = true or json.name : text"
-                        .to_owned()
-                }
-                ("", unknown) | (unknown, _) => unknown_operator(unknown),
-            };
-            return Err(self.error_at(began, why));
-        };
         self.skip_space();
         let mut literal = self.literal()?;
         if !literal.quoted {
@@ -397,7 +372,7 @@ impl<'a> FilterParser<'a> {
             {
                 self.guess(literal.at, why);
             }
-            if self.syntax == Syntax::Current && matches!(field, FilterField::Number(NumericField::Time)) {
+            if matches!(field, FilterField::Number(NumericField::Time)) {
                 literal.bytes.extend(self.rest_of_time(value).bytes());
             }
             if literal.bytes.len() == value.len()
@@ -470,9 +445,7 @@ impl<'a> FilterParser<'a> {
                 BytesCondition::Null
             }
             FilterOperator::Compare(ComparisonOperator::Equal) => BytesCondition::Equal(literal.bytes, shown),
-            FilterOperator::Compare(order)
-                if self.syntax == Syntax::Current && (shown.integer.is_some() || shown.time.is_some()) =>
-            {
+            FilterOperator::Compare(order) if shown.integer.is_some() || shown.time.is_some() => {
                 BytesCondition::Ordered(order, shown)
             }
             FilterOperator::Compare(..) => {
@@ -527,16 +500,11 @@ impl<'a> FilterParser<'a> {
         let text = String::from_utf8_lossy(&literal.bytes);
         let than = match (number, text.parse()) {
             // A record without a timestamp has -1.
-            (NumericField::Time, Ok(0..) | Err(_)) if self.syntax == Syntax::Current => {
-                match timestamp::relative(&text, self.now_ms) {
-                    Some(time) => Ok(time),
-                    None => timestamp::time(&text)
-                        .map_err(|error| format!("{error}. A relative time is written 2h ago")),
-                }
-            }
-            (NumericField::Time, Err(_)) => {
-                original_time(&text).ok_or_else(|| format!("{text:?} is not a time"))
-            }
+            (NumericField::Time, Ok(0..) | Err(_)) => match timestamp::relative(&text, self.now_ms) {
+                Some(time) => Ok(time),
+                None => timestamp::time(&text)
+                    .map_err(|error| format!("{error}. A relative time is written 2h ago")),
+            },
             (_, parsed) => parsed.map_err(|_| format!("{text:?} is not a whole number")),
         };
         let than = than.map_err(|why| self.error_at(literal.at, why))?;
@@ -553,9 +521,8 @@ impl<'a> FilterParser<'a> {
                 at,
             });
         }
-        if self.syntax == Syntax::Current && self.rest().starts_with(['`', '“', '”', '„', '‘', '’', '«'])
-        {
-            return Err(self.error("use straight quotes, \" or '"));
+        if self.rest().starts_with(['`', '“', '”', '„', '‘', '’', '«']) {
+            self.guess(at, "this character is part of the text. To quote, use \" or '");
         }
         let bare = self.bare_text();
         self.at += bare.len();
@@ -576,8 +543,8 @@ impl<'a> FilterParser<'a> {
         let end = rest.char_indices().find(|&(at, sign)| {
             sign.is_whitespace()
                 || "()\"".contains(sign)
-                || (self.syntax == Syntax::Current
-                    && (rest[at..].starts_with("&&") || rest[at..].starts_with("||")))
+                || rest[at..].starts_with("&&")
+                || rest[at..].starts_with("||")
         });
         end.map_or(rest, |(end, _)| &rest[..end])
     }
@@ -649,12 +616,11 @@ impl<'a> FilterParser<'a> {
 
     /// The keyword at the current position, if any, and its length.
     fn word(&self) -> Option<(FilterKeyword, usize)> {
-        let has_symbols = self.syntax == Syntax::Current;
         match self.rest().as_bytes() {
-            [b'&', b'&', ..] if has_symbols => Some((FilterKeyword::And, 2)),
-            [b'|', b'|', ..] if has_symbols => Some((FilterKeyword::Or, 2)),
+            [b'&', b'&', ..] => Some((FilterKeyword::And, 2)),
+            [b'|', b'|', ..] => Some((FilterKeyword::Or, 2)),
             [b'!', b'=' | b'~', ..] => None,
-            [b'!', ..] if has_symbols => Some((FilterKeyword::Not, 1)),
+            [b'!', ..] => Some((FilterKeyword::Not, 1)),
             _ => [
                 ("and", FilterKeyword::And),
                 ("or", FilterKeyword::Or),
@@ -707,13 +673,6 @@ fn only(
 
 fn is_operator(word: &str) -> bool {
     word.chars().all(|sign| OPERATOR_CHARS.contains(sign))
-}
-
-/// Parses a time of [`Syntax::Original`], which includes leap seconds and years before 1970.
-fn original_time(text: &str) -> Option<i64> {
-    let mut endings = ["", "Z", ":00Z", "T00:00:00Z"].into_iter();
-    let time = endings.find_map(|end| DateTime::parse_from_rfc3339(&format!("{text}{end}")).ok())?;
-    Some(time.timestamp_millis())
 }
 
 fn put(bytes: &mut Vec<u8>, sign: char) {

@@ -162,6 +162,14 @@ fn syntax_errors_report_their_position() {
         ("a)", 2, "has no matching"),
         ("a and", 6, "expected a condition"),
         ("a or", 5, "expected a condition"),
+        ("hello &&", 9, "expected a condition"),
+        ("key== x ||", 11, "expected a condition"),
+        ("key==", 6, "missing"),
+        ("'tis", 1, "closing quote is missing"),
+        ("value:<id>", 6, "`:<` is not an operator"),
+        ("json.cpu% > 5", 9, "in quotes"),
+        ("json.items.*.price = 17", 12, "[*]"),
+        ("time > 1798106400", 8, "seconds"),
         ("not", 4, "expected a condition"),
         ("()", 2, "before"),
         ("ä \"b", 3, "closing quote is missing"),
@@ -289,6 +297,8 @@ fn ordinary_text_is_still_data() {
         "AT&T",
         "-5",
         "größe",
+        "invalid json.",
+        "no header. Retrying",
     ] {
         let record = FilterInput {
             value: Some(Payload::raw(text.as_bytes())),
@@ -316,7 +326,7 @@ fn record_of(payload: Payload<'_>) -> FilterInput<'_> {
 }
 
 #[test]
-fn filters_of_release_0_3_run_with_a_hint() {
+fn text_that_resembles_syntax_is_matched_literally_with_a_hint() {
     let texts = [
         "level=error",
         "dXNlcg==",
@@ -328,24 +338,14 @@ fn filters_of_release_0_3_run_with_a_hint() {
         "json[*]=1",
         "header.png",
         "json.parse failed",
-        "'tis",
         "`id`",
-        "a &&",
-        "key !x",
+        "„Bestellung“",
     ];
     let comparisons = [
         ("json.user = oidc|123", r#"{"user":"oidc|123"}"#),
         ("json.a = None", r#"{"a":"None"}"#),
         ("json.a = ****1234", r#"{"a":"****1234"}"#),
         ("json.a = header.png", r#"{"a":"header.png"}"#),
-        ("json.cpu% > 5 json.c++ = 1", r#"{"cpu%":6,"c++":1}"#),
-        ("json.a[] = 1 json..* = 2", r#"{"a[]":1,"":{"*":2}}"#),
-        ("value:<id>", "<id>"),
-        ("key==", "="),
-        ("time > 1969-12-31", ""),
-        ("time > 2016-12-31T23:59:60Z", ""),
-        ("time > 1798106400", ""),
-        ("time > 2026-01-01 TEST", "TEST"),
         ("time > 2 days ago", "days ago"),
         ("json.a = 2h ago", r#"{"a":"2h","b":"ago"}"#),
     ];
@@ -360,7 +360,7 @@ fn filters_of_release_0_3_run_with_a_hint() {
 }
 
 #[test]
-fn release_0_4_decides_where_the_releases_disagree() {
+fn symbols_are_syntax_also_without_spaces() {
     for (filter, value) in [
         ("!important", "other"),
         ("'id'", "id"),
@@ -368,6 +368,7 @@ fn release_0_4_decides_where_the_releases_disagree() {
         ("key==a", "a"),
         ("json.a[0] = 1", r#"{"a":[1]}"#),
         ("time > 2026-12-24 9:00", ""),
+        (r#"json."cpu%">5"#, r#"{"cpu%":6}"#),
         ("level=error && !debug", "level=error"),
     ] {
         let parsed = RecordFilter::parse(filter, NOW).expect(filter);
@@ -392,7 +393,8 @@ fn paths_reach_keys_and_any_element() {
         (".a.n = 1", false),
         (".e[*] ~ \"\"", false),
         (".o[*] = 1", false),
-        (".l[*] = 5", true),
+        (".l[*] = 5", false),
+        (".'l[*]' = 5", true),
         (".l[*] = 6", true),
     ] {
         let key_only = FilterInput {
@@ -422,7 +424,7 @@ fn strings_are_not_ordered_as_text_against_another_form_of_time() {
         ("2026-12-24T11:00:00+01:00[Europe/Paris]", "'2h ago'", ">"),
         ("2026-12-24T03:00:00Z", "'2026-12-24 10:00'", "<"),
         ("2026-12-24 11:00:00", "2026-12-24T10:00", ">"),
-        // The same form keeps its released order.
+        // The same form is ordered as text.
         ("2026-12-24T11:00:00+02:00", "2026-12-24T10:00", ">"),
     ] {
         let value = format!(r#"{{"at":"{field}"}}"#);
