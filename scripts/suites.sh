@@ -23,19 +23,6 @@ suite() {
   put stage "$1" "$stage"
 }
 
-# Prints the suites that have the tests of a name, which may be one that only an earlier release had.
-current_suites() {
-  case $1 in
-    backup | released-data | serializers) echo system ;;
-    damage) echo matrix system storage ;;
-    backup-full) echo tiering ;;
-    damage-full) echo whole-matrix matrix-full ;;
-    front-ends) echo deployments ;;
-    schema-verdicts) echo schemas ;;
-    *) echo "$1" ;;
-  esac
-}
-
 target=${CARGO_TARGET_DIR:-$PWD/target}
 given_binary=${OTTLA_BIN:-}
 

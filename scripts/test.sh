@@ -30,11 +30,8 @@ for argument in "$@"; do
       ;;
     -* | "") sed -n '2,11s/^# \{0,1\}//p' scripts/test.sh >&2 && exit 2 ;;
     *)
-      read -ra names <<<"$(current_suites "$argument")"
-      for name in "${names[@]}"; do
-        check_name "$name"
-        [[ " ${selected[*]} " == *" $name "* ]] || selected+=("$name")
-      done
+      check_name "$argument"
+      [[ " ${selected[*]} " == *" $argument "* ]] || selected+=("$argument")
       ;;
   esac
 done

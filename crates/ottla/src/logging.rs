@@ -19,7 +19,7 @@ pub(crate) fn init() {
 pub(crate) fn init_at(level: &str) {
     let filter = std::env::var("OTTLA_LOG")
         .ok()
-        .and_then(|directives| EnvFilter::try_new(with_current_targets(&directives)).ok())
+        .and_then(|directives| EnvFilter::try_new(directives).ok())
         .unwrap_or_else(|| EnvFilter::new(format!("{level},openraft=error")));
     let directives = filter.to_string();
     let subscriber = tracing_subscriber::fmt()
@@ -40,25 +40,6 @@ pub(crate) fn init_at(level: &str) {
     broker::log_levels::register(&directives, Box::new(install));
 }
 
-/// Translates the targets of released versions, in which the broker was one crate. `broker` matches all of its crates.
-fn with_current_targets(directives: &str) -> String {
-    let translate = |directive: &str| match directive.strip_prefix("broker::api") {
-        Some(level) if !level.starts_with("::") => format!("broker_api{level},broker_kafka{level}"),
-        _ => directive
-            .replace("broker::api::kafka", "broker_kafka")
-            .replace("broker::api", "broker_api")
-            .replace("broker::lifecycle", "broker_lifecycle"),
-    };
-    // Of two directives for one target, the later wins, so the general one goes first.
-    let mut directives: Vec<_> = directives.split(',').collect();
-    directives.sort_by_key(|directive| directive.starts_with("broker::api::"));
-    directives
-        .into_iter()
-        .map(translate)
-        .collect::<Vec<_>>()
-        .join(",")
-}
-
 /// The default format with control characters escaped, so that a name which a client chose cannot forge a log line.
 struct ControlCharEscapingFormatter;
 
@@ -77,16 +58,6 @@ impl<'writer> FormatFields<'writer> for ControlCharEscapingFormatter {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn filters_for_released_versions_still_match() {
-        assert_eq!(
-            with_current_targets(
-                "info,broker::api::kafka=trace,broker::api=warn,broker::lifecycle::start=off"
-            ),
-            "info,broker_api=warn,broker_kafka=warn,broker_lifecycle::start=off,broker_kafka=trace"
-        );
-    }
 
     fn logged(write: impl FnOnce()) -> String {
         let file = tempfile::NamedTempFile::new().expect("a file");

@@ -39,8 +39,8 @@ def test_an_override_replaces_the_limit_of_its_address() -> None:
         wait_for("the lowered limit", lambda: count_admitted(cluster, 20) == 4)
 
 
-def test_values_that_earlier_releases_ignored_lower_no_limit() -> None:
-    with Cluster(brokers=1, settings={OVERRIDES: "127.0.0.1:0", "socket.listen.backlog.size": "many"}) as cluster:
+def test_an_override_in_the_file_lowers_no_limit() -> None:
+    with Cluster(brokers=1, settings={OVERRIDES: "127.0.0.1:0"}) as cluster:
         assert count_admitted(cluster, 20) == 20
         assert "can only raise max.connections.per.ip" in cluster.log(1)
 

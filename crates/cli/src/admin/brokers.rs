@@ -38,7 +38,6 @@ enum BrokersCommand {
         ids: Vec<i32>,
     },
     /// Permanently delete a stray replica.
-    #[command(alias = "remove-aside")]
     #[command(
         after_help = "Example:\n  ottla brokers remove-stray 2 orders-3.5756bbddd231463eb912e3b3f7e5ca4c-stray"
     )]

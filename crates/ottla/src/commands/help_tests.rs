@@ -37,9 +37,3 @@ fn check_examples(command: &clap::Command, path: &[&str]) {
 fn every_command_has_an_example_that_parses() {
     check_examples(&Arguments::command(), &["ottla"]);
 }
-
-#[test]
-fn remove_aside_remains_an_alias_of_remove_stray() {
-    let parsed = Arguments::try_parse_from(["ottla", "brokers", "remove-aside", "1", "name"]).unwrap();
-    assert!(format!("{parsed:?}").contains("RemoveStray"));
-}

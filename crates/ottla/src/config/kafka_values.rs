@@ -1,6 +1,6 @@
 //! Adapts values that Kafka accepts, and that Ottla's bounds or changed defaults would not.
 
-use metadata::configs::{NODE_CONFIGS, ValidValues, node_default, node_keys};
+use metadata::configs::{NODE_CONFIGS, ValidValues, node_keys};
 use security::jaas::system_properties;
 
 use super::{draft::UnvalidatedNodeConfig, sasl::ALLOWED_URLS_KEY};
@@ -34,20 +34,6 @@ const RAISED_TO_MINIMUM: [&str; 21] = [
 const MAX_HEARTBEAT_MS: i64 = 1000;
 
 pub(super) fn adapt(draft: &mut UnvalidatedNodeConfig, jvm_options: &str) {
-    // Releases up to 0.4.0 ignored these keys, whatever their values.
-    for key in [
-        node_keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS.name,
-        node_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS.name,
-    ] {
-        if draft
-            .values
-            .get(key)
-            .is_some_and(|value| value.parse::<i32>().is_err())
-            && let Some(default) = node_default(key).and_then(|default| default.parse::<i64>().ok())
-        {
-            replace(draft, key, default, "the value is not a 32-bit integer");
-        }
-    }
     for def in NODE_CONFIGS
         .iter()
         .filter(|def| RAISED_TO_MINIMUM.contains(&def.name))
@@ -115,7 +101,6 @@ mod tests {
             ("log.retention.hours", "-2", "-1"),
             ("controller.quorum.fetch.timeout.ms", "0", "700"),
             ("controller.quorum.fetch.timeout.ms", "2000", "2000"),
-            ("controller.quorum.election.timeout.ms", "5s", "500"),
             ("offsets.topic.segment.bytes", "100", "1048576"),
             ("broker.heartbeat.interval.ms", "4000", "1000"),
             (

@@ -294,16 +294,6 @@ fn add(properties: &mut Properties, key: String, mut value: String) -> Result<()
     }
     match stored_value(ConfigScope::Node, &key, &value) {
         Ok(stored) => value = stored,
-        // Earlier releases ignored these keys, so they started with any value.
-        Err(_)
-            if key == node_keys::SHARE_COORDINATOR_WRITE_TIMEOUT_MS.name
-                || key == node_keys::SOCKET_LISTEN_BACKLOG_SIZE.name =>
-        {
-            properties
-                .without_effect
-                .push(format!("{key} (its value is not a positive number)"));
-            return Ok(());
-        }
         // What a provider supplies may be a secret.
         Err(ConfigError::InvalidValue { key, why, .. }) if properties.provided.contains(&key) => {
             let value = HIDDEN.to_owned();
@@ -328,24 +318,30 @@ mod tests {
     }
 
     #[test]
-    fn the_share_write_timeout_can_only_be_raised_and_accepts_any_value() {
+    fn the_share_write_timeout_can_only_be_raised() {
         use metadata::configs::{NodeDefaults, ShareBrokerSettings};
 
         let key = node_keys::SHARE_COORDINATOR_WRITE_TIMEOUT_MS.name;
-        for (value, seconds, is_ignored) in [
-            ("30000", 30, false),
-            ("100", 5, false),
-            ("0", 5, true),
-            ("soon", 5, true),
-        ] {
+        for (value, seconds) in [("30000", 30), ("100", 5)] {
             let properties = layers().with_values([(key, value.to_owned())]).resolve().unwrap();
-            assert_eq!(
-                properties.without_effect.len(),
-                usize::from(is_ignored),
-                "{value}"
-            );
             let settings = ShareBrokerSettings::from_node(&NodeDefaults::new(properties.values)).unwrap();
             assert_eq!(settings.write_timeout.as_secs(), seconds, "{value}");
+        }
+    }
+
+    #[test]
+    fn a_value_that_kafka_rejects_is_an_error_that_names_it() {
+        for (key, value) in [
+            ("share.coordinator.write.timeout.ms", "0"),
+            ("socket.listen.backlog.size", "many"),
+            ("controller.quorum.election.timeout.ms", "5s"),
+        ] {
+            let error = layers()
+                .with_values([(key, value.to_owned())])
+                .resolve()
+                .expect_err(key);
+            let message = format!("{error:#}");
+            assert!(message.contains(key) && message.contains(value), "{message}");
         }
     }
 

@@ -57,7 +57,7 @@ fn a_stray_replica_is_shown_and_removed_by_name() {
 
     let name = path.rsplit('/').next().unwrap();
     for wrong in ["ghost-3", "ghost", "", "../logs"] {
-        let refused = brokers(&node, &["remove-aside", "1", wrong]);
+        let refused = brokers(&node, &["remove-stray", "1", wrong]);
         let why = String::from_utf8_lossy(&refused.stderr);
         assert!(
             !refused.status.success() && why.contains("no stray replica named"),
@@ -65,7 +65,7 @@ fn a_stray_replica_is_shown_and_removed_by_name() {
         );
         assert_eq!(aside(&node).len(), 1);
     }
-    let removed = brokers(&node, &["remove-aside", "1", name]);
+    let removed = brokers(&node, &["remove-stray", "1", name]);
     assert!(removed.status.success(), "{removed:?}");
     assert!(aside(&node).is_empty());
     assert!(!fs::exists(path).unwrap());
