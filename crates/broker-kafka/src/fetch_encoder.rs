@@ -4,6 +4,7 @@
 //! batches stay in the chunks they were read into. A test decodes each version with the codec crate.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use protocol::wire::put_unsigned_varint;
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use replication::AbortedTransaction;
 use smallvec::SmallVec;
@@ -86,7 +87,7 @@ impl FetchResponseWriter {
     fn records(&mut self, records: Records) {
         // Never write null, because librdkafka rejects a length of −1.
         if self.flexible {
-            put_unsigned_varint(&mut self.tail, records.len() as u32 + 1);
+            put_unsigned_varint(&mut self.tail, records.len() as u64 + 1);
         } else {
             self.tail.put_i32(records.len() as i32);
         }
@@ -122,7 +123,7 @@ impl FetchResponseWriter {
 
     fn array_len(&mut self, len: usize) {
         if self.flexible {
-            put_unsigned_varint(&mut self.tail, len as u32 + 1);
+            put_unsigned_varint(&mut self.tail, len as u64 + 1);
         } else {
             self.tail.put_i32(len as i32);
         }
@@ -147,7 +148,7 @@ impl FetchResponseWriter {
 
     fn string(&mut self, text: &str) {
         if self.flexible {
-            put_unsigned_varint(&mut self.tail, text.len() as u32 + 1);
+            put_unsigned_varint(&mut self.tail, text.len() as u64 + 1);
         } else {
             self.tail.put_i16(text.len() as i16);
         }
@@ -159,10 +160,10 @@ impl FetchResponseWriter {
         if !self.flexible {
             return;
         }
-        put_unsigned_varint(&mut self.tail, fields.len() as u32);
+        put_unsigned_varint(&mut self.tail, fields.len() as u64);
         for (tag, body) in fields {
-            put_unsigned_varint(&mut self.tail, *tag);
-            put_unsigned_varint(&mut self.tail, body.len() as u32);
+            put_unsigned_varint(&mut self.tail, u64::from(*tag));
+            put_unsigned_varint(&mut self.tail, body.len() as u64);
             self.tail.put_slice(body);
         }
     }
@@ -210,15 +211,15 @@ pub(crate) fn encode(correlation_id: i32, version: i16, fetched: FetchResponseDa
     }
     if version >= 16 && !fetched.node_endpoints.is_empty() {
         let mut body = BytesMut::new();
-        put_unsigned_varint(&mut body, fetched.node_endpoints.len() as u32 + 1);
+        put_unsigned_varint(&mut body, fetched.node_endpoints.len() as u64 + 1);
         for node in &fetched.node_endpoints {
             body.put_i32(node.id.get());
-            put_unsigned_varint(&mut body, node.host.len() as u32 + 1);
+            put_unsigned_varint(&mut body, node.host.len() as u64 + 1);
             body.put_slice(node.host.as_bytes());
             body.put_i32(i32::from(node.port));
             match &node.rack {
                 Some(rack) => {
-                    put_unsigned_varint(&mut body, rack.len() as u32 + 1);
+                    put_unsigned_varint(&mut body, rack.len() as u64 + 1);
                     body.put_slice(rack.as_bytes());
                 }
                 None => put_unsigned_varint(&mut body, 0),
@@ -263,14 +264,6 @@ fn encode_partition(out: &mut FetchResponseWriter, version: i16, partition: Fetc
         tags.push((1, body));
     }
     out.tags(&tags);
-}
-
-pub(super) fn put_unsigned_varint(out: &mut BytesMut, mut value: u32) {
-    while value >= 0x80 {
-        out.put_u8((value as u8) | 0x80);
-        value >>= 7;
-    }
-    out.put_u8(value as u8);
 }
 
 #[cfg(test)]

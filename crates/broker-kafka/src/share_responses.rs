@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, BytesMut};
+use protocol::wire::put_unsigned_varint;
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, TopicId, TopicPartition};
 use security::acl::Operation;
 
 use super::cluster_view::{self, NodeAddress};
-use super::fetch_encoder::put_unsigned_varint;
 use super::{EncodedResponse, RequestContext};
 use broker::service::{SharePartitionResult, ShareResponse, TopicRef};
 use broker::share::ShareError;
@@ -140,7 +140,7 @@ fn encode(
 const NO_TAGS: u8 = 0;
 
 fn put_length(out: &mut BytesMut, length: usize) {
-    put_unsigned_varint(out, length as u32 + 1);
+    put_unsigned_varint(out, length as u64 + 1);
 }
 
 fn put_string(out: &mut BytesMut, text: Option<&str>) {

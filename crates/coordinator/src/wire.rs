@@ -43,12 +43,8 @@ impl WireWriter {
     }
 
     /// Writes a non-negative number as a varint.
-    pub(crate) fn varlong(&mut self, mut value: i64) {
-        while value >= 0x80 {
-            self.written.push((value & 0x7f) as u8 | 0x80);
-            value >>= 7;
-        }
-        self.written.push(value as u8);
+    pub(crate) fn varlong(&mut self, value: i64) {
+        protocol::wire::put_unsigned_varint(&mut self.written, value as u64);
     }
 
     /// Writes a compact length, which is stored as the length plus one.

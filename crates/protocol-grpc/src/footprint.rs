@@ -4,6 +4,8 @@
 //! are about as large decoded as encoded. So this module counts the elements at every depth, in one pass that allocates
 //! nothing.
 
+use prost::encoding::decode_varint;
+
 /// A message whose decoded size can be estimated. The build script implements it for every message.
 pub trait DecodedSizeEstimate {
     /// The limit on the memory that the decoded message's repeated fields may use, in bytes. It is `None` for messages
@@ -76,11 +78,11 @@ fn capacity(count: usize) -> usize {
 /// Reads the next field's number, and its payload if it is length-delimited. Returns `None` at the end or on malformed
 /// input.
 fn next_field<'a>(rest: &mut &'a [u8]) -> Option<(u32, &'a [u8])> {
-    let key = varint(rest)?;
+    let key = decode_varint(rest).ok()?;
     let number = (key >> 3) as u32;
     let payload = match key & 7 {
         0 => {
-            varint(rest)?;
+            decode_varint(rest).ok()?;
             &[]
         }
         1 => {
@@ -88,7 +90,7 @@ fn next_field<'a>(rest: &mut &'a [u8]) -> Option<(u32, &'a [u8])> {
             &[]
         }
         2 => {
-            let length = usize::try_from(varint(rest)?).ok()?;
+            let length = usize::try_from(decode_varint(rest).ok()?).ok()?;
             rest.split_off(..length)?
         }
         // No message here has groups, and the decoder skips them. Counting a group's fields as the message's own can
@@ -101,18 +103,6 @@ fn next_field<'a>(rest: &mut &'a [u8]) -> Option<(u32, &'a [u8])> {
         _ => return None,
     };
     Some((number, payload))
-}
-
-fn varint(rest: &mut &[u8]) -> Option<u64> {
-    let mut value = 0;
-    for shift in (0..70).step_by(7) {
-        let byte = *rest.split_off_first()?;
-        value |= u64::from(byte & 0x7f) << shift.min(63);
-        if byte < 0x80 {
-            return Some(value);
-        }
-    }
-    None
 }
 
 #[cfg(test)]

@@ -364,32 +364,6 @@ pub fn renew_crc(batch: &mut [u8]) {
     batch[CRC_AT..CRC_FROM].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// Appends Kafka's zigzag varint of `value`.
-pub fn put_varint(out: &mut Vec<u8>, value: i64) {
-    let mut rest = ((value << 1) ^ (value >> 63)) as u64;
-    while rest >= 0x80 {
-        out.push((rest as u8) | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest as u8);
-}
-
-/// Reads a Kafka zigzag varint from the start of `bytes`. Returns the value and its encoded length, or `None` if it is
-/// truncated or overflows 64 bits.
-pub fn get_varint(bytes: &[u8]) -> Option<(i64, usize)> {
-    let mut raw: u64 = 0;
-    for (i, &byte) in bytes.iter().take(10).enumerate() {
-        if i == 9 && byte > 1 {
-            return None;
-        }
-        raw |= u64::from(byte & 0x7f) << (7 * i);
-        if byte & 0x80 == 0 {
-            return Some((((raw >> 1) as i64) ^ -((raw & 1) as i64), i + 1));
-        }
-    }
-    None
-}
-
 /// An iterator over the consecutive batches in a buffer, which yields slices that share its memory. It ends after the
 /// first error, and `consumed` then gives the position of the invalid batch.
 #[derive(Clone, Debug)]
@@ -539,17 +513,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn varints_round_trip(value: i64) {
-            let mut bytes = Vec::new();
-            put_varint(&mut bytes, value);
-            prop_assert_eq!(get_varint(&bytes), Some((value, bytes.len())));
-        }
-
-        #[test]
         fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _ = BatchHeader::parse(&bytes);
             let _ = verify_crc(&bytes);
-            let _ = get_varint(&bytes);
+            let _ = crate::wire::get_varint(&bytes);
             prop_assert!(BatchIterator::new(bytes.into()).count() < 200);
         }
     }

@@ -1,5 +1,6 @@
-//! Bounds-checked reading of the primitive types in Kafka's schemas, for messages and stored records.
+//! Bounds-checked reading of the primitive types in Kafka's schemas, for messages and stored records, and writing of varints.
 
+use bytes::BufMut;
 use uuid::Uuid;
 
 /// The maximum string length that every record encoding supports, in bytes.
@@ -23,6 +24,46 @@ pub enum WireError {
     /// There are bytes after the last field.
     #[error("the record has trailing bytes after its last field")]
     LeftOver,
+}
+
+/// Appends an unsigned varint.
+#[inline]
+pub fn put_unsigned_varint(out: &mut impl BufMut, mut value: u64) {
+    while value >= 0x80 {
+        out.put_u8(value as u8 | 0x80);
+        value >>= 7;
+    }
+    out.put_u8(value as u8);
+}
+
+/// Appends a zigzag varint.
+pub fn put_varint(out: &mut Vec<u8>, value: i64) {
+    put_unsigned_varint(out, ((value << 1) ^ (value >> 63)) as u64);
+}
+
+/// Reads an unsigned varint from the start of `bytes`, and returns its value and its length. It must fit 64 bits and
+/// `max_bytes`, which is at most ten.
+#[inline]
+pub(crate) fn get_unsigned_varint(bytes: &[u8], max_bytes: usize) -> Result<(u64, usize), WireError> {
+    let mut value = 0;
+    for index in 0..max_bytes {
+        let byte = *bytes.get(index).ok_or(WireError::Truncated)?;
+        if index == 9 && byte > 1 {
+            break;
+        }
+        value |= u64::from(byte & 0x7f) << (7 * index);
+        if byte < 0x80 {
+            return Ok((value, index + 1));
+        }
+    }
+    Err(WireError::Length)
+}
+
+/// Reads a zigzag varint from the start of `bytes`. Returns the value and its encoded length, or `None` if it is
+/// truncated or overflows 64 bits.
+pub fn get_varint(bytes: &[u8]) -> Option<(i64, usize)> {
+    let (raw, length) = get_unsigned_varint(bytes, 10).ok()?;
+    Some(((raw >> 1) as i64 ^ -((raw & 1) as i64), length))
 }
 
 /// A reader for untrusted bytes. Every length is checked against the remaining input.
@@ -93,30 +134,20 @@ impl<'a> WireReader<'a> {
 
     /// Reads an unsigned varint of at most 32 bits.
     pub fn varint(&mut self) -> Result<u32, WireError> {
-        let mut value = 0u64;
-        let max_bytes = if self.is_lenient { 10 } else { 5 };
-        for index in 0_u32..max_bytes {
-            let [byte] = self.fixed()?;
-            // Any bit after the fifth byte makes the value too large, and must not be shifted out.
-            value |= u64::from(byte & 0x7f) << (7 * index.min(5));
-            if byte & 0x80 == 0 {
-                return u32::try_from(value).map_err(|_| WireError::Length);
-            }
-        }
-        Err(WireError::Length)
+        let value = self.unsigned_varint(if self.is_lenient { 10 } else { 5 })?;
+        u32::try_from(value).map_err(|_| WireError::Length)
     }
 
     /// Reads a non-negative varint of at most 63 bits.
     pub fn varlong(&mut self) -> Result<i64, WireError> {
-        let mut value = 0;
-        for shift in (0..63).step_by(7) {
-            let [byte] = self.fixed()?;
-            value |= i64::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(WireError::Length)
+        self.unsigned_varint(9).map(u64::cast_signed)
+    }
+
+    #[inline]
+    fn unsigned_varint(&mut self, max_bytes: usize) -> Result<u64, WireError> {
+        let (value, length) = get_unsigned_varint(self.rest, max_bytes)?;
+        self.rest = &self.rest[length..];
+        Ok(value)
     }
 
     /// Reads a compact length, which is stored as the length plus one, or 0 for null.
@@ -242,7 +273,36 @@ impl<'a> WireReader<'a> {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
+
+    proptest! {
+        #[test]
+        fn varints_round_trip(value: i64) {
+            let mut bytes = Vec::new();
+            put_varint(&mut bytes, value);
+            prop_assert_eq!(get_varint(&bytes), Some((value, bytes.len())));
+            prop_assert_eq!(get_varint(&bytes[..bytes.len() - 1]), None);
+        }
+    }
+
+    #[test]
+    fn a_varint_must_fit_its_type() {
+        let ending_in = |last: u8, length: usize| [vec![0xff; length - 1], vec![last]].concat();
+        assert_eq!(WireReader::new(&ending_in(0x0f, 5)).varint(), Ok(u32::MAX));
+        assert_eq!(
+            WireReader::new(&ending_in(0x10, 5)).varint(),
+            Err(WireError::Length)
+        );
+        assert_eq!(WireReader::new(&ending_in(0x7f, 9)).varlong(), Ok(i64::MAX));
+        assert_eq!(
+            WireReader::new(&ending_in(0, 10)).varlong(),
+            Err(WireError::Length)
+        );
+        assert_eq!(get_varint(&ending_in(1, 10)), Some((i64::MIN, 10)));
+        assert_eq!(get_varint(&ending_in(2, 10)), None);
+    }
 
     #[test]
     fn only_a_lenient_reader_accepts_long_strings_and_padded_varints() {

@@ -128,7 +128,7 @@ fn control_key(kind: i16) -> [u8; 4] {
 fn only_record(records: &Bytes) -> Option<(Option<Bytes>, Option<Bytes>)> {
     let mut at = 0;
     let varint = |at: &mut usize| -> Option<i64> {
-        let (value, taken) = batch::get_varint(records.get(*at..)?)?;
+        let (value, taken) = protocol::wire::get_varint(records.get(*at..)?)?;
         *at += taken;
         Some(value)
     };

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use kafka_protocol::messages::TransactionalId;
 use protocol::{
     ErrorCode,
-    batch::{BatchBuilder, put_varint, renew_crc},
+    batch::{BatchBuilder, renew_crc},
+    wire::put_varint,
 };
 
 use super::{

@@ -4,10 +4,7 @@
 use std::{io::Write, thread, time::Duration};
 
 use bytes::Bytes;
-use protocol::{
-    ErrorCode,
-    batch::{BatchBuilder, put_varint},
-};
+use protocol::{ErrorCode, batch::BatchBuilder, wire::put_varint};
 
 use super::{
     fixture::BadInputFixture,

@@ -1,6 +1,7 @@
 //! Builds record batches and encodes their records.
 
-use super::{HEADER_LEN, LENGTH_OVERHEAD, MAGIC, put_varint, renew_crc};
+use super::{HEADER_LEN, LENGTH_OVERHEAD, MAGIC, renew_crc};
+use crate::wire::put_varint;
 use crate::{LeaderEpoch, Offset};
 
 /// A record's key and value, each of which may be null.

@@ -6,7 +6,8 @@
 //!   value version i16 (0) | coordinator epoch i32
 //! ```
 
-use super::{BatchBuilder, BatchHeader, Compression, HEADER_LEN, get_varint};
+use super::{BatchBuilder, BatchHeader, Compression, HEADER_LEN};
+use crate::wire::get_varint;
 use crate::{CoordinatorEpoch, ProducerEpoch, ProducerId};
 
 /// The attribute bits of a transaction marker's batch: transactional and control.

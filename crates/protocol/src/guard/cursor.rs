@@ -4,6 +4,7 @@ use super::{
     RequestValidationError,
     schema::{FieldType, Nullable, RequestSchema, SchemaField},
 };
+use crate::wire::{WireError, get_unsigned_varint};
 
 /// The maximum number of elements in all arrays of one request. Fixed-size elements are not counted, because they are
 /// no larger decoded than on the wire. An unknown tagged field counts as four elements. A decoded element takes at most
@@ -109,18 +110,16 @@ impl<'a> RequestCursor<'a> {
 
     fn unsigned_varint(&mut self) -> Result<u32, RequestValidationError> {
         let at = self.at;
-        let mut value = 0_u32;
-        for shift in (0..35).step_by(7) {
-            let [byte] = self.array()?;
-            if shift == 28 && byte > 0x0f {
-                break;
-            }
-            value |= u32::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err(RequestValidationError::Varint { at })
+        let (value, length) = get_unsigned_varint(&self.bytes[at..], 5).map_err(|error| match error {
+            WireError::Truncated => RequestValidationError::Truncated {
+                at: self.bytes.len(),
+                needed: 1,
+                left: 0,
+            },
+            _ => RequestValidationError::Varint { at },
+        })?;
+        self.at += length;
+        u32::try_from(value).map_err(|_| RequestValidationError::Varint { at })
     }
 
     /// Reads a compact length or count, which is encoded as the value plus one, or 0 for null.

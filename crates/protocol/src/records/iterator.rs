@@ -9,7 +9,8 @@
 use std::io::{self, BufRead};
 
 use super::decompress::DecompressionLimitExceeded;
-use crate::batch::{BatchHeader, HeaderField, get_varint, put_varint};
+use crate::batch::{BatchHeader, HeaderField};
+use crate::wire::{get_varint, put_varint};
 
 /// The required order of a batch's offset deltas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

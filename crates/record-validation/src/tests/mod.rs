@@ -3,10 +3,11 @@
 use std::io::{Read, Write};
 
 use bytes::Bytes;
-use protocol::batch::{BatchBuilder, BatchHeader, Compression, TimestampType, put_record, put_varint};
+use protocol::batch::{BatchBuilder, BatchHeader, Compression, TimestampType, put_record};
 use protocol::records::{
     DecompressionLimits, MalformedRecordReason, first_at_or_after, largest_timestamp, open, recompress,
 };
+use protocol::wire::put_varint;
 use protocol::{ErrorCode, Offset, batch};
 
 use super::*;

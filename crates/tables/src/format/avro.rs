@@ -1,6 +1,6 @@
 //! Avro's container files, without compression and with at most one block.
 
-use protocol::batch::{get_varint, put_varint};
+use protocol::wire::{get_varint, put_varint};
 
 const MAGIC: &[u8] = b"Obj\x01";
 /// Readers need the marker only to split a file, so it need not be random.

@@ -27,12 +27,8 @@ impl Writer<'_> {
         self.tape.next().copied().unwrap_or_default() % below
     }
 
-    fn varint(&mut self, mut value: u32) {
-        while value >= 0x80 {
-            self.out.push(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.out.push(value as u8);
+    fn varint(&mut self, value: u32) {
+        crate::wire::put_unsigned_varint(&mut self.out, value.into());
     }
 
     /// A length of `wide` bytes, or compact.

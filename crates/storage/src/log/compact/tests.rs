@@ -17,8 +17,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use protocol::batch::{BatchBuilder, BatchHeader, BatchIterator, Compression, HEADER_LEN, put_varint};
+use protocol::batch::{BatchBuilder, BatchHeader, BatchIterator, Compression, HEADER_LEN};
 use protocol::records::{DecompressionLimits, RecordIterator, RequiredOffsetDeltaOrder, open, recompress};
+use protocol::wire::put_varint;
 use protocol::{LeaderEpoch, Offset, ProducerId};
 
 use super::{CompactError, CompactionRunOptions, CompactionStats, Log};
