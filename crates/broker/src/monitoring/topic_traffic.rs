@@ -1,7 +1,6 @@
 //! Bytes and records by topic for `/metrics`, summed from the replicas' own counters when the page is asked for.
 
 use std::collections::{BTreeMap, HashMap};
-use std::fmt::Write;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -9,7 +8,7 @@ use protocol::{TopicName, TopicPartition};
 use replication::{ReplicaManager, TrafficCounts};
 
 use crate::metric_names::{BYTES_IN_BY_TOPIC, BYTES_OUT_BY_TOPIC, RECORDS_IN_BY_TOPIC};
-use server::http::{MetricsCollector, RenderedSeries};
+use server::http::{MetricFamily, MetricsCollector, RenderedSeries};
 
 /// The maximum number of topics that get their own traffic metric series. The first topics to have traffic get them.
 const TOPICS_MAX: usize = 1000;
@@ -79,14 +78,12 @@ impl TrafficTotals {
 
     fn render(&self) -> String {
         let mut text = String::new();
-        let mut family = |name: &str, help: &str, value: fn(&TrafficCounts) -> u64| {
-            // Writing to a string does not fail, and topic names have nothing to escape.
-            let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} counter");
+        let mut family = |name, help: &str, value: fn(&TrafficCounts) -> u64| {
             let named = self.topics.iter().map(|(topic, counts)| (topic.as_str(), counts));
-            for (topic, counts) in named.chain(self.other.iter().map(|counts| (OTHER, counts))) {
-                let _ = writeln!(text, r#"{name}{{topic="{topic}"}} {}"#, value(counts));
-            }
-            text.push('\n');
+            let topics = named.chain(self.other.iter().map(|counts| (OTHER, counts)));
+            // Topic names have nothing to escape.
+            let samples = topics.map(|(topic, counts)| (format!(r#"{{topic="{topic}"}}"#), value(counts)));
+            MetricFamily::counter(name, help).write(&mut text, samples);
         };
         family(BYTES_IN_BY_TOPIC, "Bytes accepted from producers", |counts| {
             counts.bytes_in

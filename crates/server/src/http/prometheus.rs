@@ -1,7 +1,6 @@
 //! The content of `/metrics`: the metrics recorder's series, and series that can disappear with their topics or groups.
 
 use std::{
-    fmt::Write,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -11,7 +10,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio_util::sync::CancellationToken;
 
 use super::kafka_names::KafkaNames;
-use super::series::{RenderedSeries, SeriesBudget, SeriesKind};
+use super::series::{MetricFamily, RenderedSeries, SeriesBudget, SeriesKind};
 use crate::metric_names::{NAMES_WITHHELD, SERIES_OMITTED};
 
 /// The bucket bounds of all `_seconds` histograms, from an fsync on an idle disk to a request timeout.
@@ -21,6 +20,15 @@ const SECONDS: [f64; 18] = [
 ];
 /// How often recorded samples are folded into their histograms; until then each takes memory.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
+
+const WITHHELD: MetricFamily = MetricFamily::gauge(
+    NAMES_WITHHELD,
+    "1 if series that name topics and groups are omitted; they need Describe on the cluster, or ottla.metrics.names.public=true",
+);
+const OMITTED: MetricFamily = MetricFamily::gauge(
+    SERIES_OMITTED,
+    "Series that exceed their share of ottla.metrics.max.bytes",
+);
 
 /// Builds the Prometheus metrics recorder. The binary installs it once, before any metric is recorded.
 pub fn recorder() -> PrometheusRecorder {
@@ -109,27 +117,17 @@ impl MetricsPage {
         if self.collectors.is_empty() {
             return page;
         }
-        // Writing to a string does not fail.
-        let _ = write!(
-            page,
-            "# HELP {NAMES_WITHHELD} 1 if series that name topics and groups are omitted; they need Describe on the cluster, \
-             or ottla.metrics.names.public=true\n# TYPE {NAMES_WITHHELD} gauge\n{NAMES_WITHHELD} {}\n\n",
-            u8::from(!with_names)
-        );
-        let mut omissions = String::new();
+        WITHHELD.write(&mut page, [("", u8::from(!with_names))]);
+        let mut omissions = Vec::new();
         for collector in self.collectors.iter().filter(|_| with_names) {
             let series = collector.collect();
             page.push_str(&series.text);
             if let Some((kind, count)) = series.omitted {
-                let _ = writeln!(omissions, r#"{SERIES_OMITTED}{{kind="{}"}} {count}"#, kind.name());
+                omissions.push((format!(r#"{{kind="{}"}}"#, kind.name()), count));
             }
         }
         if !omissions.is_empty() {
-            let _ = writeln!(
-                page,
-                "# HELP {SERIES_OMITTED} Series that exceed their share of ottla.metrics.max.bytes\n\
-                 # TYPE {SERIES_OMITTED} gauge\n{omissions}"
-            );
+            OMITTED.write(&mut page, omissions);
         }
         page
     }

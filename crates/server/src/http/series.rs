@@ -69,17 +69,17 @@ impl SeriesBudget {
     }
 }
 
-/// A metric's name, type and help text.
+/// A metric's name, type and help text. It writes the metric in Prometheus' text format.
 #[derive(Clone, Copy, Debug)]
-pub struct MetricFamily {
+pub struct MetricFamily<Help = &'static str> {
     name: &'static str,
     kind: &'static str,
-    help: &'static str,
+    help: Help,
 }
 
-impl MetricFamily {
+impl<Help: Display> MetricFamily<Help> {
     /// A family of gauges.
-    pub const fn gauge(name: &'static str, help: &'static str) -> Self {
+    pub const fn gauge(name: &'static str, help: Help) -> Self {
         Self {
             name,
             kind: "gauge",
@@ -88,12 +88,31 @@ impl MetricFamily {
     }
 
     /// A family of counters.
-    pub const fn counter(name: &'static str, help: &'static str) -> Self {
+    pub const fn counter(name: &'static str, help: Help) -> Self {
         Self {
             name,
             kind: "counter",
             help,
         }
+    }
+
+    /// Appends the whole family. A sample's labels are empty, or have their braces and values from [`label_value`].
+    pub fn write(&self, text: &mut String, samples: impl IntoIterator<Item = (impl Display, impl Display)>) {
+        self.write_header(text);
+        for (labels, value) in samples {
+            self.write_sample(text, labels, value);
+        }
+        text.push('\n');
+    }
+
+    pub(super) fn write_header(&self, text: &mut String) {
+        let Self { name, kind, help } = self;
+        // Writing to a string does not fail.
+        let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
+    }
+
+    pub(super) fn write_sample(&self, text: &mut String, labels: impl Display, value: impl Display) {
+        let _ = writeln!(text, "{}{labels} {value}", self.name);
     }
 }
 
@@ -135,20 +154,14 @@ impl BoundedSeries {
     }
 
     /// Adds a sample. `labels` is empty, or has its braces and values from [`label_value`].
-    pub fn add(
-        &mut self,
-        MetricFamily { name, kind, help }: MetricFamily,
-        labels: impl Display,
-        value: impl Display,
-    ) {
+    pub fn add(&mut self, family: MetricFamily, labels: impl Display, value: impl Display) {
         if self.omitted == 0 {
-            let text = self.families.entry(name).or_default();
+            let text = self.families.entry(family.name).or_default();
             let before = text.len();
-            // Writing to a string does not fail.
             if before == 0 {
-                let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
+                family.write_header(text);
             }
-            let _ = writeln!(text, "{name}{labels} {value}");
+            family.write_sample(text, labels, value);
             if let Some(left) = self.left.max_bytes.checked_sub(text.len() - before) {
                 self.left.max_bytes = left;
                 return;

@@ -8,9 +8,9 @@ mod table;
 mod tests;
 
 use std::collections::HashMap;
-use std::fmt::Write;
 use std::time::Instant;
 
+use super::MetricFamily;
 use quantiles::RecentQuantiles;
 use table::{Derivation, Mapping, ROLES};
 
@@ -28,25 +28,25 @@ impl KafkaNames {
     pub(super) fn translate(&mut self, page: &str, now: Instant) -> String {
         let samples = samples_by_name(page);
         let roles = ROLES.iter().filter(|(marker, _)| samples.contains_key(marker));
-        let (mut text, mut family) = (String::new(), "");
+        let (mut text, mut previous) = (String::new(), "");
         for mapping in roles.flat_map(|(_, mappings)| *mappings) {
             let &(name, source, _) = mapping;
             let sources = samples.get(source).map_or(&[][..], Vec::as_slice);
+            let help = format_args!("Derived from {source}");
+            let family = if name.ends_with("_total") {
+                MetricFamily::counter(name, help)
+            } else {
+                MetricFamily::gauge(name, help)
+            };
             for (labels, value) in self.derive(mapping, sources, now) {
-                // Writing to a string does not fail.
-                if std::mem::replace(&mut family, name) != name {
-                    let kind = if name.ends_with("_total") {
-                        "counter"
-                    } else {
-                        "gauge"
-                    };
-                    let _ = writeln!(text, "# HELP {name} Derived from {source}\n# TYPE {name} {kind}");
+                if std::mem::replace(&mut previous, name) != name {
+                    family.write_header(&mut text);
                 }
-                let _ = if labels.is_empty() {
-                    writeln!(text, "{name} {value}")
+                if labels.is_empty() {
+                    family.write_sample(&mut text, "", value);
                 } else {
-                    writeln!(text, "{name}{{{labels}}} {value}")
-                };
+                    family.write_sample(&mut text, format_args!("{{{labels}}}"), value);
+                }
             }
         }
         text
