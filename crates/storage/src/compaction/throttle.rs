@@ -1,5 +1,5 @@
-//! Rate limits for background disk I/O: one for all cleaners (`log.cleaner.io.max.bytes.per.second`) and one for all
-//! replica moves (`replica.alter.log.dirs.io.max.bytes.per.second`).
+//! A limit on the bytes per second of background work: compaction, moves and copies of replicas, and transfers to and from the
+//! object store.
 
 use std::time::{Duration, Instant};
 
