@@ -12,6 +12,7 @@ use std::{collections::VecDeque, net::SocketAddr, pin::pin, sync::Arc};
 
 use futures::{FutureExt, StreamExt, future::OptionFuture};
 use protocol::ApiKey;
+use protocol::log_limiter::LogRateLimiter;
 use security::Principal;
 use storage::TransferMode;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -32,7 +33,6 @@ use broker::metric_names;
 use broker::serving_node::ServingNode;
 use broker_api::auth::{CredentialVerifier, Revocation, StaleMetadataError, StaleMetadataGuard};
 use server::listener::{FINISH_TIMEOUT, SniffedStream};
-use server::log_limiter::LogRateLimiter;
 
 /// The maximum number of Produce requests per connection that wait for acknowledgements concurrently.
 const PIPELINE: usize = 64;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use protocol::log_limiter::LogRateLimiter;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
@@ -13,7 +14,6 @@ use crate::connection::ConnectionInfo;
 use broker::serving_node::ServingNode;
 use broker_api::auth::CredentialVerifier;
 use server::listener::{KafkaService, Peer, SniffedStream};
-use server::log_limiter::LogRateLimiter;
 
 /// Serves the Kafka connections of one listener.
 #[derive(Debug)]

@@ -11,8 +11,8 @@ use broker::node_authorizer::NodeAuthorizer;
 use broker::serving_node::{ControllerAdminConfig, ControllerContext, KnownQuorum, ServingNode};
 use broker_api::auth::CredentialVerifier;
 use broker_kafka::listener::KafkaConnectionHandler;
+use protocol::log_limiter::LogRateLimiter;
 use server::listener::KafkaService;
-use server::log_limiter::LogRateLimiter;
 use tokio::sync::watch;
 
 use crate::StartError;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
+use protocol::log_limiter::LogRateLimiter;
 use replication::RepairService;
 use replication::streams::{LeaderService, add_replication};
 use security::Principal;
@@ -38,7 +39,6 @@ use server::listener;
 use server::listener::{
     ClientServices, ConnectionLimiter, InterNodeServices, ListenerServices, TlsMode, watch_certificate,
 };
-use server::log_limiter::LogRateLimiter;
 
 /// The broker components and state that all listeners share.
 pub(super) struct ListenerContext {

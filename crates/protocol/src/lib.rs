@@ -6,8 +6,8 @@
 //! ([`wire`]), the generated gRPC types ([`grpc`]), the handshake between nodes ([`hello`]), the feature levels that
 //! this binary supports ([`features`]) and the delay between retries ([`Backoff`]).
 //!
-//! **Never** opens a file or a socket, or contains broker or controller logic. Only [`wall_time`] reads a clock. Nothing
-//! here panics on untrusted bytes: parsers return errors, and their memory use is bounded by the size of their input.
+//! **Never** opens a file or a socket, or contains broker or controller logic. Only [`wall_time`] and [`log_limiter`] read a
+//! clock. Nothing here panics on untrusted bytes: parsers return errors, and their memory use is bounded by the size of their input.
 
 mod backoff;
 pub mod batch;
@@ -18,6 +18,7 @@ pub mod guard;
 pub mod hello;
 pub mod ids;
 pub mod key_hash;
+pub mod log_limiter;
 mod previous_delay;
 pub mod records;
 mod topic_name;

@@ -10,7 +10,6 @@
 
 pub mod http;
 pub mod listener;
-pub mod log_limiter;
 pub mod login_failures;
 pub mod metric_names;
 mod os;

@@ -15,6 +15,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use futures::future::OptionFuture;
 use parking_lot::Mutex;
+use protocol::log_limiter::LogRateLimiter;
 use ring::hmac;
 use security::sasl::oidc::TOKEN_REFUSED;
 use security::sasl::{PasswordCheckResult, SaslMechanism, TokenError};
@@ -32,7 +33,6 @@ use super::verifier::nonce;
 use super::{CredentialVerifier, Revocation, interrupt};
 use broker::control_plane::session::PasswordLogin;
 use broker::metric_names;
-use server::log_limiter::LogRateLimiter;
 
 /// The paths of health probes, which need no authentication.
 const UNAUTHENTICATED_PATHS: [&str; 3] = ["/livez", "/readyz", "/grpc.health.v1.Health/"];

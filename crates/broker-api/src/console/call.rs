@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::stream;
 use http_body_util::{BodyExt, Limited};
 use protocol::grpc::codec::PassthroughCodec;
-use server::log_limiter::LogRateLimiter;
+use protocol::log_limiter::LogRateLimiter;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::client::Grpc;

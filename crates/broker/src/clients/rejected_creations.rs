@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use protocol::ErrorCode;
 use protocol::grpc::v1::CreatedTopic;
-use server::log_limiter::LogRateLimiter;
+use protocol::log_limiter::LogRateLimiter;
 
 /// Clients repeat a rejected request many times a second. Topics are spread over several limiters, so that one such client
 /// rarely hides another's topic, and so that any number of names takes the same memory.

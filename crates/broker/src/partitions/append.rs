@@ -10,6 +10,7 @@ use ::metadata::{
     configs::{TopicSettings, audit_topic, is_registry_topic},
 };
 use bytes::Bytes;
+use protocol::log_limiter::LogRateLimiter;
 use protocol::{
     ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicPartition,
     batch::{BatchHeader, TimestampType},
@@ -19,7 +20,6 @@ use replication::{
     Acks, AppendOrigin, DiskFullError, Partition, PartitionAppendError, PendingAppendHandle,
     ProduceAppendRequest, ReplicaManager, TransactionVerificationStatus, TurnRequest,
 };
-use server::log_limiter::LogRateLimiter;
 use tokio::time::Instant;
 
 use crate::clients::memory::ClientMemoryPool;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use protocol::log_limiter::LogRateLimiter;
 use protocol::{ErrorCode, TopicPartition};
-use server::log_limiter::LogRateLimiter;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 

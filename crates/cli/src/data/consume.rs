@@ -25,7 +25,7 @@ use record_filter::RecordFilter;
 use tokio_util::sync::CancellationToken;
 
 use self::offset_lookup::{FixedEnds, offsets_at_times};
-use super::client_errors::ErrorRateLimiter;
+use super::consume_errors::ErrorRateLimiter;
 use super::decoding::{ConsumedRecordDecoder, DecodedRecord};
 use super::end_position::EndPosition;
 use super::lines::{LineFormat, RecordEncoding};

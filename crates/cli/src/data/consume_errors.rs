@@ -1,19 +1,23 @@
 //! Decides which errors end `ottla consume`. A group member waits for a missing topic. It waits for a missing ACL only if
 //! it runs until it is stopped.
 
+use std::collections::HashMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
+use protocol::log_limiter::LogRateLimiter;
 use rdkafka::Offset;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use security::acl::{Operation, ResourceType};
 
 use super::ConsumeArgs;
-use super::client_errors::ErrorRateLimiter;
 use super::printing::PrintingConsumerContext;
 use crate::printable::eprint_line;
+
+/// A limit for each message of an error that a consumer reports repeatedly. Kafka's error codes bound their number.
+pub(super) type ErrorRateLimiter = HashMap<String, LogRateLimiter>;
 
 /// How long a consumer without a group waits for any broker to return.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -77,7 +81,13 @@ impl ConsumeArgs {
             _ => {}
         }
         let is_retried = is_of_one_broker(&error) || self.group.is_some() && is_transient(&error);
-        if is_retried && !log_limiter.is_due(&error.to_string(), Instant::now()) {
+        if is_retried
+            && log_limiter
+                .entry(error.to_string())
+                .or_default()
+                .may_log()
+                .is_none()
+        {
             return Ok(());
         }
         // Scripts start a consumer before the producer that creates its topic.

@@ -1,6 +1,5 @@
 //! `ottla produce` and `ottla consume`: lines in, lines out, through librdkafka like any other client.
 
-pub mod client_errors;
 mod console_format;
 mod consume;
 mod consume_errors;

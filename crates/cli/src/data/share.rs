@@ -16,7 +16,7 @@ use tokio::net::unix::pipe;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
-use super::client_errors::ErrorRateLimiter;
+use super::consume_errors::ErrorRateLimiter;
 use super::decoding::ConsumedRecordDecoder;
 use super::printing::{OffsetCommitPolicy, PrintingConsumerContext, RecordFormat};
 use super::{ConsumeArgs, RecordEncoding, schema_codec::SchemaCodec};
@@ -212,9 +212,9 @@ impl PrintingMember {
     fn unless_retriable<T>(&mut self, result: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
         match result {
             Err(error) if error.is_retriable() => {
-                let text = error.to_string();
-                if self.log_limiter.is_due(&text, Instant::now()) {
-                    eprint_line!("ottla: {text}; retrying");
+                let limiter = self.log_limiter.entry(error.to_string()).or_default();
+                if limiter.may_log().is_some() {
+                    eprint_line!("ottla: {error}; retrying");
                 }
                 Ok(None)
             }

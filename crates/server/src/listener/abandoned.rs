@@ -13,6 +13,7 @@ use axum::http::{Request, Response};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use protocol::log_limiter::LogRateLimiter;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -20,7 +21,6 @@ use tokio_util::task::TaskTracker;
 use tracing::warn;
 
 use super::{DRAIN, FINISH_TIMEOUT, Http2Windows};
-use crate::log_limiter::LogRateLimiter;
 
 /// The total size of the abandoned changes that one listener finishes at a time. Further ones are cancelled.
 const BUDGET_BYTES: usize = 64 << 20;

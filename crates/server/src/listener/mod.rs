@@ -30,6 +30,7 @@ use std::time::Duration;
 use axum::Router;
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
+use protocol::log_limiter::LogRateLimiter;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -56,7 +57,6 @@ use peer_policy::InterNodeAccessError;
 use routing::ConnectionRouter;
 use sniff::DetectedProtocol;
 
-use crate::log_limiter::LogRateLimiter;
 use crate::metric_names;
 
 /// The delay after a failed accept, for example when file descriptors have run out.
