@@ -5,12 +5,13 @@ use kafka_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use kafka_protocol::messages::{ApiKey, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+use protocol::ErrorCode;
 use protocol::batch::TransactionVersion;
-use protocol::{ErrorCode, TopicId};
 
+use super::offset_commit::commit_by_id;
 use crate::api::KafkaApi;
 use crate::dispatch::run;
-use crate::{RequestContext, known_codes, topic_ref};
+use crate::{RequestContext, known_codes};
 
 pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::TxnOffsetCommit, 0, 6, |request, body| match request
     .version
@@ -36,45 +37,14 @@ async fn handle(request: RequestContext, message: TxnOffsetCommitRequest) -> Txn
     response
 }
 
-/// Serves the version with topic ids by committing the topics that exist under their names.
 async fn handle_ids(request: RequestContext, message: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
-    let ids: Vec<_> = message
-        .topics
-        .iter()
-        .map(|topic| TopicId(topic.topic_id))
-        .collect();
-    let names = request
-        .service
-        .topic_names_for_commit(Some(&message.transactional_id), &message.group_id, &ids)
-        .await;
-    let error = names.as_ref().err().copied().unwrap_or(ErrorCode::UnknownTopicId);
-    let names = names.unwrap_or_default();
-    let mut named = message.clone();
-    named.topics.retain_mut(|topic| {
-        let Some(name) = topic_ref::name_of(&names, topic.topic_id) else {
-            return false;
-        };
-        topic.name = name;
-        true
-    });
-    let committed = if named.topics.is_empty() {
-        Vec::new()
-    } else {
-        handle(request, named).await.topics
-    };
-    // The results are in request order, and lack only the topics without a name.
-    let mut committed = committed.into_iter();
-    let topics = message.topics.into_iter().map(|topic| {
-        let exists = names.contains_key(&TopicId(topic.topic_id));
-        let result = exists.then(|| committed.next()).flatten().unwrap_or_else(|| {
-            let partitions = topic.partitions.iter().map(|partition| {
-                TxnOffsetCommitResponsePartition::default()
-                    .with_partition_index(partition.partition_index)
-                    .with_error_code(error.code())
-            });
-            TxnOffsetCommitResponseTopic::default().with_partitions(partitions.collect())
-        });
-        result.with_topic_id(topic.topic_id)
-    });
-    TxnOffsetCommitResponse::default().with_topics(topics.collect())
+    let topics = commit_by_id!(
+        request,
+        message,
+        Some(&message.transactional_id),
+        handle,
+        TxnOffsetCommitResponseTopic,
+        TxnOffsetCommitResponsePartition
+    );
+    TxnOffsetCommitResponse::default().with_topics(topics)
 }
