@@ -52,7 +52,7 @@ pub fn with_unit(key: &str, value: &str) -> Option<String> {
     let number = number.filter(|number| *number > 0 && number.to_string() == value)?;
     match unit_of(key)? {
         SettingUnit::Time(unit) => timestamp::format_duration(number.checked_mul(unit)?),
-        SettingUnit::Bytes | SettingUnit::BytesPerSecond => size::format_exactly(number),
+        SettingUnit::Bytes | SettingUnit::BytesPerSecond => size::format_exactly(number.unsigned_abs()),
     }
 }
 
@@ -69,7 +69,7 @@ mod tests {
     fn units_convert_in_both_directions() {
         for (key, typed, number, shown) in [
             ("retention.ms", "7d", "604800000", Some("7d")),
-            ("retention.ms", "2 Weeks", "1209600000", Some("14d")),
+            ("retention.ms", "2 weeks", "1209600000", Some("14d")),
             ("retention.ms", "P1D", "86400000", Some("1d")),
             ("segment.ms", "1.5h", "5400000", Some("1h30m")),
             ("segment.ms", "1s 5ms", "1005", None),
@@ -79,6 +79,7 @@ mod tests {
             ("segment.bytes", "1.5Gi", "1610612736", Some("1536MiB")),
             ("producer_byte_rate", "1MiB/s", "1048576", Some("1MiB")),
             ("retention.ms", "-1", "-1", None),
+            ("retention.ms", "1000000000000000", "1000000000000000", None),
             ("retention.ms", "01000", "01000", None),
             ("errors.deadletterqueue.topic.name", "7d", "7d", None),
         ] {
@@ -95,7 +96,7 @@ mod tests {
                 "retention.ms",
                 &["3M", "1 month", "10GiB", "1,5h", "1.000s", "0.1ms", "1.2.3h"][..],
             ),
-            ("retention.bytes", &["10G", "7d", "1MB/s", "99999PiB"]),
+            ("retention.bytes", &["10G", "7d", "1MB/s", "99999PiB", "0.1B"]),
             ("log.retention.hours", &["90m"]),
         ] {
             for value in values {

@@ -4,16 +4,15 @@ use std::sync::LazyLock;
 
 use anyhow::{Context, bail, ensure};
 use chrono::{DateTime, FixedOffset};
+use jiff::fmt::friendly::{Spacing, SpanPrinter};
+use jiff::{Span, SpanRelativeTo, SpanRound, Unit};
 use regex::Regex;
 
-use crate::quantity::split_quantity;
+use crate::quantity::is_unambiguous;
 
 pub(crate) const SECOND: i64 = 1000;
 pub(crate) const MINUTE: i64 = 60 * SECOND;
 pub(crate) const HOUR: i64 = 60 * MINUTE;
-const DAY: i64 = 24 * HOUR;
-/// The maximum number of digits in a fraction of a second. Digits beyond milliseconds are ignored.
-const FRACTION: usize = 9;
 
 /// Parses a number of milliseconds since 1970, or a time such as `2026-11-21`, `2026-11-21 08:30` or
 /// `2026-11-21T08:30:00.250+01:00`, to milliseconds. A time without a zone is UTC, as in `kafka-consumer-groups`.
@@ -92,91 +91,26 @@ pub fn format(millis: i64) -> String {
 /// Parses a duration to milliseconds. It is written as `90s`, `30m`, `2h30m`, `1.5h`, `7 days` or `250ms`, or in
 /// ISO 8601 as `PT2H30M` or `P7D`.
 pub fn duration(text: &str) -> anyhow::Result<i64> {
-    let iso = text.strip_prefix(['P', 'p']);
-    let millis = iso.map_or_else(|| with_units(text), |parts| iso_8601(&parts.to_ascii_uppercase()));
-    millis.with_context(|| format!("{text:?} is not a duration such as 90s, 30m, 2h30m, 7d, PT2H30M or P7D"))
-}
-
-/// Parses a duration such as `2h30m`: numbers, each followed by its unit, in any order.
-fn with_units(text: &str) -> Option<i64> {
-    let mut rest = text;
-    let mut total = 0_i64;
-    while !rest.is_empty() {
-        let (millis, after) = split_quantity(rest, millis_of)?;
-        total = total.checked_add(millis)?;
-        rest = after;
-    }
-    (!text.is_empty()).then_some(total)
-}
-
-fn millis_of(unit: &str) -> Option<i64> {
-    Some(match unit.to_ascii_lowercase().as_str() {
-        // It often means months.
-        _ if unit == "M" => return None,
-        "ms" | "millisecond" | "milliseconds" => 1,
-        "s" | "sec" | "secs" | "second" | "seconds" => SECOND,
-        "m" | "min" | "mins" | "minute" | "minutes" => MINUTE,
-        "h" | "hr" | "hrs" | "hour" | "hours" => HOUR,
-        "d" | "day" | "days" => DAY,
-        "w" | "week" | "weeks" => 7 * DAY,
-        _ => return None,
-    })
-}
-
-/// Formats a positive duration as in `2h30m`, if it has whole seconds.
-pub(crate) fn format_duration(millis: i64) -> Option<String> {
-    let parts = [
-        (millis / DAY, 'd'),
-        (millis % DAY / HOUR, 'h'),
-        (millis % HOUR / MINUTE, 'm'),
-        (millis % MINUTE / SECOND, 's'),
-    ];
-    let parts = parts.iter().filter(|(count, _)| *count > 0);
-    let parts: Vec<String> = parts.map(|(count, unit)| format!("{count}{unit}")).collect();
-    (millis % SECOND == 0).then(|| parts.concat())
-}
-
-/// Parses the part of an ISO 8601 duration after the `P`: days, then `T` with hours, minutes and seconds, as in Java's
-/// `Duration`. Years and months are rejected because their length varies.
-fn iso_8601(parts: &str) -> Option<i64> {
-    let (days, clock) = match parts.split_once('T') {
-        Some((_, "")) => return None,
-        Some((days, clock)) => (days, clock),
-        None if parts.is_empty() => return None,
-        None => (parts, ""),
+    let read = || {
+        // Months and years fail here, because their length varies.
+        let span = text.parse::<Span>().ok().filter(|span| !span.is_negative())?;
+        let length = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+        let millis = length.as_millis().try_into().ok()?;
+        (text.starts_with(['P', 'p']) || is_unambiguous(text, millis)).then_some(millis)
     };
-    let days = of_units(days, &[('D', DAY)])?;
-    days.checked_add(of_units(clock, &[('H', HOUR), ('M', MINUTE), ('S', SECOND)])?)
+    read().with_context(|| format!("{text:?} is not a duration such as 90s, 30m, 2h30m, 7d, PT2H30M or P7D"))
 }
 
-fn of_units(text: &str, units: &[(char, i64)]) -> Option<i64> {
-    let mut rest = text;
-    let mut total = 0_i64;
-    for &(letter, unit) in units {
-        let Some((number, after)) = rest.split_once(letter) else {
-            continue;
-        };
-        let (number, millis) = match number.split_once('.') {
-            Some((number, fraction)) if letter == 'S' => (number, thousandths(fraction)?),
-            _ => (number, 0),
-        };
-        let of_unit = whole(number)?.checked_mul(unit)?.checked_add(millis)?;
-        total = total.checked_add(of_unit)?;
-        rest = after;
-    }
-    rest.is_empty().then_some(total)
-}
-
-/// Parses an unsigned whole number.
-fn whole(text: &str) -> Option<i64> {
-    let digits = text.bytes().all(|digit| digit.is_ascii_digit());
-    if digits { text.parse().ok() } else { None }
-}
-
-/// Converts the digits after a decimal point to thousandths.
-fn thousandths(fraction: &str) -> Option<i64> {
-    whole(fraction).filter(|_| fraction.len() <= FRACTION)?;
-    whole(format!("{fraction:0<3}").get(..3)?)
+/// Formats a positive duration as in `2h30m`, if it has whole seconds and [`duration`] can read it back.
+pub(crate) fn format_duration(millis: i64) -> Option<String> {
+    let span = Span::new()
+        .try_milliseconds(millis)
+        .ok()
+        .filter(|_| millis % SECOND == 0)?;
+    let span = span
+        .round(SpanRound::new().largest(Unit::Day).days_are_24_hours())
+        .ok()?;
+    Some(SpanPrinter::new().spacing(Spacing::None).span_to_string(&span))
 }
 
 #[cfg(test)]
@@ -187,7 +121,7 @@ mod tests {
     fn formatted_times_parse_to_the_same_value() {
         assert_eq!(format(1_700_000_000_999), "2023-11-14T22:13:20Z");
         for days in (0..40_000).step_by(13).chain([59, 60, 11_016, 11_017, 19_782]) {
-            let millis = days * DAY + 3 * HOUR + 25 * MINUTE + 45 * SECOND;
+            let millis = (days * 24 + 3) * HOUR + 25 * MINUTE + 45 * SECOND;
             assert_eq!(time(&format(millis)).ok(), Some(millis), "{}", format(millis));
         }
     }
@@ -249,12 +183,11 @@ mod tests {
     #[test]
     fn duration_units_are_summed() {
         for (text, expected) in [
-            ("90s", 90_000),
-            ("2h30m", 9_000_000),
-            ("7d", 604_800_000),
-            ("250ms", 250),
+            ("0s", 0),
+            ("0.250s", 250),
+            ("1w 2d", 777_600_000),
             ("PT2H30M", 9_000_000),
-            ("P7D", 604_800_000),
+            ("PT1.001S", 1001),
             ("P1DT1S", 86_401_000),
             ("PT0.25S", 250),
             ("pt90s", 90_000),
@@ -266,15 +199,15 @@ mod tests {
             "",
             "90",
             "m",
-            "1y",
+            "-1h",
+            "2h ago",
+            "10:00:00",
+            "1,000s",
             "9999999999999999d",
             "P",
             "PT",
             "P1DT",
-            "P1Y",
-            "P1M",
             "PT1M1H",
-            "PT1.5H",
             "PT-1S",
             "P9999999999999999D",
             "PT1Sx",

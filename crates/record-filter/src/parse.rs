@@ -469,6 +469,13 @@ impl<'a> FilterParser<'a> {
         let FilterLiteral { bytes, quoted, at } = literal;
         let text = String::from_utf8(bytes)
             .map_err(|_| self.error_at(at, "JSON values can only be compared with text"))?;
+        // Otherwise the field would be compared with this text, in alphabetical order.
+        if order != ComparisonOperator::Equal
+            && text.starts_with(|sign: char| sign.is_ascii_digit())
+            && let Some(age) = text.strip_suffix(" ago")
+        {
+            timestamp::duration(age).map_err(|error| self.error_at(at, error.to_string()))?;
+        }
         Ok(JsonCondition::compare(order, text, quoted, self.now_ms))
     }
 
