@@ -2,7 +2,10 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use data_encoding::HEXLOWER_PERMISSIVE;
 use der::Decode;
+use encoding_rs::UTF_8;
+use pem::{EncodeConfig, LineEnding, Pem};
 use pkcs12::pbe_params::EncryptedPrivateKeyInfo;
 use rustls::pki_types::PrivateKeyDer;
 
@@ -12,8 +15,10 @@ pub(super) fn read(
     bytes: &[u8],
     access: KeyStoreOrTrustStore<'_>,
 ) -> Result<StoreContents, CertificateStoreError> {
+    // A byte order mark selects UTF-16, which Windows PowerShell writes.
+    let (text, ..) = UTF_8.decode(bytes);
     // Concatenated files can have a byte order mark in the middle, and can lack the line break between two blocks.
-    let text = decode_text(bytes)
+    let text = text
         .replace('\u{feff}', "")
         .replace("----------BEGIN ", "-----\n-----BEGIN ");
     let mut contents = StoreContents::default();
@@ -37,18 +42,6 @@ pub(super) fn read(
     }
     contents.trusted.clone_from(&contents.certificates);
     Ok(contents)
-}
-
-/// Decodes a PEM file as UTF-8, or as UTF-16 if it has a UTF-16 byte order mark. Windows PowerShell writes redirected
-/// output as UTF-16.
-fn decode_text(bytes: &[u8]) -> String {
-    let unit: fn([u8; 2]) -> u16 = match bytes {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return String::from_utf8_lossy(bytes).into_owned(),
-    };
-    let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-    String::from_utf16_lossy(&units)
 }
 
 fn add_block(
@@ -78,7 +71,7 @@ fn add_block(
     if let ["Proc-Type:", "4,ENCRYPTED", "DEK-Info:", info, data @ ..] = words {
         let parts = info
             .split_once(',')
-            .and_then(|(cipher, iv)| Some((cipher, from_hex(iv)?)));
+            .and_then(|(cipher, iv)| Some((cipher, HEXLOWER_PERMISSIVE.decode(iv.as_bytes()).ok()?)));
         let ((cipher, iv), data) = (parts.ok_or_else(|| damaged("DEK-Info"))?, decode(data)?);
         contents.add_encrypted_key(access, |password| {
             Ok(pbe::decrypt_traditional(cipher, &iv, &data, password)?.map(key))
@@ -89,16 +82,8 @@ fn add_block(
     Ok(())
 }
 
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let byte = |at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
-    (0..text.len()).step_by(2).map(byte).collect()
-}
-
 /// Encodes data as one PEM block.
 pub(crate) fn encode(label: &str, der: &[u8]) -> String {
-    let lines: Vec<String> = der.chunks(48).map(|line| STANDARD.encode(line)).collect();
-    format!(
-        "-----BEGIN {label}-----\n{}\n-----END {label}-----\n",
-        lines.join("\n")
-    )
+    let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
+    pem::encode_config(&Pem::new(label, der), config)
 }
