@@ -14,7 +14,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use server::http::origin::{AllowedHostNames, is_own_origin, split_authority};
+use server::http::origin::{AllowedHostNames, host_name, is_own_origin};
 
 use super::Console;
 use super::failure::ConsoleApiError;
@@ -77,13 +77,12 @@ fn reject<B>(names: &AllowedHostNames, request: &http::Request<B>) -> Option<Str
     let Some(host) = authority.or_else(|| text(headers, &header::HOST)) else {
         return Some("the request has no valid Host header".to_owned());
     };
-    let Some((name, _)) = split_authority(&host).filter(|(name, _)| names.has(name)) else {
+    if !host_name(&host).is_some_and(|name| names.has(&name)) {
         return Some(format!(
             "the host name {host:?} is not known to this broker: add it to ottla.console.hosts, or use a name \
              from advertised.listeners"
         ));
-    };
-    debug_assert!(!name.is_empty(), "known host names are never empty");
+    }
     // A browser may keep the `Origin` of an identity provider's login form when it is redirected to the static page.
     if request.method() == Method::GET
         && request.uri().path() == "/"
@@ -189,6 +188,7 @@ mod tests {
             ("http://localhost", false),
             ("http://evil.example:9092", false),
             ("http://127.0.0.1:9092", false),
+            ("file://localhost:9092", false),
             ("null", false),
             ("", false),
         ] {

@@ -11,7 +11,7 @@ use axum::http::{HeaderValue, Method, StatusCode, Version, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use super::origin::{AllowedHostNames, is_own_origin, split_authority};
+use super::origin::{AllowedHostNames, host_name, is_own_origin};
 
 /// Rejects a request to a gRPC method if it does not look like a gRPC client's, for example a cross-site request from a
 /// browser.
@@ -83,7 +83,7 @@ pub fn is_from_other_site<B>(request: &http::Request<B>) -> bool {
         .into_iter()
         .any(has_header)
         || text(request, "user-agent").is_some_and(|agent| agent.starts_with("Mozilla/"));
-    is_browser && !split_authority(host).is_some_and(|(name, _)| is_trusted_host(request, name))
+    is_browser && !host_name(host).is_some_and(|name| is_trusted_host(request, &name))
 }
 
 /// Whether this host name is safe from DNS rebinding. Public DNS cannot redirect an IP address or a name without a dot.

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use url::Url;
+
 /// The host names under which browsers may reach this broker, in addition to loopback names such as `localhost`.
 #[derive(Clone, Debug, Default)]
 pub struct AllowedHostNames(Arc<BTreeSet<String>>);
@@ -34,29 +36,12 @@ fn bare(host: &str) -> &str {
 
 /// Whether `origin` has this host and port.
 pub fn is_own_origin(origin: &str, host: &str) -> bool {
-    let (authority, usual) = if let Some(authority) = origin.strip_prefix("https://") {
-        (authority, 443)
-    } else if let Some(authority) = origin.strip_prefix("http://") {
-        (authority, 80)
-    } else {
-        return false;
-    };
-    let of = |authority| {
-        split_authority(authority).map(|(name, port)| (name.to_ascii_lowercase(), port.unwrap_or(usual)))
-    };
-    of(authority).is_some() && of(authority) == of(host)
+    Url::parse(origin).is_ok_and(|page| {
+        Url::parse(&format!("{}://{host}", page.scheme())).is_ok_and(|own| own.origin() == page.origin())
+    })
 }
 
-/// Splits an authority into host and optional port. Returns `None` if it is malformed.
-pub fn split_authority(authority: &str) -> Option<(&str, Option<u16>)> {
-    // Skip the colons inside a bracketed IPv6 address.
-    let after_address = authority.rfind(']').map_or(0, |at| at + 1);
-    match authority[after_address..].rfind(':') {
-        Some(colon) => {
-            let (name, port) = authority.split_at(after_address + colon);
-            Some((name, Some(port[1..].parse().ok()?)))
-        }
-        None => Some((authority, None)),
-    }
-    .filter(|(name, _)| !name.is_empty())
+/// The host name in a `Host` header, as a browser writes it. Returns `None` if the header is malformed.
+pub fn host_name(host: &str) -> Option<String> {
+    Some(Url::parse(&format!("http://{host}")).ok()?.host_str()?.to_owned())
 }
