@@ -24,6 +24,7 @@ use tokio::time::timeout;
 use crate::body::{self, BodyReader};
 use crate::error::{self, RestError, RestErrorCode};
 use crate::fields::to_json;
+use crate::routes::query_value;
 use crate::routes::{RestListener, count_request, decode_path, response};
 use crate::{media, topics};
 
@@ -157,9 +158,8 @@ async fn serve(
             if method == Method::HEAD {
                 return exists();
             }
-            let only_refs = uri
-                .query()
-                .is_some_and(|query| query.split('&').any(|pair| pair == "snapshots=refs"));
+            let only_refs = query_value(uri.query().unwrap_or_default(), "snapshots")
+                .is_some_and(|value| value == "refs");
             load_table(listener, &service, &topic, only_refs).await?
         }
         _ => {
@@ -204,7 +204,7 @@ fn unknown_namespace(name: &str) -> CatalogError {
 }
 
 fn list_namespaces(query: &str) -> Result<Value, CatalogError> {
-    match query.split('&').find_map(|pair| pair.strip_prefix("parent=")) {
+    match query_value(query, "parent").as_deref() {
         None | Some("") => Ok(json!({ "namespaces": [[NAMESPACE]] })),
         Some(NAMESPACE) => Ok(json!({ "namespaces": [] })),
         Some(other) => Err(unknown_namespace(other)),

@@ -75,6 +75,11 @@ fn failure(media_type: &str, error: &RestError) -> Response {
     response(error.status(), media_type, to_json(error).into())
 }
 
+/// The decoded value of a query's first parameter with this name.
+pub(crate) fn query_value<'a>(query: &'a str, name: &str) -> Option<Cow<'a, str>> {
+    form_urlencoded::parse(query.as_bytes()).find_map(|(key, value)| (key == name).then_some(value))
+}
+
 fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     headers
         .get(name)

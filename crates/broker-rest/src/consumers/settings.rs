@@ -9,6 +9,7 @@ use serde::Deserialize;
 use crate::error::{RestErrorCode, RestResult};
 use crate::fields::{self, Quotable};
 use crate::media::EmbeddedFormat;
+use crate::routes::query_value;
 use crate::topics::{EARLIEST, LATEST};
 
 const DEFAULT_TIMEOUT_MS: u64 = 1000;
@@ -96,10 +97,7 @@ impl ConsumerSettings {
     /// Reads the query of a request for records. A negative value selects the default.
     pub(super) fn poll_options(&self, query: &str) -> RestResult<PollOptions> {
         let number = |name: &str| {
-            let text = query
-                .split('&')
-                .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
-                .unwrap_or("-1");
+            let text = query_value(query, name).unwrap_or_else(|| "-1".into());
             let number = text.parse::<i64>().map_err(|_| {
                 RestErrorCode::BadRequest.error(format!("{name}={text} is not a whole number."))
             });

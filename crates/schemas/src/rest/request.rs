@@ -346,14 +346,13 @@ impl RestRequest {
                 RegistryErrorCode::UnknownRoute.error("HTTP 404 Not Found")
             });
         };
-        let mut parameters = Vec::new();
-        for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
-            if parameters.len() == MAX_PARAMETERS {
-                return Err(RegistryErrorCode::BadRequest
-                    .error(format!("A query may have at most {MAX_PARAMETERS} parameters.")));
-            }
-            let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
-            parameters.push((decode(name)?, decode(&value.replace('+', " "))?));
+        // The library would replace invalid bytes, and so name another subject.
+        decode(query)?;
+        let parameters = form_urlencoded::parse(query.as_bytes()).into_owned();
+        let parameters: Vec<_> = parameters.take(MAX_PARAMETERS + 1).collect();
+        if parameters.len() > MAX_PARAMETERS {
+            return Err(RegistryErrorCode::BadRequest
+                .error(format!("A query may have at most {MAX_PARAMETERS} parameters.")));
         }
         let mut query = QueryParameters(parameters);
         if let Some(context) = &context {
