@@ -1,5 +1,7 @@
 //! The Kerberos messages that an acceptor reads and writes (RFC 4120, section 5), and their GSS-API framing.
 
+use ::der::Tag;
+
 use super::crypto::{KerberosKey, KeyUsage};
 use super::der::{self, DerFields};
 use super::{KerberosError, KerberosName};
@@ -63,8 +65,8 @@ impl<'a> ApRequest<'a> {
         if token.len() > MAX_TOKEN_BYTES {
             return Err(KerberosError::Malformed("token: it is larger than 128 KiB"));
         }
-        let mut body = der::content(token, der::APPLICATION).ok_or(KerberosError::OtherMechanism)?;
-        if der::take(&mut body, der::OBJECT_IDENTIFIER) != Some(MECHANISM) {
+        let mut body = der::content(token, der::application(0)).ok_or(KerberosError::OtherMechanism)?;
+        if der::take(&mut body, Tag::ObjectIdentifier) != Some(MECHANISM) {
             return Err(KerberosError::OtherMechanism);
         }
         let read = || {
@@ -86,11 +88,11 @@ impl TicketContents {
     pub fn parse(plaintext: &[u8]) -> Result<Self, KerberosError> {
         let read = || {
             let fields = DerFields::of_application(plaintext, 3)?;
-            let &[_unused_bits, first, second] = fields.content(0, der::BIT_STRING)?.first_chunk()?;
+            let &[_unused_bits, first, second] = fields.content(0, Tag::BitString)?.first_chunk()?;
             let (is_invalid, is_transit_checked) = (first & 0x01 != 0, second & 0x08 != 0);
-            let transited = fields.sequence(4)?.content(1, der::OCTET_STRING)?;
-            let (client, end) = (name(&fields, 2, 3)?, time(&fields, 7)?);
-            let start = fields.optional(6, time)?.unwrap_or(time(&fields, 5)?);
+            let transited = fields.sequence(4)?.content(1, Tag::OctetString)?;
+            let (client, end) = (name(&fields, 2, 3)?, fields.time(7)?);
+            let start = fields.optional(6, DerFields::time)?.unwrap_or(fields.time(5)?);
             Some(key(&fields, 1)?.map(|session_key| Self {
                 client,
                 session_key,
@@ -115,13 +117,13 @@ impl<'a> Authenticator<'a> {
             }
             // The flags follow 16 bytes of channel bindings, which SASL/GSSAPI does not use.
             let gss = checksum
-                .content(1, der::OCTET_STRING)?
+                .content(1, Tag::OctetString)?
                 .strip_prefix(&[16, 0, 0, 0])?;
             let flags = u32::from_le_bytes(*gss.get(16..)?.first_chunk()?);
             let authenticator = Self {
                 client: name(&fields, 1, 2)?,
-                time: time(&fields, 5)?,
-                time_text: fields.content(5, der::GENERALIZED_TIME)?,
+                time: fields.time(5)?,
+                time_text: fields.content(5, Tag::GeneralizedTime)?,
                 microseconds: u32::try_from(fields.integer(4)?)
                     .ok()
                     .filter(|&part| part < 1_000_000)?,
@@ -142,7 +144,7 @@ impl<'a> Authenticator<'a> {
     /// The token that proves the service's identity to the client (`KRB_AP_REP`).
     pub(super) fn response(&self, session_key: &KerberosKey, subkey: &KerberosKey) -> Vec<u8> {
         let contents = der::sequence(&[
-            (0, der::element(der::GENERALIZED_TIME, self.time_text)),
+            (0, der::element(Tag::GeneralizedTime, self.time_text)),
             (1, der::integer(self.microseconds)),
             (2, typed_bytes(subkey.encryption_type(), 1, subkey.expose())),
             (3, der::integer(ACCEPTOR_SEQUENCE_NUMBER)),
@@ -164,8 +166,8 @@ pub(super) const ACCEPTOR_SEQUENCE_NUMBER: u32 = 1;
 
 /// Frames a message as a GSS-API context token.
 pub(super) fn context_token(id: [u8; 2], message: &[u8]) -> Vec<u8> {
-    let mechanism = der::element(der::OBJECT_IDENTIFIER, MECHANISM);
-    der::element(der::APPLICATION, &[&mechanism[..], &id, message].concat())
+    let mechanism = der::element(Tag::ObjectIdentifier, MECHANISM);
+    der::element(der::application(0), &[&mechanism[..], &id, message].concat())
 }
 
 /// Encodes a DER SEQUENCE with a type number in field 0 and bytes in another field. Kerberos keys, checksums and
@@ -173,7 +175,7 @@ pub(super) fn context_token(id: [u8; 2], message: &[u8]) -> Vec<u8> {
 pub(super) fn typed_bytes(kind: u32, field: u8, bytes: &[u8]) -> Vec<u8> {
     der::sequence(&[
         (0, der::integer(kind)),
-        (field, der::element(der::OCTET_STRING, bytes)),
+        (field, der::element(Tag::OctetString, bytes)),
     ])
 }
 
@@ -184,7 +186,7 @@ fn encrypted_data<'a>(fields: &DerFields<'a>, number: usize) -> Option<Encrypted
         key_version: data
             .optional(1, DerFields::integer)?
             .map(|version| version as u32),
-        ciphertext: data.content(2, der::OCTET_STRING)?,
+        ciphertext: data.content(2, Tag::OctetString)?,
     })
 }
 
@@ -192,7 +194,7 @@ fn key(fields: &DerFields<'_>, number: usize) -> Option<Result<KerberosKey, Kerb
     let key = fields.sequence(number)?;
     Some(KerberosKey::new(
         key.integer(0)?,
-        key.content(1, der::OCTET_STRING)?,
+        key.content(1, Tag::OctetString)?,
     ))
 }
 
@@ -201,30 +203,11 @@ fn name(fields: &DerFields<'_>, realm: usize, name: usize) -> Option<KerberosNam
         let text = str::from_utf8(bytes).ok()?;
         (text.len() <= MAX_STRING_BYTES && !text.contains(char::is_control)).then(|| text.to_owned())
     };
-    let mut rest = fields.sequence(name)?.content(1, der::SEQUENCE)?;
+    let mut rest = fields.sequence(name)?.content(1, Tag::Sequence)?;
     let mut components = Vec::new();
     while !rest.is_empty() && components.len() < MAX_NAME_COMPONENTS {
-        components.push(text(der::take(&mut rest, der::GENERAL_STRING)?)?);
+        components.push(text(der::take(&mut rest, Tag::GeneralString)?)?);
     }
-    let realm = text(fields.content(realm, der::GENERAL_STRING)?)?;
+    let realm = text(fields.content(realm, Tag::GeneralString)?)?;
     rest.is_empty().then_some(KerberosName { components, realm })
-}
-
-/// Converts `YYYYMMDDhhmmssZ` to seconds since the Unix epoch.
-fn time(fields: &DerFields<'_>, number: usize) -> Option<i64> {
-    let digits = fields
-        .content(number, der::GENERALIZED_TIME)?
-        .strip_suffix(b"Z")?;
-    if digits.len() != 14 || !digits.iter().all(u8::is_ascii_digit) {
-        return None;
-    }
-    let pair = |at: usize| i64::from((digits[at] - b'0') * 10 + (digits[at + 1] - b'0'));
-    let [century, year, month, day, hour, minute, second] = [0, 2, 4, 6, 8, 10, 12].map(pair);
-    // Counting years from March puts the leap day last.
-    let year = century * 100 + year - i64::from(month <= 2);
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    let days = year * 365 + year / 4 - year / 100 + year / 400 + day_of_year - 719_468;
-    let is_valid =
-        (1..=12).contains(&month) && (1..=31).contains(&day) && hour < 24 && minute < 60 && second <= 60;
-    is_valid.then_some(((days * 24 + hour) * 60 + minute) * 60 + second)
 }

@@ -6,6 +6,8 @@ use std::time::Duration;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
+use ::der::Tag;
+
 use super::context::wrap;
 use super::crypto::{KerberosKey, KeyUsage};
 use super::der::{self, DerFields};
@@ -82,21 +84,21 @@ const VALID: TestLogin = TestLogin {
 };
 
 fn time(time: &str) -> Vec<u8> {
-    der::element(der::GENERALIZED_TIME, format!("20240229{time}Z").as_bytes())
+    der::element(Tag::GeneralizedTime, format!("20240229{time}Z").as_bytes())
 }
 
 fn realm_and_name(text: &str) -> (Vec<u8>, Vec<u8>) {
-    let string = |text: &String| der::element(der::GENERAL_STRING, text.as_bytes());
+    let string = |text: &String| der::element(Tag::GeneralString, text.as_bytes());
     let name = name(text);
     let components: Vec<u8> = name.components.iter().flat_map(string).collect();
-    let components = der::element(der::SEQUENCE, &components);
+    let components = der::element(Tag::Sequence, &components);
     (
         string(&name.realm),
         der::sequence(&[(0, der::integer(1)), (1, components)]),
     )
 }
 
-fn application(number: u8, fields: Vec<Vec<u8>>) -> Vec<u8> {
+fn application(number: u32, fields: Vec<Vec<u8>>) -> Vec<u8> {
     let fields: Vec<_> = (0..).zip(fields).collect();
     der::element(der::application(number), &der::sequence(&fields))
 }
@@ -104,7 +106,7 @@ fn application(number: u8, fields: Vec<Vec<u8>>) -> Vec<u8> {
 impl TestLogin {
     fn ticket(&self) -> Vec<u8> {
         let (realm, name) = realm_and_name(self.client);
-        let flags = der::element(der::BIT_STRING, &[0, self.flags[0], self.flags[1], 0, 0]);
+        let flags = der::element(Tag::BitString, &[0, self.flags[0], self.flags[1], 0, 0]);
         let key = typed_bytes(self.session_type, 1, &[SESSION_KEY; 32]);
         let transited = typed_bytes(1, 1, self.transited);
         application(
@@ -145,13 +147,13 @@ impl TestLogin {
         let ticket = der::sequence(&[
             (0, der::integer(self.ticket_type)),
             (1, der::integer(self.version)),
-            (2, der::element(der::OCTET_STRING, &ticket)),
+            (2, der::element(Tag::OctetString, &ticket)),
         ]);
         let (realm, name) = realm_and_name(self.service);
         let ticket = application(1, vec![der::integer(5), realm, name, ticket]);
         let authenticator =
             key(self.authenticator_key).encrypt(KeyUsage::Authenticator, &self.authenticator());
-        let options = der::element(der::BIT_STRING, &[0; 5]);
+        let options = der::element(Tag::BitString, &[0; 5]);
         let fields = vec![
             der::integer(5),
             der::integer(14),
@@ -364,9 +366,9 @@ fn mutual_authentication_echoes_the_time_and_uses_a_subkey() {
     })
     .expect("valid");
     let token = context.take_mutual_response().expect("asked for");
-    let response = &der::content(&token, der::APPLICATION).expect("framed")[13..];
-    let ciphertext =
-        DerFields::of_application(response, 15).and_then(|fields| fields.sequence(2)?.content(2, 4));
+    let response = &der::content(&token, der::application(0)).expect("framed")[13..];
+    let ciphertext = DerFields::of_application(response, 15)
+        .and_then(|fields| fields.sequence(2)?.content(2, Tag::OctetString));
     let plaintext = key(SESSION_KEY)
         .decrypt(KeyUsage::ApResponse, ciphertext.expect("present"))
         .expect("intact");
@@ -377,7 +379,7 @@ fn mutual_authentication_echoes_the_time_and_uses_a_subkey() {
     );
     let subkey = fields
         .sequence(2)
-        .and_then(|key| key.content(1, der::OCTET_STRING));
+        .and_then(|key| key.content(1, Tag::OctetString));
     let subkey = KerberosKey::new(18, subkey.expect("present")).expect("valid");
     let finish = |key| {
         context
