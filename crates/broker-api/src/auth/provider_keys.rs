@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Uri;
+use protocol::Backoff;
 use protocol::grpc::v1::SigningKeyStatus;
 use reqwest::Url;
 use security::sasl::oidc::OidcSettings;
@@ -171,7 +172,11 @@ async fn refresh<F: Future<Output = Result<KeySet, JwksLoadError>>>(
     fetch: impl Fn() -> F,
 ) {
     let (url, period) = (report.borrow().url.clone(), period.max(MIN_REFRESH));
-    let (mut pause, mut retry_after) = (period, MIN_RELOAD_INTERVAL);
+    let first_retry = Backoff::new(
+        MIN_RELOAD_INTERVAL,
+        period.clamp(MIN_RELOAD_INTERVAL, RETRY_AFTER),
+    );
+    let (mut pause, mut retries) = (period, first_retry);
     loop {
         let tried = read.borrow().tried;
         if let Some(tried) = tried {
@@ -191,7 +196,7 @@ async fn refresh<F: Future<Output = Result<KeySet, JwksLoadError>>>(
                     keys = keys.len(),
                     "loaded the identity provider's signing keys"
                 );
-                (pause, retry_after) = (period, MIN_RELOAD_INTERVAL);
+                (pause, retries) = (period, first_retry);
                 (Arc::new(keys), None)
             }
             // A well-formed set without a usable key withdraws all earlier keys.
@@ -203,8 +208,7 @@ async fn refresh<F: Future<Output = Result<KeySet, JwksLoadError>>>(
             Err(error) => {
                 warn!(url, %error, "the signing keys (JWKS) of the identity provider cannot be read; any previous \
                     keys stay in use, and clients with other keys must retry");
-                pause = retry_after;
-                retry_after = (retry_after * 2).min(period.clamp(MIN_RELOAD_INTERVAL, RETRY_AFTER));
+                pause = retries.advance();
                 (Arc::clone(&read.borrow().keys), problem.clone())
             }
         };

@@ -9,6 +9,7 @@ use axum::extract::Request;
 use axum::http::{Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use protocol::Backoff;
 use reqwest::Url;
 use security::sasl::SaslSettings;
 use security::sasl::oidc::{LOGIN_PATH, OidcSettings};
@@ -90,22 +91,21 @@ pub(super) fn is_public(method: &Method, path: &str) -> bool {
 
 /// Some providers have their endpoints on another host than their issuer.
 async fn refresh_origins(oidc: OidcSettings, origins: watch::Sender<ProviderOrigins>) {
-    let mut pause = FIRST_RETRY;
+    let mut pauses = Backoff::new(FIRST_RETRY, REFRESH);
     loop {
         match discover(&oidc).await {
             Ok(provider) => {
                 origins.send_replace(ProviderOrigins::of(
                     provider.endpoints().chain([oidc.issuer.as_str()]),
                 ));
-                pause = REFRESH;
+                pauses = Backoff::new(REFRESH, REFRESH);
             }
             Err(error) => {
                 let url = oidc.discovery_url();
                 tracing::warn!(url, %error, "the discovery document of the identity provider cannot be read");
             }
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(REFRESH);
+        tokio::time::sleep(pauses.advance()).await;
     }
 }
 

@@ -11,7 +11,7 @@ use coordinator::group::{GroupEpoch, GroupReply, GroupRequest, REST_MEMBER_PREFI
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupId};
 use kafka_protocol::protocol::StrBytes;
-use protocol::{ErrorCode, PartitionIndex, TopicId, TopicPartition};
+use protocol::{Backoff, ErrorCode, PartitionIndex, TopicId, TopicPartition};
 use security::acl::Operation;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -64,7 +64,7 @@ pub(super) struct Consumer {
     pub(super) latest_numbered: Option<DeliveryId>,
     highest_request_id: Option<u64>,
     /// How long a leader that does not respond may delay the end of a request for records.
-    pub(super) leader_grace: Duration,
+    pub(super) leader_grace: Backoff,
     /// The number of reads, which selects the partition that goes first.
     pub(super) reads: usize,
     pub(super) last_request: Instant,

@@ -9,7 +9,7 @@ use broker::service::{AuthorizationGrant, CallerScopedBrokerService, TopicRef};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use protocol::{BrokerId, ErrorCode, TopicPartition};
+use protocol::{Backoff, BrokerId, ErrorCode, TopicPartition};
 use replication::FetchedRecords;
 use schemas::JsonStyle;
 use security::acl::Operation;
@@ -26,7 +26,7 @@ use crate::{RestProxy, topics};
 /// How long a leader waits for records, like a Kafka consumer's `fetch.max.wait.ms`.
 const FETCH_WAIT: Duration = Duration::from_millis(500);
 /// How long a leader that does not respond may delay the records of others, or at first the end of a request.
-pub(super) const LEADER_GRACE: Duration = Duration::from_millis(500);
+pub(super) const LEADER_GRACE: Backoff = Backoff::new(Duration::from_millis(500), LEADER_TIMEOUT);
 /// How long a round waits for such a leader otherwise.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest round that makes no progress.
@@ -169,7 +169,7 @@ impl Consumer {
             .map(|&leader| read(leader, self.settings.min_bytes > 1))
             .collect();
         let (mut results, now) = (ReadResults::new(), Instant::now());
-        let mut give_up_at = (deadline.max(now) + self.leader_grace).min(now + LEADER_TIMEOUT);
+        let mut give_up_at = (deadline.max(now) + self.leader_grace.delay()).min(now + LEADER_TIMEOUT);
         while let Ok(Some((leader, news, waited))) = timeout_at(give_up_at, pending.next()).await {
             results.extend(news);
             silent.remove(&leader);
@@ -179,7 +179,7 @@ impl Consumer {
                 if silent.is_empty() {
                     break;
                 }
-                give_up_at = give_up_at.min(Instant::now() + LEADER_GRACE);
+                give_up_at = give_up_at.min(Instant::now() + LEADER_GRACE.delay());
             } else if asks_again && Instant::now() < deadline {
                 pending.push(read(leader, true));
             }
@@ -199,7 +199,7 @@ impl Consumer {
             self.leader_grace = LEADER_GRACE;
         } else if results.is_empty() {
             // A leader that is merely slow would otherwise be abandoned in every request.
-            self.leader_grace = (self.leader_grace * 2).min(LEADER_TIMEOUT);
+            self.leader_grace.advance();
         }
         let (format, mut partitions) = (self.settings.format, Vec::new());
         for PlannedRead { grant, request, .. } in reads {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use protocol::Backoff;
 use tokio::time::Instant;
 
 use super::node::RaftSettings;
@@ -82,10 +83,9 @@ impl ElectionTimeout {
     fn grown(&self) -> Duration {
         let after_failures = match self.elections.saturating_sub(1) {
             0 => Duration::ZERO,
-            failures => self
-                .settings
-                .election_timeout
-                .saturating_mul(2_u32.saturating_pow(failures)),
+            failures => {
+                Backoff::new(self.settings.election_timeout.min(MAX_GROWTH), MAX_GROWTH).delay_after(failures)
+            }
         };
         after_failures.max(self.vote_write_time * 3).min(MAX_GROWTH)
     }

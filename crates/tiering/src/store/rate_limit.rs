@@ -12,12 +12,13 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
 };
 use parking_lot::Mutex;
+use protocol::Backoff;
 use tokio::time::{Instant, sleep};
 
 /// How long one request waits in all. It extends the operation's timeout.
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(30);
 /// The first and the longest pause, each of which is lengthened by a random part.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(3));
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(3));
 
 /// Whether a response's text has the code with which S3 or Azure report a rate limit under the status 503.
 pub(super) fn has_rate_limit_code(text: &str) -> bool {
@@ -51,7 +52,7 @@ struct WaitingClient {
 
 impl WaitingClient {
     async fn execute(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (deadline, mut pause) = (Instant::now() + MAX_WAIT, PAUSES.0);
+        let (deadline, mut pauses) = (Instant::now() + MAX_WAIT, PAUSES);
         loop {
             let response = self.client.execute(request.clone()).await?;
             let status = response.status().as_u16();
@@ -68,9 +69,8 @@ impl WaitingClient {
             *self.waiter.0.lock() = Some(Instant::now());
             let asked = head.headers.get("retry-after");
             let asked = asked.and_then(|seconds| seconds.to_str().ok()?.parse().ok());
-            let jittered = pause.mul_f64(1.0 + rand::random::<f64>());
+            let jittered = pauses.advance().mul_f64(1.0 + rand::random::<f64>());
             sleep(jittered.max(Duration::from_secs(asked.unwrap_or(0))).min(left)).await;
-            pause = (pause * 2).min(PAUSES.1);
         }
     }
 }
