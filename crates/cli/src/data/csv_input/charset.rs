@@ -2,8 +2,9 @@
 
 use std::io::{Cursor, Read};
 
-use anyhow::{Context, bail, ensure};
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use anyhow::{Context, ensure};
+use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
+use encoding_rs::{Encoding, IBM866, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 
 use crate::printable::eprint_line;
@@ -16,12 +17,18 @@ pub(super) fn parse_encoding(name: &str) -> Result<&'static Encoding, &'static s
         .ok_or("use a name such as utf-8, windows-1251, shift_jis or macintosh")
 }
 
-/// Whether text is plausible as Windows-1252. Other encodings use its five unassigned bytes, or have words without ASCII letters.
-fn is_western(text: &[u8]) -> bool {
-    !text
-        .iter()
-        .any(|byte| matches!(byte, 0x81 | 0x8D | 0x8F | 0x90 | 0x9D))
-        && text.split(u8::is_ascii).all(|run| run.len() < 5)
+/// Stops at a row in another legacy encoding. One row is too little evidence to write records by the guess.
+fn ensure_windows_1252(row: &[u8]) -> anyhow::Result<()> {
+    let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
+    detector.feed(row, false);
+    // Without a Western domain as its hint, the library takes `£5` for Polish. It always takes `5\u{a0}€` for IBM866.
+    let guess = detector.guess(Some(b"fr"), Utf8Detection::Deny);
+    ensure!(
+        [WINDOWS_1252, IBM866].contains(&guess),
+        "the row is not UTF-8, and may be {0}: name its encoding, as in --encoding {0}, or save the file as UTF-8",
+        guess.name()
+    );
+    Ok(())
 }
 
 /// What is known about the encoding of the rows.
@@ -71,10 +78,8 @@ impl Charset {
         match *self {
             _ if row.is_ascii() => {}
             Self::Undecided if text.is_some() => *self = Self::Utf8,
-            Self::Undecided | Self::Windows1252 if text.is_none() && !is_western(row) => bail!(
-                "the row seems to be neither UTF-8 nor Windows-1252: name its encoding with --encoding, or save the file as UTF-8"
-            ),
             Self::Undecided => {
+                ensure_windows_1252(row)?;
                 eprint_line!(
                     "ottla: the input is not UTF-8, so it is read as Windows-1252; choose another with --encoding"
                 );
@@ -83,10 +88,13 @@ impl Charset {
             Self::Utf8 => {
                 text.context("the row is not valid UTF-8: save the whole file in one encoding, and name it with --encoding")?;
             }
-            Self::Windows1252 => ensure!(
-                text.is_none(),
-                "the row is UTF-8, but an earlier one was not: save the whole file in one encoding, and name it with --encoding"
-            ),
+            Self::Windows1252 => {
+                ensure!(
+                    text.is_none(),
+                    "the row is UTF-8, but an earlier one was not: save the whole file in one encoding, and name it with --encoding"
+                );
+                ensure_windows_1252(row)?;
+            }
             Self::Converted(encoding) => ensure!(
                 text.is_some_and(|text| !text.contains(char::REPLACEMENT_CHARACTER)),
                 "the row is not valid {}: check --encoding, or save the file as UTF-8",

@@ -91,6 +91,32 @@ fn every_separator_encoding_and_line_end_gives_the_same_records() {
 }
 
 #[test]
+fn a_short_row_in_windows_1252_is_not_taken_for_another_encoding() {
+    for cell in [
+        "£5",
+        "1\u{a0}234\u{a0}€",
+        "µg",
+        "naïve",
+        "©2026",
+        "«oui»",
+        "Škoda",
+    ] {
+        let text = format!("a\n{cell}\n");
+        let file = encoding_rs::WINDOWS_1252.encode(&text).0.into_owned();
+        assert_eq!(read(&file, ""), format!(r#"{{"a":"{cell}"}}"#));
+    }
+    let file = encoding_rs::SHIFT_JIS
+        .encode("a,b\n山田太郎,東京都\n")
+        .0
+        .into_owned();
+    assert!(read(&file, "").contains("--encoding Shift_JIS"));
+    assert_eq!(
+        read(&file, "--encoding Shift_JIS"),
+        r#"{"a":"山田太郎","b":"東京都"}"#
+    );
+}
+
+#[test]
 fn malformed_input_is_rejected_with_its_line() {
     let cases: [(&[u8], &str); 13] = [
         (
@@ -107,7 +133,7 @@ fn malformed_input_is_rejected_with_its_line() {
         (b"a\n\xC3\xA9\n\xE9\n", "line 3: the row is not valid UTF-8"),
         (b"a\n\xE9\n\xC3\xA9\n", "line 3: the row is UTF-8"),
         (b"\xFF\xFEa\0\n\0b", "line 2: the row is not valid UTF-16LE"),
-        (b"a\n\xCC\xEE\xF1\xEA\xE2\xE0", "neither UTF-8 nor Windows-1252"),
+        (b"a\n\xCC\xEE\xF1\xEA\xE2\xE0", "--encoding windows-1251"),
         (b"a,a\n", "two columns named"),
         (b"a,b;c\n", "--separator"),
         (b"PK\x03\x04", "workbook"),
