@@ -81,15 +81,37 @@ test("Protobuf without a schema id is typed, and found by the values that are sh
     await page.getByRole("button", { name: "Produce the record" }).click();
     await page.getByRole("link", { name: /offset 0/ }).click();
     await page.getByText("named by the topic").waitFor();
-    const shown = await page.locator("[data-time]").getAttribute("data-time");
     const filter = page.getByRole("searchbox", { name: "Filter" });
-    await filter.fill(`key = 1019 json.stops[*] = Oslo json.start_time = "${shown}" or level=error`);
+    await filter.fill("key = 1019 json.stops[*] = Oslo json.start_time = 1798106400000 or level=error");
     await filter.press("Enter");
     await page.getByText(", 1 found").waitFor();
     await page.getByRole("note").getByText("json.level").waitFor();
     await picture(page, "protobuf-search");
     const consumed = ottla("consume", "trips", "--until", "end", "--decode", "--output", "json");
     assert.equal((await exported(page, "JSON Lines")).trim(), consumed.trim());
+  });
+});
+
+test("only a time that the schema declares is shown as one, and that text finds the record", async () => {
+  const fields = [
+    { name: "sent_at", type: "long" },
+    { name: "due", type: { type: "long", logicalType: "timestamp-millis" } },
+  ];
+  await createTopic("invoices", 1);
+  await fetch(`${address(2)}subjects/invoices-value/versions`, {
+    method: "POST",
+    headers: { "Content-Type": "application/json" },
+    body: JSON.stringify({ schema: schema(fields) }),
+  });
+  await produceLines("invoices", ['{"sent_at":1798106400000,"due":1798192800000}\n'], "--value-schema", "latest");
+  await visit("/topics/invoices", async (page) => {
+    await page.getByRole("row").nth(1).getByRole("link").click();
+    const time = page.locator("[data-time]");
+    assert.equal(await time.textContent(), "1798192800000");
+    const filter = page.getByRole("searchbox", { name: "Filter" });
+    await filter.fill(`json.due = "${await time.getAttribute("data-time")}"`);
+    await filter.press("Enter");
+    await page.getByText(", 1 found").waitFor();
   });
 });
 

@@ -96,26 +96,20 @@ impl<'a> Payload<'a> {
             .map(|(unit, number)| unit.time(number))
     }
 
-    /// The times to show in the first `limit` bytes of a JSON payload. Each has its index among the JSON's numbers.
+    /// The times that the schema declares in the first `limit` bytes. Each has its index among the JSON's numbers.
     pub fn shown_times(&self, limit: usize) -> Vec<(u32, String)> {
-        let (mut rest, mut name): (&[u8], &[u8]) = (&self.bytes, &[]);
-        let (mut times, mut index) = (Vec::new(), 0);
+        let (mut rest, mut times, mut index) = (&*self.bytes, Vec::new(), 0);
         while let Some(first) = rest.first()
-            && times.len() < MAX_SHOWN_TIMES
+            && times.len() < self.times.len().min(MAX_SHOWN_TIMES)
         {
             let (token, after) = rest.split_at(token_length(rest));
             if self.bytes.len() - after.len() > limit {
                 break;
             }
-            match first {
-                b'"' => name = token,
-                b',' | b'[' => name = &[],
-                b'-' | b'0'..=b'9' => {
-                    let time = self.stored_time(token, suggests_time(name));
-                    times.extend(time.and_then(|(unit, number)| Some((index, unit.format(number)?))));
-                    index += 1;
-                }
-                _ => {}
+            if matches!(first, b'-' | b'0'..=b'9') {
+                let time = self.stored_time(token, false);
+                times.extend(time.and_then(|(unit, number)| Some((index, unit.format(number)?))));
+                index += 1;
             }
             rest = after;
         }
@@ -149,25 +143,4 @@ fn token_length(json: &[u8]) -> usize {
             .count(),
         _ => 1,
     }
-}
-
-/// Whether a field's name, with its quotes, is one such as `createdAt` or `event_time_ms`.
-fn suggests_time(name: &[u8]) -> bool {
-    const ENDINGS: [&str; 11] = [
-        "time",
-        "Time",
-        "timestamp",
-        "Timestamp",
-        "date",
-        "Date",
-        "\"ts",
-        "_ts",
-        "\"at",
-        "_at",
-        "At",
-    ];
-    let name = ["_ms\"", "Ms\"", "\""]
-        .iter()
-        .find_map(|end| name.strip_suffix(end.as_bytes()));
-    name.is_some_and(|name| ENDINGS.iter().any(|end| name.ends_with(end.as_bytes())))
 }

@@ -252,6 +252,8 @@ fn an_unknown_operator_gets_a_hint_or_an_error() {
         "key.id=17",
         "time > 2 hours ago",
         "json.at > 2h ago",
+        "json.at > '1.5d ago'",
+        "json.at < '1 month ago'",
         "json.at > 2026-12-24 10:00",
         "json.ok",
         "!json.ok",
@@ -502,13 +504,10 @@ fn shown_times_can_be_typed() {
     ];
     let payload = Payload::decoded(json, &times);
     let shown = payload.shown_times(usize::MAX);
-    assert_eq!(
-        shown.iter().map(|(index, _)| *index).collect::<Vec<_>>(),
-        [0, 3, 4]
-    );
+    assert_eq!(shown.iter().map(|(index, _)| *index).collect::<Vec<_>>(), [0, 4]);
     assert_eq!(payload.shown_times(9), []);
     let record = record_of(payload);
-    for (name, (_, time)) in ["d", "paidAt", "t[*]"].iter().zip(&shown) {
+    for (name, (_, time)) in ["d", "t[*]"].iter().zip(&shown) {
         assert!(
             matches(&format!("json.{name} = {time} not key.{name} > {time}"), &record),
             "{name}"

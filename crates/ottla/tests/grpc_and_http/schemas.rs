@@ -266,9 +266,9 @@ fn records_are_validated_decoded_and_filtered() {
     let record = &lines[0]["records"][0]["record"];
     assert_eq!(record["decodedValue"]["unframed"], true, "{lines:?}");
     assert_eq!(record["display"]["key"], "DISPLAY_FORMAT_INTEGER");
-    assert_eq!(
-        record["display"]["valueTimes"],
-        json!({"0": "2026-12-24T10:00:00Z"})
+    assert!(
+        record["display"]["valueTimes"]["0"].is_null(),
+        "the schema declares no time"
     );
     assert!(
         lines[0]["filterHints"][0]
