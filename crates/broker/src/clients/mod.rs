@@ -1,5 +1,6 @@
 //! Client identity, clients' telemetry, and the quotas and memory budget that apply to them.
 
+pub(crate) mod access_policy;
 pub mod caller;
 pub mod connections;
 pub mod memory;

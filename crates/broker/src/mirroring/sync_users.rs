@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::sync::LinkSync;
 use super::{CONTROLLER_TIMEOUT, MirrorOperationError, OperationResult};
-use crate::service::listeners_access_policy;
+use crate::clients::access_policy::listeners_access_policy;
 
 impl LinkSync<'_> {
     /// Removes the users that `source` no longer lists, names those that stay, and notes the users that both clusters have.

@@ -27,7 +27,6 @@ pub use access::{
     AuthorizationGrant, AuthorizedMetadataView, AuthorizedTopic, CallerScopedBrokerService, ClusterNodesView,
 };
 pub use audit::{ChangedNames, PendingAudit};
-pub(crate) use authorization::access_policy::listeners_access_policy;
 pub use authorization::connectors::ConnectorPermissions;
 pub use authorization::credentials::ScramCredentialInfo;
 pub use authorization::delegation_tokens::TokenWithHmac;

@@ -1,6 +1,6 @@
 //! Administration of ACLs, SCRAM credentials, delegation tokens and client quotas.
 
-pub(crate) mod access_policy;
+mod access_policy;
 pub(crate) mod acls;
 pub(crate) mod connectors;
 pub(crate) mod credentials;
