@@ -21,5 +21,10 @@ if grep '=> not found' <<<"$libraries" >&2; then
   exit 1
 fi
 { grep -o '/[^ ]*' <<<"$libraries" || true; } | while read -r library; do
-  install -D "$sysroot$library" "$2$library"
+  # Only the machine's ld.so.cache leads to a library of a compiler that is installed elsewhere, and the copy has no cache.
+  case $library in
+    /lib* | /usr/lib*) place=$library ;;
+    *) place=/usr/lib/${library##*/} ;;
+  esac
+  install -D "$sysroot$library" "$2$place"
 done
