@@ -6,6 +6,7 @@ build, DEVELOPMENT_BIN names the development build.
 
 import functools
 import os
+import re
 import shutil
 import struct
 import subprocess
@@ -28,6 +29,20 @@ def _functions(binary: str) -> list[tuple[int, int, str]]:
     return [(int(row[0], 16), int(row[1], 16), row[3]) for row in rows if len(row) == 4 and row[2] in ("t", "T")]
 
 
+def _path(name: str) -> str:
+    """Turns `<a::B<C>>::d::<E>::{closure#0}` into `a::B::d::{{closure}}`."""
+    kept, depth = "", 0
+    for part in re.split(r"((?:::)?<|(?<!-)>)", name):
+        if part in ("<", "::<"):
+            # At the start, a bracket encloses the type of a method.
+            depth += bool(kept)
+        elif part == ">":
+            depth = max(depth - 1, 0)
+        elif depth == 0:
+            kept += part
+    return re.sub(r"\{closure#\d+\}", "{{closure}}", kept)
+
+
 def _file_offset(elf_header: bytes, address: int) -> int:
     table, entry_bytes, entries = struct.unpack_from("<Q14xHH", elf_header, 32)
     for index in range(entries):
@@ -41,7 +56,12 @@ def with_panic_in(binary: str, function: str, folder: Path) -> str:
     """Returns a copy of `binary` in which every function whose name ends with `function` panics with MESSAGE."""
     binary = os.environ.get("DEVELOPMENT_BIN", binary)
     panic = next(address for address, _, name in _functions(binary) if name.endswith(_PANIC_FUNCTION))
-    targets = [address for address, size, name in _functions(binary) if name.endswith(function) and size >= _PATCH_BYTES]
+    word = function.removesuffix("::{{closure}}").rpartition("::")[2]
+    targets = [
+        address
+        for address, size, name in _functions(binary)
+        if size >= _PATCH_BYTES and word in name and _path(name).endswith(function)
+    ]
     assert targets, f"{binary} has no function {function}; use a development build"
     copy = folder / "ottla-with-bug"
     shutil.copy(binary, copy)

@@ -10,16 +10,11 @@ pub const TIMEOUT: Duration = Duration::from_secs(180);
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The binary that Cargo built for the running test. Older versions of Cargo set no variable at run time.
+/// The binary that Cargo built for the running test.
 pub(crate) fn binary() -> PathBuf {
-    let beside_tests = || {
-        env::current_exe()
-            .unwrap()
-            .parent()
-            .unwrap()
-            .with_file_name("ottla")
-    };
-    env::var_os("CARGO_BIN_EXE_ottla").map_or_else(beside_tests, PathBuf::from)
+    env::var_os("CARGO_BIN_EXE_ottla")
+        .expect("Cargo runs the tests")
+        .into()
 }
 
 /// Runs a command that must succeed, and returns its standard output.

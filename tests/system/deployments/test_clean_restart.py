@@ -67,6 +67,7 @@ class FullCluster(TieredCluster):
             "ottla.tier.min.free.disk.percent": 0,
             "remote.log.manager.task.interval.ms": 500,
             "ottla.tier.backup.users": "true",
+            "ottla.sasl.oauthbearer.allowed.super.users": "admin",
             "ottla.metrics.kafka.names.enable": "true",
         }
 

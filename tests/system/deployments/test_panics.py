@@ -199,7 +199,7 @@ def test_a_panic_in_an_admin_request_fails_only_that_request(node: int, function
 
 def test_a_replica_that_panics_hands_over_its_leadership_and_its_broker_serves_on() -> None:
     with Cluster(brokers=2) as cluster:
-        restart_with_bug(cluster, "Partition>::append_now", 1)
+        restart_with_bug(cluster, "Partition::append_now", 1)
         cluster.wait_until_ready(1)
         cluster.create("orders", [1, 2], {"min.insync.replicas": "1"})
         cluster.request(1, kafka_requests.produce("orders", {0: kafka_requests.batch([(b"key", b"first")], None)}, -1))
@@ -211,7 +211,7 @@ def test_a_replica_that_panics_hands_over_its_leadership_and_its_broker_serves_o
 
 def test_a_panic_over_one_followed_partition_leaves_its_broker_serving() -> None:
     with Cluster(brokers=2) as cluster:
-        restart_with_bug(cluster, "Partition>::append_replicated_then", 2)
+        restart_with_bug(cluster, "Partition::append_replicated_then", 2)
         cluster.wait_until_ready(2)
         cluster.create("orders", [1, 2], {"min.insync.replicas": "1"})
         cluster.produce("orders", [(b"key", b"value")], acks=1)
