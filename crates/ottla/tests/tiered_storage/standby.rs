@@ -5,7 +5,7 @@ use super::*;
 const VALIDATION: &str = "confluent.value.schema.validation";
 const PRIMARYS_FILE: &str = "
 topics:
-  - {name: archive, partitions: 1, config: {remote.storage.enable: true}}
+  - {name: archive, partitions: 1, replicationFactor: 1, config: {remote.storage.enable: true}}
   - {name: profiles, partitions: 2, config: {cleanup.policy: compact}}
 groups:
   - {name: workers, config: {share.isolation.level: read_committed, share.delivery.count.limit: 3}}
