@@ -57,12 +57,9 @@ func move(ctx context.Context, told settings) error {
 	start("idempotent", func(client *kgo.Client) error { return produceNumbers(ctx, client, &stopping) }, producers.Done)
 	start("transactional", func(client *kgo.Client) error { return transactNumbers(ctx, client, &stopping) }, producers.Done,
 		kgo.TransactionalID("franz-go"))
-	// franz-go uses the protocol of KIP-848 only with this value in its context.
-	protocols := map[string]context.Context{"classic": ctx, "consumer": context.WithValue(ctx, "opt_in_kafka_next_gen_balancer_beta", true)}
-	for protocol, protocolContext := range protocols {
-		start(protocol, func(client *kgo.Client) error { return consumeNumbers(ctx, client, protocol) }, func() {},
-			kgo.WithContext(protocolContext), kgo.ConsumerGroup("franz-go-"+protocol), kgo.ConsumeTopics("franz-go-idempotent"),
-			kgo.DisableAutoCommit())
+	for protocol, options := range map[string][]kgo.Opt{"classic": nil, "consumer": {kgo.ServerSideBalancer()}} {
+		options = append(options, kgo.ConsumerGroup("franz-go-"+protocol), kgo.ConsumeTopics("franz-go-idempotent"), kgo.DisableAutoCommit())
+		start(protocol, func(client *kgo.Client) error { return consumeNumbers(ctx, client, protocol) }, func() {}, options...)
 	}
 	input := bufio.NewReader(os.Stdin)
 	if _, err := input.ReadString('\n'); err != nil {

@@ -25,6 +25,7 @@ from support.waiting import TIMEOUT, poll
 from switchover.clusters import NAME, PARTITIONS, USER, ClusterPair
 
 HERE = Path(__file__).parent
+CONSUMERS = ("classic", "consumer")
 WITH_HOSTS = ["unshare", "--map-root-user", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"']
 
 
@@ -85,7 +86,6 @@ class Application(Program):
         super().__init__(pair, library, self._program(library, pair.folder), *settings)
         # Only librdkafka has no idempotence by default.
         self.producers = ["idempotent", "transactional"] + (["plain"] if library == "librdkafka" else [])
-        self.consumers = ["classic", "consumer"]
         pair.primary.create(*(f"{library}-{worker}" for worker in self.producers))
 
     @staticmethod
@@ -101,7 +101,7 @@ class Application(Program):
         """Waits until every worker has worked after `since`, for longer than an earlier response could explain."""
         for worker in self.producers:
             self.wait_for_lines("acked", worker, 3 * PARTITIONS, since)
-        for worker in self.consumers:
+        for worker in CONSUMERS:
             self.wait_for_lines("committed", worker, 3 * PARTITIONS, since)
 
     def stop_and_check(self, has_broker_failed: bool = False) -> None:
@@ -120,7 +120,7 @@ class Application(Program):
             assert logs == [acked[partition::PARTITIONS] for partition in range(PARTITIONS)], f"{self.name} {worker}"
             pause = self.longest_pause("acked", worker)
             print(f"{self.name} {worker} producer: {len(acked)} acknowledged, 0 failed, equal to the log, longest pause {pause:.1f} s")
-        for worker in self.consumers:
+        for worker in CONSUMERS:
             self._check_consumer(worker, len(self.events["acked", "idempotent"]))
 
     def _check_consumer(self, worker: str, total: int) -> None:

@@ -48,8 +48,6 @@ def test_three_libraries_follow_two_reversals() -> None:
 def test_three_brokers_of_which_one_is_stale_and_one_restarts() -> None:
     with cluster_pair(brokers=3) as pair, ExitStack() as stack:
         applications = start_applications(pair, stack)
-        # With KIP-848, franz-go 1.20 keeps its cached coordinator when a heartbeat gets NOT_COORDINATOR.
-        next(application for application in applications if application.name == "franz-go").consumers.remove("consumer")
         for fault in ("stale", "restart"):
             source = pair.primary
             with subprocess.Popen(pair.command("reverse", "--move-clients", "--drain-timeout", TIMEOUT)) as command:
