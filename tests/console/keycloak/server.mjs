@@ -6,6 +6,7 @@ import { connect, createServer } from "node:net";
 import { resolve } from "node:path";
 import { consoleAddress, port, start, until, work } from "../sign_in_node.mjs";
 
+// The last release whose archive could be downloaded from Maven Central.
 const VERSION = "26.7.3";
 const [PUBLIC_PORT, OWN_PORT] = [port + 1, port + 2];
 export const issuer = `http://127.0.0.1:${PUBLIC_PORT}/realms/main`;
