@@ -147,7 +147,7 @@ def round_trip(cluster: Cluster) -> None:
     print(f"ok: Kafka serves Ottla's {len(all_records)} records and offsets; producers and both groups continue")
 
 
-@pytest.mark.parametrize(("version", "layout"), [("4.4.0", "single"), ("4.4.0", "dedicated"), ("3.9.1", "combined")])
+@pytest.mark.parametrize(("version", "layout"), [("4.4.0", "single"), ("4.4.0", "dedicated"), ("3.9.2", "combined")])
 def test_clients_see_no_difference(version: str, layout: str) -> None:
     with Cluster(java.broker_jars(version), layout) as cluster:
         round_trip(cluster)

@@ -112,7 +112,7 @@ class GroupSettings(MirrorTest):
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize(("version", "expected"), [("4.4.0", {ISOLATION: "read_committed"}), ("3.9.1", {})])
+@pytest.mark.parametrize(("version", "expected"), [("4.4.0", {ISOLATION: "read_committed"}), ("3.9.2", {})])
 def test_kafka_as_the_source(version: str, expected: dict[str, str]) -> None:
     with Kafka(java.broker_and_tools(version), {"log.retention.hours": 24}) as kafka, Site() as west:
         kafka.create("jobs")
