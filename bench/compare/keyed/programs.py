@@ -66,7 +66,7 @@ def kafka_tools() -> Path:
 
 
 def nats() -> Path:
-    """Returns the directory of `nats-server` and `nats`. They need a newer Go than the project, which `go` downloads if necessary."""
+    """Returns the directory of `nats-server` and `nats`."""
     shell('require go; go -C bench/nats build -trimpath -buildvcs=false -o "$1/" tool', BUILT / "nats")
     return BUILT / "nats"
 
