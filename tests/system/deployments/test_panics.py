@@ -86,7 +86,7 @@ def start_journals(cluster: Cluster) -> None:
 def test_a_metadata_record_that_panics_every_broker_halts_them_after_one_restart() -> None:
     with Cluster(brokers=2) as cluster:
         fixed = cluster.binary
-        restart_with_bug(cluster, "ClusterImage>::set_quota", 1, 2)
+        restart_with_bug(cluster, "ClusterImage::set_quota", 1, 2)
         cluster.wait_until_ready(1, 2)
         cluster.create("orders", [1, 2])
         written = cluster.produce("orders", [(b"key", b"value")])
@@ -115,7 +115,7 @@ def test_a_metadata_record_that_panics_every_broker_halts_them_after_one_restart
     [
         (2, "MetadataImageStore::publish", "metadata applier"),
         (2, "GroupCommitQueue::run_second", "group commit"),
-        (2, "LogManager>::load_directory", "startup"),
+        (2, "LogManager::load_directory", "startup"),
         (103, "election_timer::run::{{closure}}", "election timer"),
         (103, "::runtime_loop::{{closure}}", "Raft"),
         (103, "StateMachine::apply_entry", "main"),
@@ -184,7 +184,7 @@ def test_a_panic_in_a_kafka_handler_closes_only_that_connection() -> None:
     [
         (1, "calls::topics::list_topics", ("topics", "list"), "HTTP/2 request"),
         (101, "decisions::quotas::alter_client_quotas", SET_QUOTA, "controller request"),
-        (101, "ClusterImage>::set_quota", SET_QUOTA, "controller request"),
+        (101, "ClusterImage::set_quota", SET_QUOTA, "controller request"),
     ],
 )
 def test_a_panic_in_an_admin_request_fails_only_that_request(node: int, function: str, command: tuple[str, ...], task: str) -> None:
@@ -221,7 +221,7 @@ def test_a_panic_over_one_followed_partition_leaves_its_broker_serving() -> None
 def test_a_panic_in_the_retention_of_one_log_leaves_its_broker_serving() -> None:
     with Cluster(brokers=1, settings={"log.retention.check.interval.ms": "3000"}) as cluster:
         cluster.create("orders", [1])
-        restart_with_bug(cluster, "Log>::delete_expired", 1)
+        restart_with_bug(cluster, "Log::delete_expired", 1)
         wait_for_logged_panic(cluster, "retention")
         wait_for_finding(cluster, '"retention"')
         assert cluster.is_ready(1)
@@ -232,7 +232,7 @@ def test_a_log_that_panics_when_it_is_opened_stays_offline_and_keeps_its_records
         fixed = cluster.binary
         cluster.create("orders", [1])
         written = cluster.produce("orders", [(b"key", b"value")])
-        restart_with_bug(cluster, "Log>::open_and_recover", 1)
+        restart_with_bug(cluster, "Log::open_and_recover", 1)
         wait_for_logged_panic(cluster, "opening of a log")
         cluster.wait_until_ready(1)
         wait_for_finding(cluster, '"opening of a log"')
@@ -253,7 +253,7 @@ def test_a_node_that_panics_in_every_shutdown_exits_each_time() -> None:
 
 def test_a_node_halts_after_its_binary_was_removed_and_then_ends_on_sigterm() -> None:
     with Cluster(brokers=1) as cluster:
-        restart_with_bug(cluster, "ClusterImage>::set_quota", 1)
+        restart_with_bug(cluster, "ClusterImage::set_quota", 1)
         cluster.wait_until_ready(1)
         # A node that cannot record its panic halts at once.
         (cluster.home(1) / "last-panics").mkdir()
