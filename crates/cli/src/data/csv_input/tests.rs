@@ -133,7 +133,10 @@ fn malformed_input_is_rejected_with_its_line() {
         (b"a\n\xC3\xA9\n\xE9\n", "line 3: the row is not valid UTF-8"),
         (b"a\n\xE9\n\xC3\xA9\n", "line 3: the row is UTF-8"),
         (b"\xFF\xFEa\0\n\0b", "line 2: the row is not valid UTF-16LE"),
-        (b"a\n\xCC\xEE\xF1\xEA\xE2\xE0", "--encoding windows-1251"),
+        (
+            b"a\n\xC8\xE2\xE0\xED \xCF\xE5\xF2\xF0\xEE\xE2\n",
+            "--encoding windows-1251",
+        ),
         (b"a,a\n", "two columns named"),
         (b"a,b;c\n", "--separator"),
         (b"PK\x03\x04", "workbook"),
