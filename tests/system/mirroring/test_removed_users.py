@@ -111,3 +111,30 @@ def test_a_source_that_returns_empty_leaves_the_standby_protected() -> None:
         west.ottla("topics", "delete", "orders")
         compare_again()
         wait_for("the link to follow the source again", lambda: acls() == set())
+
+
+def test_a_failover_of_only_the_lost_topics_keeps_what_their_clients_need() -> None:
+    settings = SETTINGS | {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
+    with Site(settings) as east, Site(settings) as west:
+        east.create("orders")
+        east.ottla("acls", "add", "--principal", "User:app", "--operation", "read", "--topic", "orders", "--group", "billing")
+        east.ottla("quotas", "set", "--user", "app", "producer_byte_rate=1000")
+        east.ottla("configs", "alter", "--group", "billing", "--set", "share.delivery.count.limit=7")
+        west.link(east)
+        wait_for("the group's setting", lambda: "share.delivery.count.limit" in west.ottla("apply", "--export"))
+
+        west.pause()
+        lose_volumes(east)
+        east.create("new")
+        west.mirror("resume")
+        west.wait_for_status("that the source lacks stay here")
+        west.mirror("failover", "--topics", "orders", "--yes")
+
+        # A round copies the groups' settings last.
+        west.pause()
+        east.ottla("configs", "alter", "--group", "later", "--set", "share.auto.offset.reset=earliest")
+        west.mirror("resume")
+        wait_for("the next round", lambda: "share.auto.offset.reset" in west.ottla("apply", "--export"))
+        assert {row["name"] for row in json.loads(west.ottla("acls", "list", "--output", "json"))} == {"orders", "billing"}
+        exported = west.ottla("apply", "--export")
+        assert "producer_byte_rate" in exported and "share.delivery.count.limit" in exported

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use kafka_client::ClusterMetadata;
 use metadata::ClusterImage;
 use metadata::access::acl_from_wire;
+use metadata::mirrors::MirrorTopic;
 use protocol::grpc::v1::mirror_change::Change;
 use security::acl::{Permission, ResourceType};
 
@@ -16,32 +17,33 @@ use super::acls::matching;
 
 /// The warning that a link stores while it keeps its copies. It is also how the link remembers that state.
 const KEEPS_COPIES: &str = "ACLs, quotas and group settings that the source lacks stay here, because it had lost all of the link's \
-                            topics; to end that, fail over or delete the stalled mirror topics";
+                            topics; to end that, fail over the whole link, or delete the stalled mirror topics if none is promoted";
 
-/// The mirror topics that the source no longer has, and the number of all that follow it.
+/// The selected topics of the link that the source no longer has, and the number of all selected ones.
 fn missing_topics<'a>(
     image: &'a ClusterImage,
     name: &'a str,
     source: &ClusterMetadata,
+    is_selected: fn(&MirrorTopic) -> bool,
 ) -> (BTreeSet<&'a str>, usize) {
-    let (mut missing, mut following) = (BTreeSet::new(), 0);
+    let (mut missing, mut selected) = (BTreeSet::new(), 0);
     for (id, mirror) in image.mirrors.topics_of(name) {
-        let Some(topic) = image.topics.get(&id).filter(|_| mirror.follows_source()) else {
+        let Some(topic) = image.topics.get(&id).filter(|_| is_selected(mirror)) else {
             continue;
         };
-        following += 1;
+        selected += 1;
         let found = source.topics.get(&topic.name);
         if found.is_none_or(|found| found.as_ref().is_ok_and(|it| it.id != mirror.source_topic_id)) {
             missing.insert(topic.name.as_str());
         }
     }
-    (missing, following)
+    (missing, selected)
 }
 
 /// Whether `source` has none of the topics that the link `name` copies, as after the loss of all its disks. `image` must be from
 /// before the link has added the source's new topics.
 pub fn has_lost_topics(image: &ClusterImage, name: &str, source: &ClusterMetadata) -> bool {
-    let (missing, following) = missing_topics(image, name, source);
+    let (missing, following) = missing_topics(image, name, source, MirrorTopic::follows_source);
     following > 0 && missing.len() == following
 }
 
@@ -50,11 +52,16 @@ pub fn has_lost_topics(image: &ClusterImage, name: &str, source: &ClusterMetadat
 pub struct LostTopics<'a>(BTreeSet<&'a str>);
 
 impl<'a> LostTopics<'a> {
-    /// They count as lost also after the source has got new topics, until they are promoted or deleted here.
+    /// They count as lost also after the source has got new topics, until they are deleted here. A promotion does not
+    /// end that, because their clients then need the copies.
     pub fn of(image: &'a ClusterImage, name: &'a str, source: &ClusterMetadata) -> Option<Self> {
         let mut stored = image.mirrors.links.get(name)?.differences.entries.iter();
-        let (missing, following) = missing_topics(image, name, source);
-        let are_lost = missing.len() == following || stored.any(|entry| entry.message == KEEPS_COPIES);
+        let were_lost = stored.any(|entry| entry.message == KEEPS_COPIES);
+        let (mut missing, following) = missing_topics(image, name, source, MirrorTopic::follows_source);
+        let are_lost = were_lost || missing.len() == following;
+        if were_lost {
+            missing.extend(missing_topics(image, name, source, MirrorTopic::is_promoted).0);
+        }
         (are_lost && !missing.is_empty()).then_some(Self(missing))
     }
 
