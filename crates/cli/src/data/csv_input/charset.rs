@@ -17,16 +17,33 @@ pub(super) fn parse_encoding(name: &str) -> Result<&'static Encoding, &'static s
         .ok_or("use a name such as utf-8, windows-1251, shift_jis or macintosh")
 }
 
-/// Stops at a row in another legacy encoding. One row is too little evidence to write records by the guess.
-fn ensure_windows_1252(row: &[u8]) -> anyhow::Result<()> {
+fn guess_encoding(row: &[u8]) -> &'static Encoding {
     let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
     detector.feed(row, false);
-    // Without a Western domain as its hint, the library takes `£5` for Polish. It always takes `5\u{a0}€` for IBM866.
-    let guess = detector.guess(Some(b"fr"), Utf8Detection::Deny);
+    // The last row may lack a line break, and the library would not judge its last word.
+    detector.feed(b"\n", false);
+    // Without a Western domain as its hint, the library takes `£5` for Polish.
+    detector.guess(Some(b"fr"), Utf8Detection::Deny)
+}
+
+/// Stops at a row in another legacy encoding. One row is too little evidence to write records by the guess.
+fn ensure_windows_1252(row: &[u8]) -> anyhow::Result<()> {
+    let mut guess = guess_encoding(row);
+    if guess == IBM866 {
+        // The euro sign and the no-break space are letters there, so `5\u{a0}€` looks like a word.
+        let blank = |&byte: &u8| if matches!(byte, 0x80 | 0xA0) { b' ' } else { byte };
+        guess = guess_encoding(&row.iter().map(blank).collect::<Vec<_>>());
+    }
     ensure!(
-        [WINDOWS_1252, IBM866].contains(&guess),
+        guess == WINDOWS_1252,
         "the row is not UTF-8, and may be {0}: name its encoding, as in --encoding {0}, or save the file as UTF-8",
         guess.name()
+    );
+    // Windows-1252 has no characters for these bytes. The encodings of DOS and the Mac do, and the library does not know them.
+    ensure!(
+        !row.iter()
+            .any(|byte| matches!(byte, 0x81 | 0x8D | 0x8F | 0x90 | 0x9D)),
+        "the row is neither UTF-8 nor Windows-1252: name its encoding with --encoding, or save the file as UTF-8"
     );
     Ok(())
 }

@@ -117,6 +117,21 @@ fn a_short_row_in_windows_1252_is_not_taken_for_another_encoding() {
 }
 
 #[test]
+fn the_encodings_of_dos_and_the_mac_are_not_read_as_windows_1252() {
+    for (encoding, text, advice) in [
+        (encoding_rs::IBM866, "a\nИванов Иван\n", "--encoding IBM866"),
+        (encoding_rs::IBM866, "a\nМосква", "--encoding IBM866"),
+        (encoding_rs::MACINTOSH, "a\nGenève\n", "--encoding"),
+    ] {
+        let output = read(encoding.encode(text).0, "");
+        assert!(
+            output.starts_with("line 2: ") && output.contains(advice),
+            "{output}"
+        );
+    }
+}
+
+#[test]
 fn malformed_input_is_rejected_with_its_line() {
     let cases: [(&[u8], &str); 13] = [
         (
