@@ -96,9 +96,16 @@ pub fn duration(text: &str) -> anyhow::Result<i64> {
         let span = text.parse::<Span>().ok().filter(|span| !span.is_negative())?;
         let length = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
         let millis = length.as_millis().try_into().ok()?;
-        (text.starts_with(['P', 'p']) || is_unambiguous(text, millis)).then_some(millis)
+        // Java writes `PT1.001S`.
+        let is_iso_8601 = text.starts_with(['P', 'p']) && !text.contains(',');
+        (is_iso_8601 || is_unambiguous(text, millis)).then_some(millis)
     };
-    read().with_context(|| format!("{text:?} is not a duration such as 90s, 30m, 2h30m, 7d, PT2H30M or P7D"))
+    read().with_context(|| {
+        format!(
+            "{text:?} is not a duration such as 90s, 30m, 2h30m, 7d, PT2H30M or P7D (units in lower case, the largest \
+             first, and whole days)"
+        )
+    })
 }
 
 /// Formats a positive duration as in `2h30m`, if it has whole seconds and [`duration`] can read it back.
@@ -203,6 +210,7 @@ mod tests {
             "2h ago",
             "10:00:00",
             "1,000s",
+            "PT1,000S",
             "9999999999999999d",
             "P",
             "PT",

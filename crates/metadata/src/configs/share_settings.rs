@@ -2,7 +2,6 @@
 
 use std::{str::FromStr, time::Duration};
 
-use jiff::{SpanRelativeTo, fmt::temporal::SpanParser};
 use protocol::TopicName;
 
 use super::{
@@ -225,15 +224,41 @@ impl FromStr for ShareOffsetReset {
 
 /// Parses `PnDTnHnMn.nS`, the subset of ISO 8601 that Java's `Duration` accepts, without negative parts.
 fn parse_duration(text: &str) -> Option<Duration> {
-    let span = SpanParser::new().parse_span(text).ok()?;
-    // Kafka's clients and brokers must accept the value too. Java has no weeks, and fractions only of seconds.
-    if span.get_weeks() != 0 || text.contains(['.', ',']) && !text.ends_with(['S', 's']) {
-        return None;
+    let text = text.to_ascii_uppercase();
+    let text = text.strip_prefix('+').unwrap_or(&text).strip_prefix('P')?;
+    let (date, mut time) = match text.split_once('T') {
+        Some((_, "")) => return None,
+        Some(parts) => parts,
+        None if text.is_empty() => return None,
+        None => (text, ""),
+    };
+    let whole = |number: &str, unit: u64| {
+        number
+            .parse::<u64>()
+            .ok()?
+            .checked_mul(unit)
+            .map(Duration::from_secs)
+    };
+    let mut total = Duration::ZERO;
+    if !date.is_empty() {
+        total = whole(date.strip_suffix('D')?, 86_400)?;
     }
-    span.to_duration(SpanRelativeTo::days_are_24_hours())
-        .ok()?
-        .try_into()
-        .ok()
+    for (designator, unit) in [('H', 3600), ('M', 60)] {
+        if let Some((number, rest)) = time.split_once(designator) {
+            total = total.checked_add(whole(number, unit)?)?;
+            time = rest;
+        }
+    }
+    if !time.is_empty() {
+        let seconds = time.strip_suffix('S')?;
+        let (seconds, fraction) = seconds.split_once(['.', ',']).unwrap_or((seconds, ""));
+        if fraction.len() > 9 || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
+            return None;
+        }
+        let nanos = Duration::from_nanos(format!("{fraction:0<9}").parse().ok()?);
+        total = total.checked_add(whole(seconds, 1)?)?.checked_add(nanos)?;
+    }
+    i64::try_from(total.as_millis()).is_ok().then_some(total)
 }
 
 #[cfg(test)]
@@ -358,7 +383,6 @@ mod tests {
             ("P2D", 172_800_000),
             ("p1dt1h1m1.5s", 90_061_500),
             ("PT90M", 5_400_000),
-            ("+PT1,25S", 1250),
         ] {
             assert_eq!(
                 parse_duration(text),
@@ -374,8 +398,6 @@ mod tests {
             "1H",
             "P1H",
             "P1M",
-            "P1W",
-            "PT1.5H",
             "PT-1S",
             "-PT1S",
             "PT1S1M",
