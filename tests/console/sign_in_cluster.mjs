@@ -46,6 +46,7 @@ export async function start(provider) {
     "ottla.console.hosts": "console.example",
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:admin;User:ANONYMOUS",
+    "ottla.sasl.oauthbearer.allowed.super.users": "admin",
   };
   const sets = Object.entries(settings).flatMap(([key, value]) => ["--set", `${key}=${value}`]);
   const shape = ["--data", data, "--base-port", String(base), "--controllers", "1"];

@@ -25,6 +25,7 @@ SETTINGS = {
     "sasl.oauthbearer.expected.audience": AUDIENCE,
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:admin;User:ANONYMOUS",
+    "ottla.sasl.oauthbearer.allowed.super.users": "admin",
     "delegation.token.secret.key": "the key of a test",
     "auto.create.topics.enable": "false",
     # A busy machine must not move a leader or a coordinator.
