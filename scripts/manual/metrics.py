@@ -24,13 +24,13 @@ HEADINGS = {
 }
 CONSTANT = re.compile(r'((?:^///.*\n)*)^(?:pub\S* )?const (\w+): &str =\s+"(ottla_\w+)";', re.MULTILINE)
 DESCRIPTION = re.compile(r'describe_(\w+)!\(\s*(\w+),\s*(?:[\w:]+,\s*)?"([^"]+)"')
-PROCESS_METRIC = re.compile(r'"(ottla_\w+)",\s*"(gauge|counter)",\s*"([^"]+)"')
+PROCESS_METRIC = re.compile(r'MetricFamily::(gauge|counter)\(\s*"(ottla_process_\w+)",\s*"([^"]+)"')
 TABLE_GAUGE = re.compile(r'"(ottla_table_\w+)",\s*"([^"]+)",\s*\|table\|')
 
 
 def declared_metrics(source: str) -> Iterator[tuple[str, str, str]]:
     """Yields each name, type and meaning. A doc comment is preferred to the help text, because it names the labels."""
-    yield from PROCESS_METRIC.findall(source)
+    yield from ((name, kind, text) for kind, name, text in PROCESS_METRIC.findall(source))
     yield from ((name, "gauge", f"{text.removesuffix('.')}, by `topic`") for name, text in TABLE_GAUGE.findall(source))
     described = {constant: (kind, text) for kind, constant, text in DESCRIPTION.findall(source)}
     for comment, constant, name in CONSTANT.findall(source):

@@ -224,10 +224,11 @@ def test_open_connections_follow_the_setting(cluster, leader):
     def expect(*allowed):
         wait_for(f"the rights {allowed}", lambda: tuple(code_allows(fetch(each)[0]) for each in (alice, carol)) == allowed)
 
-    cluster.ottla("configs", "alter", "--cluster", "--delete", CLAIM_KEY)
+    removal = cluster.ottla("configs", "alter", "--cluster", "--delete", CLAIM_KEY, check=False)
+    assert "a DENY for a group would match nobody" in removal.stderr
     with log_in("alice", "contractors") as alice, log_in("carol", "payments") as carol:
         try:
-            expect(True, False)
+            expect(False, True)
             cluster.set_claim("realm_access.roles")
             expect(True, True)
         finally:

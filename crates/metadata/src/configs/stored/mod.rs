@@ -2,7 +2,7 @@
 //! depends on which node leads a partition or is the active controller.
 //!
 //! A stored value takes the place of the node's file in the order of precedence, so values that are set at runtime still
-//! override it. [`agreement`] has the rule by which it follows the files.
+//! override it. The module `agreement` has the rule by which it follows the files.
 //!
 //! The stored values and the nodes' files are internal configuration keys, which 0.6.0 keeps and ignores. They therefore need
 //! no feature level.

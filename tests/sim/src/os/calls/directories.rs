@@ -48,6 +48,11 @@ replace! {
         create(disk, entry, None).map(|_| 0)
     }
 
+    // Simulated files have no permissions.
+    fn chmod(path: *const c_char, mode: c_uint) -> c_int {
+        Ok(0)
+    }
+
     fn unlink(path: *const c_char) -> c_int {
         remove(AT_FDCWD, path, false)
     }
