@@ -120,8 +120,7 @@ pub(crate) struct DamageRegistry {
 }
 
 impl DamageRegistry {
-    /// Stores no ranges from now on. A controller finds its damage again at each start, and one of 0.4.0 would refuse a stored
-    /// range even after its bytes are intact again.
+    /// Stores no ranges from now on. A controller finds its damage again at each start.
     pub(crate) fn keep_in_memory(&self) {
         self.is_memory_only.store(true, Ordering::Relaxed);
     }

@@ -44,7 +44,7 @@ use std::{
 use parking_lot::{Condvar, Mutex};
 use smallvec::SmallVec;
 
-pub(crate) use self::commit::CommitOutcome;
+pub(crate) use self::commit::{CommitOutcome, FULL_GROUP_BYTES};
 use self::commit::{GroupBuilder, GroupWriter};
 use self::format::{JournalId, JournalToken};
 pub(crate) use self::maintenance::JournalThreads;
@@ -126,6 +126,9 @@ impl Journal {
     /// With 0, the journal takes no more entries, and shrinks to one file after a checkpoint. Not blocking.
     pub(crate) fn set_capacity_range(&self, bytes: RangeInclusive<u64>) {
         let is_zero = *bytes.end() == 0;
+        if !is_zero {
+            self.probe_volume();
+        }
         let mut space = self.space.lock();
         if space.set_capacity(bytes) {
             self.mode.apply(JournalEvent::CapacitySet { is_zero });
@@ -158,15 +161,9 @@ impl Journal {
         }
     }
 
-    /// Allows large groups and compressed entries, which versions before `metadata.version` 14 would take for damage. Not
-    /// blocking.
-    pub(crate) fn allow_extended_format(&self) {
-        self.mode.apply(JournalEvent::ExtendedFormatAllowed);
-    }
-
     /// How group commits spend the disk now. Not blocking.
     pub(crate) fn policy(&self) -> WritePolicy {
-        self.mode.get().policy()
+        self.mode.get().policy
     }
 
     /// Sets the policy for the next groups. Not blocking.

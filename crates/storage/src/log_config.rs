@@ -50,9 +50,6 @@ pub struct LogConfig {
     /// `preallocate`: reserve a whole segment when it is created; otherwise space is reserved in
     /// steps, ahead of the writes.
     pub preallocate: bool,
-    /// Whether to store the offset above which the log has no gaps. Set it only once no version that would add gaps
-    /// without raising that offset can open the log again.
-    pub stores_gap_limit: bool,
 }
 
 impl Default for LogConfig {
@@ -77,7 +74,6 @@ impl Default for LogConfig {
             delete_retention: DAY,
             file_delete_delay: Duration::from_secs(60),
             preallocate: false,
-            stores_gap_limit: false,
         }
     }
 }

@@ -79,7 +79,7 @@ const CLOSING_THREADS: usize = 16;
 pub struct LogManagerConfig {
     /// `log.dirs`.
     pub log_dirs: Vec<PathBuf>,
-    /// `ottla.journal.dir`. See [`LogManager::set_journal_level`].
+    /// `ottla.journal.dir`.
     pub journal_dir: Option<PathBuf>,
     /// The cluster id, if it is known before the quorum is contacted.
     pub cluster_id: Option<ClusterId>,

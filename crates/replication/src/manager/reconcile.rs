@@ -98,9 +98,6 @@ impl ReplicaManager {
             .logs
             .set_disk_reserve(disk_reserve(&newer, &self.node_defaults));
         let journal = journal_bytes(&newer, &self.node_defaults);
-        if *journal.end() > 0 {
-            self.shared.logs.set_journal_level(newer.metadata_version());
-        }
         if let Err(error) = self.shared.logs.set_journal_bytes(&journal) {
             tracing::error!(%error, "cannot start the journal's threads; each log is synced separately");
         }
@@ -171,7 +168,7 @@ impl ReplicaManager {
                     if image.mirrors.follows_source_retention(topic.id) {
                         (settings.retention, settings.retention_bytes) = (None, None);
                     }
-                    let mut config = log_config(&settings, image);
+                    let mut config = log_config(&settings);
                     if image.tiering.topics.contains_key(&topic.id) {
                         config.segment_bytes = config.segment_bytes.min(crate::TIERED_SEGMENT_BYTES);
                         // The retention check also frees an active segment whose records are all evicted.
@@ -450,7 +447,7 @@ fn is_expendable(record: &PartitionRegistration, broker: BrokerId) -> bool {
 }
 
 /// Converts a topic's settings into its log configuration.
-fn log_config(settings: &TopicSettings, image: &ClusterImage) -> LogConfig {
+fn log_config(settings: &TopicSettings) -> LogConfig {
     LogConfig {
         segment_bytes: settings.segment_bytes,
         segment_ms: settings.segment_age,
@@ -471,7 +468,6 @@ fn log_config(settings: &TopicSettings, image: &ClusterImage) -> LogConfig {
         delete_retention: settings.delete_retention,
         file_delete_delay: settings.file_delete_delay,
         preallocate: settings.preallocate,
-        stores_gap_limit: image.metadata_version() >= protocol::features::REPLICA_REPAIR,
     }
 }
 

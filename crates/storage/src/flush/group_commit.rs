@@ -12,7 +12,7 @@ use super::direct_syncs::DirectSyncs;
 use super::pacing::{CommittedGroup, GroupCommitPacer, SingleActiveLogDetector, SustainedLoadDetector};
 use super::write_policy::WritePolicyTuner;
 use super::{FLUSH_REQUESTS, FlushRequest, FlusherInner, NoopFlushListener};
-use crate::journal::{CommitOutcome, Journal, PerLog};
+use crate::journal::{CommitOutcome, FULL_GROUP_BYTES, Journal, PerLog};
 use crate::segment::FileWrite;
 
 /// The number of groups without a pause after which writes to segments are deferred. Until then a record is in its
@@ -69,8 +69,8 @@ impl GroupCommitQueue {
 
     /// Whether `bytes` fill a group that may begin beside a running one. With direct syncs the disk is the limit, and each
     /// group waits for those of the last.
-    fn may_overlap(&self, state: &QueueState, bytes: u64) -> bool {
-        bytes >= self.journal.full_group_bytes() && state.tuner.policy().syncs_per_mib == 0
+    fn may_overlap(state: &QueueState, bytes: u64) -> bool {
+        bytes >= FULL_GROUP_BYTES && state.tuner.policy().syncs_per_mib == 0
     }
 
     /// Wakes a thread for a full group.
@@ -111,7 +111,7 @@ impl GroupCommitQueue {
         }
         state.submissions += 1;
         let was_parked = std::mem::take(&mut state.is_parked);
-        if self.may_overlap(state, state.bytes) {
+        if Self::may_overlap(state, state.bytes) {
             self.wake_for_full_group(state);
         } else if state.running == 0 && (was_parked || state.pacer.is_complete(state.submissions)) {
             drop(guard);
@@ -123,7 +123,7 @@ impl GroupCommitQueue {
     pub(super) fn run_first(&self, flusher: &FlusherInner) {
         let mut state = self.state.lock();
         loop {
-            if self.may_overlap(&state, state.bytes) {
+            if Self::may_overlap(&state, state.bytes) {
                 self.commit(&mut state, flusher);
             } else if state.running > 0 {
                 self.wake_first.wait(&mut state);
@@ -145,7 +145,7 @@ impl GroupCommitQueue {
     pub(super) fn run_second(&self, flusher: &FlusherInner) {
         let mut state = self.state.lock();
         while !state.shut_down {
-            if self.may_overlap(&state, state.bytes) {
+            if Self::may_overlap(&state, state.bytes) {
                 self.commit(&mut state, flusher);
                 self.wake_first.notify_one();
             } else {
@@ -252,15 +252,15 @@ impl GroupCommitQueue {
         if first == requests.len() {
             return;
         }
-        let (full, mut bytes) = (self.journal.full_group_bytes(), 0);
+        let mut bytes = 0;
         for request in &requests[first..] {
             bytes += request.log.unflushed_bytes();
-            if bytes >= full {
+            if bytes >= FULL_GROUP_BYTES {
                 break;
             }
         }
         let mut state = self.state.lock();
-        if self.may_overlap(&state, state.bytes + bytes) {
+        if Self::may_overlap(&state, state.bytes + bytes) {
             state.bytes += bytes;
             state.carried.extend(requests.drain(first..));
             self.wake_for_full_group(&state);

@@ -9,9 +9,7 @@ use std::time::{Duration, Instant};
 use parking_lot::MutexGuard;
 
 use super::file::JournalFile;
-use super::format::{
-    BLOCK, ENTRY_HEADER_LEN, GroupBuffer, GroupHeader, MAX_GROUP_BYTES, MAX_SMALL_GROUP_BYTES,
-};
+use super::format::{BLOCK, ENTRY_HEADER_LEN, GroupBuffer, GroupHeader, MAX_GROUP_BYTES};
 use super::sequence::SequenceFile;
 use super::space::NextGroupCommitPosition;
 use super::{Journal, MAX_ENTRY_BYTES, PerLog};
@@ -22,6 +20,8 @@ use crate::segment::FileWrite;
 
 /// The room that a group must have left to take any entry.
 const ROOM_FOR_ENTRY: usize = MAX_ENTRY_BYTES + ENTRY_HEADER_LEN;
+/// The bytes from which a group takes no further entry.
+pub(crate) const FULL_GROUP_BYTES: u64 = (MAX_GROUP_BYTES - ROOM_FOR_ENTRY) as u64;
 /// The least room in a file for which a group is begun.
 const MIN_SLOT_BYTES: u64 = (ROOM_FOR_ENTRY + BLOCK) as u64;
 
@@ -90,19 +90,6 @@ pub(crate) struct PreparedGroup<'a> {
 }
 
 impl Journal {
-    /// The bytes from which a group takes no further entry. Not blocking.
-    pub(crate) fn full_group_bytes(&self) -> u64 {
-        (self.max_group_bytes() - ROOM_FOR_ENTRY) as u64
-    }
-
-    fn max_group_bytes(&self) -> usize {
-        if self.mode.get().has_extended_format {
-            MAX_GROUP_BYTES
-        } else {
-            MAX_SMALL_GROUP_BYTES
-        }
-    }
-
     /// Waits for the groups in progress, and keeps others from starting.
     pub(super) fn exclude_groups(&self) -> (MutexGuard<'_, GroupBuilder>, MutexGuard<'_, GroupWriter>) {
         (self.builder.lock(), self.writer.lock())
@@ -182,7 +169,7 @@ impl PreparedGroup<'_> {
         logs: impl Iterator<Item = &'l Arc<Log>>,
     ) {
         let (journal, group) = (self.journal, &mut self.builder.group);
-        let room = slot.room.min(journal.max_group_bytes() as u64) as usize;
+        let room = slot.room.min(MAX_GROUP_BYTES as u64) as usize;
         let mut new_in_file = PerLog::new();
         group.clear();
         for (index, log) in logs.enumerate() {

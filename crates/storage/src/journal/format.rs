@@ -10,7 +10,7 @@
 //! entry   token: u64   segment base offset: i64   position: u32   end offset: i64   length: u32
 //!         `length` bytes of record batches
 //! ```
-//! From `metadata.version` 14, the highest bit of an entry's `length` says that its bytes are [compressed](compression). A
+//! The highest bit of an entry's `length` says that its bytes are [compressed](compression). A
 //! group's size limit applies before compression, and the next group begins where it would without compression. The
 //! gap before it keeps the file's older bytes.
 //!
@@ -29,8 +29,6 @@ use super::compression::{self, Compressor};
 pub(crate) const BLOCK: usize = 4096;
 /// The largest group, including its header and padding.
 pub(crate) const MAX_GROUP_BYTES: usize = 2 << 20;
-/// The same before `metadata.version` 14. With a sync of 5 ms, it limits a journal to 105 MB/s.
-pub(crate) const MAX_SMALL_GROUP_BYTES: usize = 512 << 10;
 pub(crate) const ENTRY_HEADER_LEN: usize = 32;
 
 const MAGIC: [u8; 4] = *b"OJ01";

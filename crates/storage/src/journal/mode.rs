@@ -2,8 +2,7 @@
 //!
 //! ```text
 //! intake   disabled ⇄ enabled, and either → frozen
-//! volume   absent → undecided → used → full, and either → failed
-//!                             ↘ declined → awaiting a restart
+//! volume   absent → used → full, and either → failed
 //! ```
 //! A frozen journal and a failed volume stay so until the process ends.
 
@@ -25,12 +24,6 @@ pub(super) enum VolumeUse {
     /// The key is not set, or the folder could not be opened.
     #[default]
     Absent,
-    /// The cluster's `metadata.version` is not known yet.
-    Undecided,
-    /// That version did not allow the volume, so the files are in the log directory.
-    Declined,
-    /// It does now, but a journal's files are all in one place.
-    AwaitingRestart,
     Used,
     /// The volume is used, and a new file has found no space on it in this run.
     Full,
@@ -67,11 +60,6 @@ pub(super) enum JournalEvent {
     /// The journal or one of its logs had an error that leaves records in the journal alone.
     Froze,
     VolumeOpened,
-    /// The cluster's `metadata.version` is known. The first of these events decides where the files are.
-    LevelSet {
-        allows_volume: bool,
-    },
-    ExtendedFormatAllowed,
     VolumeFilled,
     VolumeFailed,
     RecordChanged(VolumeRecord),
@@ -87,13 +75,13 @@ pub(super) struct JournalMode {
     intake: Intake,
     pub(super) volume: VolumeUse,
     pub(super) record: VolumeRecord,
-    policy: WritePolicy,
-    /// Whether large groups and compressed entries are allowed. Versions before `metadata.version` 14 take them for damage.
-    pub(super) has_extended_format: bool,
+    pub(super) policy: WritePolicy,
     /// `syncfs` reports an error only once, so a later success would prove nothing.
     pub(super) has_syncfs_failed: bool,
     /// Whether the maintenance threads must end.
     pub(super) is_stopping: bool,
+    /// An atomic value may have no padding.
+    _filler: u8,
 }
 
 const _: () = assert!(size_of::<JournalMode>() == size_of::<u64>());
@@ -101,23 +89,13 @@ const _: () = assert!(size_of::<JournalMode>() == size_of::<u64>());
 impl JournalMode {
     #[must_use]
     fn after(mut self, event: JournalEvent) -> Self {
-        use VolumeUse::{Absent, AwaitingRestart, Declined, Failed, Full, Undecided, Used};
+        use VolumeUse::{Absent, Failed, Full, Used};
         match event {
             JournalEvent::CapacitySet { .. } if self.is_frozen() => {}
             JournalEvent::CapacitySet { is_zero: true } => self.intake = Intake::Disabled,
             JournalEvent::CapacitySet { is_zero: false } => self.intake = Intake::Enabled,
             JournalEvent::Froze => self.intake = Intake::Frozen,
-            JournalEvent::VolumeOpened if self.volume == Absent => self.volume = Undecided,
-            JournalEvent::LevelSet { allows_volume } => {
-                self.volume = match (self.volume, allows_volume) {
-                    // An enabled journal may have files in the log directory already.
-                    (Undecided, true) if self.intake != Intake::Enabled => Used,
-                    (Undecided | Declined, true) => AwaitingRestart,
-                    (Undecided, false) => Declined,
-                    (decided, _) => decided,
-                };
-            }
-            JournalEvent::ExtendedFormatAllowed => self.has_extended_format = true,
+            JournalEvent::VolumeOpened if self.volume == Absent => self.volume = Used,
             JournalEvent::VolumeFilled if self.volume == Used => self.volume = Full,
             JournalEvent::VolumeFailed if self.is_on_volume() => self.volume = Failed,
             JournalEvent::VolumeOpened | JournalEvent::VolumeFilled | JournalEvent::VolumeFailed => {}
@@ -154,20 +132,12 @@ impl JournalMode {
         self.is_on_volume() && self.record != VolumeRecord::Obsolete
     }
 
-    /// Whether the volume is not open, is not allowed in this run, has failed, or has no space for a first file.
+    /// Whether the volume is not open, has failed, or has no space for a first file.
     pub(super) fn cannot_use_volume(self, has_files: bool) -> bool {
         match self.volume {
-            VolumeUse::Undecided | VolumeUse::Used => false,
+            VolumeUse::Used => false,
             VolumeUse::Full => !has_files,
-            VolumeUse::Absent | VolumeUse::Declined | VolumeUse::AwaitingRestart | VolumeUse::Failed => true,
-        }
-    }
-
-    /// The tuner's policy, without what the format does not allow.
-    pub(super) fn policy(self) -> WritePolicy {
-        WritePolicy {
-            compresses: self.policy.compresses && self.has_extended_format,
-            ..self.policy
+            VolumeUse::Absent | VolumeUse::Failed => true,
         }
     }
 }

@@ -24,7 +24,7 @@ use std::{
 };
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use protocol::{features::JOURNAL_VOLUME, grpc::DISK_STALL_TIME};
+use protocol::grpc::DISK_STALL_TIME;
 
 use super::Journal;
 use super::file::JournalFile;
@@ -55,7 +55,7 @@ pub(crate) struct JournalVolume {
     /// The size of the file system at startup.
     pub(crate) total_bytes: u64,
     is_on_logs_device: bool,
-    /// Set while the volume is used and has not failed.
+    /// Set from when the journal is enabled until the volume fails.
     probe: Mutex<Option<DiskProbe>>,
     /// Held while the location file and its [`VolumeRecord`] change. This lock is taken after `writer`.
     recording: Mutex<()>,
@@ -134,6 +134,10 @@ impl Journal {
     pub(crate) fn open_volume(&self, folder: &Path) {
         match JournalVolume::open(&self.dir, folder) {
             Ok(volume) => {
+                tracing::info!(
+                    dir = %self.dir.display(), folder = %folder.display(), is_on_logs_device = volume.is_on_logs_device,
+                    "the journal is in ottla.journal.dir"
+                );
                 self.volume.set(volume).expect("is opened only at startup");
                 self.mode.apply(JournalEvent::VolumeOpened);
             }
@@ -144,31 +148,18 @@ impl Journal {
         }
     }
 
-    /// The first call decides where the files are, and must come before the journal is enabled. Not blocking.
-    pub(crate) fn place(&self, allows_volume: bool) {
-        let Some(volume) = self.volume.get() else { return };
-        let (dir, folder) = (self.dir.display(), volume.folder.display());
+    /// Watches the volume for stalls from now on. A journal that is never enabled does not depend on it. Not blocking.
+    pub(super) fn probe_volume(&self) {
+        let Some(volume) = self.used_volume() else { return };
         let mut probe = volume.probe.lock();
-        let changed = self.mode.apply(JournalEvent::LevelSet { allows_volume });
-        match changed.map(|mode| mode.volume) {
-            Some(VolumeUse::Used) => {
-                *probe = Some(DiskProbe::register(&volume.folder, &[]));
-                tracing::info!(%dir, %folder, is_on_logs_device = volume.is_on_logs_device, "the journal is in ottla.journal.dir");
-            }
-            Some(VolumeUse::Declined) => {
-                tracing::warn!(%dir, "the journal stays in the log directory, because ottla.journal.dir needs metadata.version \
-                    {JOURNAL_VOLUME}; finalize the upgrade, and then restart this broker");
-            }
-            Some(VolumeUse::AwaitingRestart) => {
-                tracing::warn!(%dir, "the journal moves to ottla.journal.dir when this broker restarts");
-            }
-            Some(_) | None => {}
+        if !self.has_failed_volume() {
+            probe.get_or_insert_with(|| DiskProbe::register(&volume.folder, &[]));
         }
     }
 
     /// The volume, if the journal's files are there. Not blocking.
     pub(crate) fn used_volume(&self) -> Option<&JournalVolume> {
-        self.volume.get().filter(|_| self.mode.get().is_on_volume())
+        self.volume.get()
     }
 
     /// The directory of the `.journal` files.
@@ -319,7 +310,7 @@ impl Journal {
         }
     }
 
-    /// Whether the volume is not open, is not allowed in this run, has failed, or has no space for a first file. Not blocking.
+    /// Whether the volume is not open, has failed, or has no space for a first file. Not blocking.
     pub(crate) fn cannot_use_volume(&self) -> bool {
         let has_files = self.space.lock().total_bytes() > 0;
         self.mode.get().cannot_use_volume(has_files)

@@ -17,7 +17,7 @@ impl Log {
     /// Writes the `.compacted` file of a segment that is scrubbed up to `end`, if it has none. Its gaps may be Kafka's or
     /// an earlier version's.
     pub(super) fn record_placement(&self, segment: &Segment, end: Offset) -> Result<(), StorageError> {
-        if !self.config.load().stores_gap_limit || !segment.compacted_layout().is_empty() {
+        if self.is_alone || !segment.compacted_layout().is_empty() {
             return Ok(());
         }
         let version = || (self.rewrite_count(), self.files.damage.changes());
@@ -40,12 +40,11 @@ impl Log {
     /// Adds the batches that a follower has copied with gaps to the active segment's `.compacted` file.
     pub(super) fn extend_placement(&self, writer: &LogWriterState) {
         let active = self.active();
-        if self.config.load().stores_gap_limit
-            && self
-                .files
-                .damage
-                .first_in(active.base()..self.log_end_offset())
-                .is_none()
+        if self
+            .files
+            .damage
+            .first_in(active.base()..self.log_end_offset())
+            .is_none()
             && let Some(layout) = extended_layout(&active, &active.compacted_layout())
         {
             self.store_placement(writer, &active, &layout);
@@ -92,7 +91,7 @@ impl Log {
         segment.base() >= self.files.gaps_below()
             || segment.listed_end().is_none()
                 && bytes.start >= self.active_placed_bytes.load(Ordering::Acquire)
-            || !self.config.load().stores_gap_limit
+            || self.is_alone
             || self
                 .caches
                 .lock()

@@ -33,9 +33,7 @@ impl Log {
         }
         let mut summary = self.summary.lock();
         summary.epochs_crc = crc32c(text.as_bytes());
-        if self.config.load().stores_gap_limit {
-            summary.gaps_below.get_or_insert_with(|| self.files.gaps_below());
-        }
+        summary.gaps_below.get_or_insert_with(|| self.files.gaps_below());
         if let Err(error) = summary.write(&self.files.dir()) {
             tracing::debug!(log = %self.dir().display(), %error, "cannot write the log-summary file");
         }

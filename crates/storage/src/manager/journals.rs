@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use protocol::{TopicId, TopicPartition, features::JOURNAL_VOLUME};
+use protocol::{TopicId, TopicPartition};
 
 use super::directory::{CheckpointedOffsets, DataDirectory, DirectoryListing};
 use super::names::DirectorySuffix;
@@ -58,18 +58,6 @@ impl LogManager {
         dir.is_some_and(|dir| matches!(waiting::is_marked(&dir), Ok(true)))
     }
 
-    /// Lets the journals use what the cluster's `metadata.version` allows. The first call must come before they are enabled,
-    /// and decides until the next startup whether they are in [`journal_dir`](super::LogManagerConfig::journal_dir). Not blocking.
-    pub fn set_journal_level(&self, metadata_version: i16) {
-        let is_allowed = metadata_version >= JOURNAL_VOLUME;
-        for home in &self.directories {
-            home.journal().place(is_allowed);
-            if is_allowed {
-                home.journal().allow_extended_format();
-            }
-        }
-    }
-
     /// Stops all journals if their volume has failed or gone for one of them. An idle one would not notice, and would still
     /// be needed after a crash.
     pub(super) fn check_journal_volume(&self) {
@@ -103,8 +91,7 @@ impl LogManager {
 
     /// Limits the size of each log directory's journal, which also never takes more than a share of its disk. The limit rises
     /// within the range as far as the disk can replay in a few seconds. Journals are disabled until this is called, and 0 disables
-    /// them again. Older versions ignore journal files, so enable them only when a downgrade is no longer possible. Fails if
-    /// a thread cannot be spawned.
+    /// them again. Fails if a thread cannot be spawned.
     pub fn set_journal_bytes(&self, bytes: &RangeInclusive<u64>) -> io::Result<()> {
         for home in self.directories.iter().filter(|home| !home.is_offline()) {
             if *bytes.end() > 0 {

@@ -4,22 +4,17 @@ use super::*;
 
 const ENABLE: JournalEvent = CapacitySet { is_zero: false };
 const DISABLE: JournalEvent = CapacitySet { is_zero: true };
-const ALLOW: JournalEvent = LevelSet { allows_volume: true };
-const FORBID: JournalEvent = LevelSet { allows_volume: false };
 const EXPENSIVE: WritePolicy = WritePolicy {
     compresses: true,
     syncs_per_mib: 8,
 };
 
-fn events() -> [JournalEvent; 16] {
+fn events() -> [JournalEvent; 13] {
     [
         ENABLE,
         DISABLE,
         Froze,
         VolumeOpened,
-        ALLOW,
-        FORBID,
-        ExtendedFormatAllowed,
         VolumeFilled,
         VolumeFailed,
         RecordChanged(VolumeRecord::Unknown),
@@ -57,7 +52,7 @@ fn after(events: &[JournalEvent]) -> JournalMode {
 #[test]
 fn every_event_keeps_the_rules_in_every_state() {
     let modes = modes();
-    assert_eq!(modes.len(), 3 * 7 * 3 * 2 * 8);
+    assert_eq!(modes.len(), 3 * 4 * 3 * 2 * 4);
     for (mode, event) in modes.iter().flat_map(|&mode| events().map(|event| (mode, event))) {
         let next = mode.after(event);
         let rules = [
@@ -79,21 +74,12 @@ fn every_event_keeps_the_rules_in_every_state() {
                     == (!next.has_failed() && event != DISABLE && (mode.takes_entries() || event == ENABLE)),
             ),
             (
-                "the files move only at the first level, before the journal is enabled",
-                next.is_on_volume() == mode.is_on_volume()
-                    || (event == ALLOW && mode.volume == Undecided && !mode.takes_entries()),
+                "the files move only when the volume is opened",
+                next.is_on_volume() == (mode.is_on_volume() || event == VolumeOpened),
             ),
             (
                 "only a stored record frees a startup from the volume",
                 !mode.needs_volume() || next.needs_volume() || event == RecordChanged(VolumeRecord::Obsolete),
-            ),
-            (
-                "the format is never restricted again",
-                next.has_extended_format == (mode.has_extended_format || event == ExtendedFormatAllowed),
-            ),
-            (
-                "compression needs the extended format",
-                next.has_extended_format || !next.policy().compresses,
             ),
             (
                 "a failed syncfs is never trusted again",
@@ -111,20 +97,12 @@ fn every_event_keeps_the_rules_in_every_state() {
 }
 
 #[test]
-fn the_volume_follows_the_first_level_and_its_errors() {
+fn the_volume_is_used_until_it_has_an_error() {
     for (events, volume, cannot_use) in [
-        (&[ALLOW, VolumeFailed][..], Absent, [true, true]),
-        (&[VolumeOpened], Undecided, [false, false]),
-        (&[VolumeOpened, ALLOW, FORBID], Used, [false, false]),
-        (&[VolumeOpened, FORBID, VolumeFailed], Declined, [true, true]),
-        (&[VolumeOpened, FORBID, ALLOW], AwaitingRestart, [true, true]),
-        (&[VolumeOpened, ENABLE, ALLOW], AwaitingRestart, [true, true]),
-        (&[VolumeOpened, ALLOW, VolumeFilled], Full, [true, false]),
-        (
-            &[VolumeOpened, ALLOW, VolumeFailed, VolumeFilled],
-            Failed,
-            [true, true],
-        ),
+        (&[VolumeFailed][..], Absent, [true, true]),
+        (&[VolumeOpened], Used, [false, false]),
+        (&[VolumeOpened, VolumeFilled], Full, [true, false]),
+        (&[VolumeOpened, VolumeFailed, VolumeFilled], Failed, [true, true]),
     ] {
         let mode = after(events);
         let found = [false, true].map(|has_files| mode.cannot_use_volume(has_files));

@@ -91,10 +91,7 @@ impl Log {
             let bounds = self.bounds();
             self.own_checkpoint.notify(&dir, bounds, bounds)?;
         }
-        // An earlier version would leave the file behind when it truncates the segment.
-        if self.config.load().stores_gap_limit {
-            disk::replace_durably(&layout_path(&dir, base, SWAP_SUFFIX), &cleaned.layout)?;
-        }
+        disk::replace_durably(&layout_path(&dir, base, SWAP_SUFFIX), &cleaned.layout)?;
         let renamed =
             |kind, from, to| disk::rename(&suffixed(&dir, kind, base, from), &suffixed(&dir, kind, base, to));
         // Only the transaction index may be missing, because few logs have one.

@@ -32,16 +32,9 @@ enum Broker {
 
 const BROKERS: [Broker; 3] = [Broker::Running, Broker::Stopped, Broker::Killed];
 
-fn config() -> LogConfig {
-    LogConfig {
-        stores_gap_limit: true,
-        ..small()
-    }
-}
-
 /// Four segments of five batches of two records. Epoch 2 begins at offset 14, and epoch 4 at 28.
 fn written() -> TestLog {
-    let log = TestLog::new(config());
+    let log = TestLog::new(small());
     for index in 0..20 {
         if index % 5 == 0 {
             log.roll(0).unwrap();
@@ -385,7 +378,7 @@ fn kafkas_gaps_between_segments_are_accepted_only_after_an_import() {
 
 #[test]
 fn a_copy_steps_over_a_range_and_repairs_it_in_any_order() {
-    let (log, source) = (TestLog::new(config()), written());
+    let (log, source) = (TestLog::new(small()), written());
     let read = |from, upper| try_read(&source, from, upper, 1 << 20).unwrap().bytes;
     log.append_as_follower(read(0, 10)).unwrap();
     let (start, end) = (Offset(10), Offset(20));
@@ -478,7 +471,7 @@ fn truncation_and_retention_pass_damage() {
 
 #[test]
 fn the_scrubber_rebuilds_wrong_derived_files() {
-    let log = TestLog::new(config());
+    let log = TestLog::new(small());
     for time in 0..30 {
         lead(&log, crate::test_support::valued("value", 100 + 2 * time), 0);
     }

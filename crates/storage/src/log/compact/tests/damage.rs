@@ -6,16 +6,9 @@ use crate::fs::disk::power_loss::{DirectoryWriteOrdering, PowerLossRecorder};
 use crate::log::damage::tests::{ranges, repair_from, scrub};
 use crate::verify::offline::compacted_layout;
 
-fn with_layouts() -> LogConfig {
-    LogConfig {
-        stores_gap_limit: true,
-        ..config()
-    }
-}
-
 /// One sealed segment, of which compaction keeps the offsets 0, 4 and 7.
 fn overwritten() -> TestLog {
-    let log = TestLog::new(with_layouts());
+    let log = TestLog::new(config());
     for (offset, key) in ["a", "b", "b", "b", "b", "c", "c", "c"].into_iter().enumerate() {
         put(&log, key, Some(&offset.to_string()));
     }
@@ -114,7 +107,7 @@ fn a_truncation_keeps_the_compacted_file_of_the_batches_below_it() {
     let source = overwritten();
     compacted(&source);
     put(&source, "d", Some("uncommitted"));
-    let log = TestLog::new(with_layouts());
+    let log = TestLog::new(config());
     for base in [0, 8] {
         let bytes = fs::read(FileKind::Log.path(&source.dir(), Offset(base))).unwrap();
         log.append_as_follower(bytes.into()).unwrap();
@@ -149,7 +142,7 @@ fn lose_power_during(log: &Log, synced: i64, change: impl FnOnce()) {
             let spare = tempfile::tempdir().unwrap();
             let dir = spare.path().join("t-0");
             moment.leave(DirectoryWriteOrdering::Files, seed * 1000 + at, &dir);
-            let _recovered = Log::open(&dir, with_layouts(), synced_below(synced)).unwrap();
+            let _recovered = Log::open(&dir, config(), synced_below(synced)).unwrap();
             assert_sound_files(&dir);
             assert_layout_is_complete(&dir, &moment.before);
         }
@@ -170,7 +163,7 @@ fn a_power_loss_during_compaction_leaves_either_segment_with_its_compacted_file(
 
 #[test]
 fn the_copied_gaps_that_survive_a_power_loss_are_in_the_compacted_file() {
-    let (source, log) = (overwritten(), TestLog::new(with_layouts()));
+    let (source, log) = (overwritten(), TestLog::new(config()));
     compacted(&source);
     let mut first = fs::read(FileKind::Log.path(&source.dir(), Offset(0))).unwrap();
     let unsynced = first.split_off(2 * 74);
@@ -189,7 +182,7 @@ fn the_copied_gaps_that_survive_a_power_loss_are_in_the_compacted_file() {
             .last()
             .unwrap()
             .leave(DirectoryWriteOrdering::Files, seed, &dir);
-        let _recovered = Log::open(&dir, with_layouts(), synced_below(5)).unwrap();
+        let _recovered = Log::open(&dir, config(), synced_below(5)).unwrap();
         assert_layout_is_complete(&dir, &format!("seed {seed}"));
     }
 }

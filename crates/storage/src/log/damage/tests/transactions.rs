@@ -41,7 +41,7 @@ fn interleaved(bases: &[i64]) -> TestLog {
         marker(2, abort),
         marker(1, commit),
     ];
-    let log = TestLog::new(config());
+    let log = TestLog::new(small());
     for (offset, batch) in (0..).zip(batches) {
         if bases.contains(&offset) {
             log.roll(0).unwrap();
@@ -124,7 +124,7 @@ fn a_skipped_marker_with_a_flipped_bit_keeps_its_outcome() {
         scrub(&log);
         log.skip_damaged(Offset(offset), Offset(offset + 1), &|_| None)
             .unwrap();
-        let follower = TestLog::new(config());
+        let follower = TestLog::new(small());
         follower
             .append_as_follower(try_read(&log, 0, 9, 1 << 20).unwrap().bytes)
             .unwrap();
@@ -183,7 +183,7 @@ fn a_power_loss_during_a_repair_exposes_and_loses_nothing() {
         for (seed, point) in (0..).zip(points) {
             let dir = tempfile::tempdir().unwrap();
             point.leave(DirectoryWriteOrdering::Files, seed, dir.path());
-            let (log, report) = Log::open(dir.path(), config(), synced_below(9)).unwrap();
+            let (log, report) = Log::open(dir.path(), small(), synced_below(9)).unwrap();
             assert_nothing_aborted_is_visible(&log);
             repair_from(&log, &source);
             assert_eq!(

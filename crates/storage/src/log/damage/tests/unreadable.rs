@@ -8,7 +8,7 @@ use crate::test_support::unclean;
 fn large() -> TestLog {
     let log = TestLog::new(LogConfig {
         segment_bytes: 31_000,
-        ..config()
+        ..small()
     });
     for _ in 0..20 {
         assert_eq!(lead(&log, batch(1, 3000), 1).bytes, 3070);
@@ -75,7 +75,7 @@ fn unreadable_bytes_above_the_recovery_point_are_never_truncated() {
             is_alone,
             ..synced_below(11)
         };
-        match Log::open(&log.dir(), config(), options) {
+        match Log::open(&log.dir(), small(), options) {
             Ok((log, report)) => assert!(opens && !report.lost && ranges(&log) == [(14, 16)]),
             Err(error) => assert!(!opens && !error.is_failing_disk(), "{error}"),
         }
@@ -114,7 +114,7 @@ fn a_disk_that_cannot_read_its_identity_either_has_failed() {
     let _sectors = [identity, segment(&log, 0), segment(&log, 10)].map(|path| BadSector::at(&path, 0));
     assert!(try_read(&log, 0, 20, 1).unwrap_err().is_failing_disk());
     assert!(log.scrub(Offset::ZERO, 1).unwrap_err().is_failing_disk());
-    assert!(Log::open(&log.dir(), config(), unclean()).is_err_and(|error| error.is_failing_disk()));
+    assert!(Log::open(&log.dir(), small(), unclean()).is_err_and(|error| error.is_failing_disk()));
     assert_eq!(ranges(&log), []);
 }
 

@@ -27,10 +27,11 @@ type ExpectedReplicas = BTreeMap<TopicPartition, ExpectedReplica>;
 /// The log directories after a power loss, and the operation that it prevented.
 type CrashImage = (tempfile::TempDir, String);
 
-fn two_directories(root: &Path) -> LogManagerConfig {
+/// The model orders no writes of different directories, so the journals' folder behaves as another volume.
+fn two_directories(root: &Path, has_volume: bool) -> LogManagerConfig {
     LogManagerConfig {
         log_dirs: vec![root.join("a"), root.join("b")],
-        journal_dir: Some(root.join("journals")),
+        journal_dir: has_volume.then(|| root.join("journals")),
         recovery_threads_per_dir: 8,
         ..config(root)
     }
@@ -66,11 +67,7 @@ impl World {
     fn new(partitions: i32, seed: u64) -> Self {
         let dir = scratch();
         let root = dir.path().join("root");
-        let (manager, _) = LogManager::open(two_directories(&root), BOOT).expect("new");
-        // The model orders no writes of different directories, so the journals' folder behaves as another volume.
-        if seed % 3 == 2 {
-            manager.set_journal_level(protocol::features::JOURNAL_VOLUME);
-        }
+        let (manager, _) = LogManager::open(two_directories(&root, seed % 3 == 2), BOOT).expect("new");
         enable_journals(&manager, 3 << 20);
         let homes = manager.directories();
         let mut world = Self {
@@ -134,7 +131,8 @@ impl World {
     }
 
     fn check(&mut self, (image, operation): &CrashImage, before: Option<&ExpectedReplicas>) {
-        let (manager, report) = LogManager::open(two_directories(image.path()), "boot-2").expect("opens");
+        let (manager, report) =
+            LogManager::open(two_directories(image.path(), true), "boot-2").expect("opens");
         self.power_losses += 1;
         self.replayed_bytes += report.replayed_bytes;
         let mut violation = |what: String| self.violations.push(format!("before {operation}: {what}"));

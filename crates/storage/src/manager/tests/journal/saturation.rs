@@ -51,22 +51,15 @@ fn a_checkpoint_syncs_the_logs_that_got_no_direct_sync() {
 }
 
 #[test]
-fn a_group_exceeds_512_kib_only_at_the_level_that_can_read_it() {
-    let level = protocol::features::JOURNAL_VOLUME;
-    for (level, groups) in [(level - 1, 2), (level, 1)] {
-        let fixture = Fixture::new(8);
-        fixture.manager.set_journal_level(level);
-        let done = operations(|| assert_eq!(fixture.write(&"x".repeat(100_000)), 0));
-        assert_eq!(done.iter().filter(|done| *done == "sync journal").count(), groups);
-    }
+fn eight_large_entries_share_one_sync() {
+    let fixture = Fixture::new(8);
+    let done = operations(|| assert_eq!(fixture.write(&"x".repeat(100_000)), 0));
+    assert_eq!(done.iter().filter(|done| *done == "sync journal").count(), 1);
 }
 
 #[test]
 fn an_old_group_in_the_gap_after_a_compressed_one_is_not_replayed() {
     let fixture = Fixture::new(2);
-    fixture
-        .manager
-        .set_journal_level(protocol::features::JOURNAL_VOLUME);
     // Both files get small groups in their first blocks.
     for _ in 0..2 {
         (0..8).for_each(|_| assert_eq!(fixture.write("old"), 0));
@@ -94,42 +87,38 @@ fn an_old_group_in_the_gap_after_a_compressed_one_is_not_replayed() {
 }
 
 #[test]
-fn entries_are_compressed_only_at_the_level_that_can_read_them_and_a_crash_keeps_them() {
-    let level = protocol::features::JOURNAL_VOLUME;
-    for (level, is_compressed) in [(level - 1, false), (level, true)] {
-        let fixture = Fixture::new(3);
-        fixture.manager.set_journal_level(level);
-        flush_all(&fixture.manager, &fixture.logs);
-        fixture.manager.flusher().set_write_policy(true, 0);
-        let segments = [0, 1, 2].map(|log| fixture.segment(log));
-        let synced_len = fs::metadata(&segments[0]).expect("exists").len();
-        for log in &fixture.logs {
-            append(log, &"text ".repeat(10_000));
-        }
-        flush_all(&fixture.manager, &fixture.logs);
-        let has_plain_copy = |name: &String| {
-            let bytes = fs::read(fixture.dir.path().join(name)).expect("reads");
-            bytes.windows(20).any(|window| window == b"text text text text ")
-        };
-        let names = names_in(fixture.dir.path());
-        let mut journal_files = names.iter().filter(|name| name.ends_with(JOURNAL));
-        assert_eq!(journal_files.any(has_plain_copy), !is_compressed);
-        // Checkpoints and the capacity count the bytes that a replay writes.
-        assert!(fixture.journal().size_and_used_bytes().1 > 150_000);
-        let expected: Vec<_> = fixture
-            .logs
-            .iter()
-            .map(|log| crate::test_support::read(log, 1).bytes)
-            .collect();
-        let ids = fixture.ids.clone();
-        fixture.manager.flusher().shutdown();
-        for segment in &segments {
-            set_len(segment, synced_len);
-        }
-        let (_dir, manager, _) = fixture.crash();
-        for ((id, segment), expected) in ids.into_iter().zip(segments).zip(expected) {
-            assert_eq!(manager.get(id).expect("is open").log_end_offset(), Offset(2));
-            assert!(fs::read(segment).expect("reads").ends_with(&expected));
-        }
+fn a_crash_keeps_compressed_entries() {
+    let fixture = Fixture::new(3);
+    flush_all(&fixture.manager, &fixture.logs);
+    fixture.manager.flusher().set_write_policy(true, 0);
+    let segments = [0, 1, 2].map(|log| fixture.segment(log));
+    let synced_len = fs::metadata(&segments[0]).expect("exists").len();
+    for log in &fixture.logs {
+        append(log, &"text ".repeat(10_000));
+    }
+    flush_all(&fixture.manager, &fixture.logs);
+    let has_plain_copy = |name: &String| {
+        let bytes = fs::read(fixture.dir.path().join(name)).expect("reads");
+        bytes.windows(20).any(|window| window == b"text text text text ")
+    };
+    let names = names_in(fixture.dir.path());
+    let mut journal_files = names.iter().filter(|name| name.ends_with(JOURNAL));
+    assert!(!journal_files.any(has_plain_copy));
+    // Checkpoints and the capacity count the bytes that a replay writes.
+    assert!(fixture.journal().size_and_used_bytes().1 > 150_000);
+    let expected: Vec<_> = fixture
+        .logs
+        .iter()
+        .map(|log| crate::test_support::read(log, 1).bytes)
+        .collect();
+    let ids = fixture.ids.clone();
+    fixture.manager.flusher().shutdown();
+    for segment in &segments {
+        set_len(segment, synced_len);
+    }
+    let (_dir, manager, _) = fixture.crash();
+    for ((id, segment), expected) in ids.into_iter().zip(segments).zip(expected) {
+        assert_eq!(manager.get(id).expect("is open").log_end_offset(), Offset(2));
+        assert!(fs::read(segment).expect("reads").ends_with(&expected));
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use protocol::features::JOURNAL_VOLUME;
 use rustix::io::Errno;
 use tempfile::TempDir;
 
@@ -63,10 +62,9 @@ fn start(dir: &TempDir, volume: Option<&TempDir>) -> Result<(Arc<LogManager>, St
     )
 }
 
-fn running(volume: &TempDir, level: i16) -> Fixture {
+fn running(volume: &TempDir) -> Fixture {
     let dir = scratch();
     let (manager, _) = start(&dir, Some(volume)).expect("new");
-    manager.set_journal_level(level);
     Fixture::with_manager(dir, manager, 2)
 }
 
@@ -131,8 +129,7 @@ impl Stopped {
 #[test]
 fn a_journal_moves_there_and_back_across_crashes() {
     let (first, second) = (scratch(), scratch());
-    let mut fixture = running(&first, JOURNAL_VOLUME - 1);
-    fixture.manager.set_journal_level(JOURNAL_VOLUME);
+    let mut fixture = Fixture::new(2);
     assert_eq!(
         ending_with(fixture.dir.path(), LOCATION) + journal_files(&first).len(),
         0
@@ -147,7 +144,6 @@ fn a_journal_moves_there_and_back_across_crashes() {
             [0; 3]
         );
         assert_eq!(ending_with(dir.path(), LOCATION), 0);
-        manager.set_journal_level(JOURNAL_VOLUME);
         enable_journals(&manager, 2 << 20);
         let logs: Vec<_> = ids.iter().map(|&id| manager.get(id).expect("is open")).collect();
         assert_eq!(logs[0].log_end_offset(), Offset(end.0 + 1));
@@ -165,12 +161,12 @@ fn a_journal_moves_there_and_back_across_crashes() {
 #[test]
 fn a_missing_older_or_foreign_journal_changes_nothing_until_the_right_one_returns() {
     let (volume, other) = (scratch(), scratch());
-    let fixture = running(&volume, JOURNAL_VOLUME);
+    let fixture = running(&volume);
     let folder = PathBuf::from(fixture.manager.directories()[0].to_string());
     let older = snapshot(volume.path());
     let stopped = Stopped::after_crash(fixture);
     let right = snapshot(volume.path());
-    Stopped::after_crash(running(&other, JOURNAL_VOLUME));
+    Stopped::after_crash(running(&other));
     let foreign = snapshot(other.path()).into_iter();
     let foreign = foreign.map(|(name, bytes)| (folder.join(name.file_name().expect("a file")), bytes));
     fs::remove_file(&journal_files(&volume)[0]).expect("remove");
@@ -192,7 +188,7 @@ fn a_missing_older_or_foreign_journal_changes_nothing_until_the_right_one_return
 #[test]
 fn an_older_copy_is_noticed_although_no_write_was_deferred() {
     let volume = scratch();
-    let fixture = running(&volume, JOURNAL_VOLUME);
+    let fixture = running(&volume);
     let older = snapshot(volume.path());
     append(&fixture.logs[0], "last");
     fixture.journal().commit(&[&fixture.logs[0]], FileWrite::Done);
@@ -209,7 +205,7 @@ fn an_older_copy_is_noticed_although_no_write_was_deferred() {
 #[test]
 fn a_journal_that_shrank_after_a_checkpoint_is_not_older() {
     let volume = scratch();
-    let fixture = running(&volume, JOURNAL_VOLUME);
+    let fixture = running(&volume);
     fixture.write("last");
     fixture.journal().checkpoint(Duration::ZERO).expect("checkpoints");
     fixture.journal().set_capacity(0);
@@ -222,7 +218,7 @@ fn a_journal_that_shrank_after_a_checkpoint_is_not_older() {
 fn a_damaged_or_lost_location_is_replaced_by_the_configured_one() {
     for is_lost in [false, true] {
         let volume = scratch();
-        let stopped = Stopped::after_crash(running(&volume, JOURNAL_VOLUME));
+        let stopped = Stopped::after_crash(running(&volume));
         let name = names_in(stopped.dir.path())
             .into_iter()
             .find(|name| name.ends_with(LOCATION));
@@ -239,7 +235,7 @@ fn a_damaged_or_lost_location_is_replaced_by_the_configured_one() {
 #[test]
 fn a_journal_that_was_given_up_is_reported_and_can_still_be_read_and_appended() {
     let volume = scratch();
-    let stopped = Stopped::after_crash(running(&volume, JOURNAL_VOLUME));
+    let stopped = Stopped::after_crash(running(&volume));
     let (right, log) = (snapshot(volume.path()), stopped.dir.path().join("t-0"));
     let assert_dump_has = |path: &Path, text: &str| {
         let mut out = Vec::new();
@@ -284,7 +280,7 @@ fn a_journal_that_was_given_up_is_reported_and_can_still_be_read_and_appended() 
 #[test]
 fn after_a_clean_stop_the_volume_may_be_empty_older_or_unusable() {
     let volume = scratch();
-    let fixture = running(&volume, JOURNAL_VOLUME);
+    let fixture = running(&volume);
     let folder = PathBuf::from(fixture.manager.directories()[0].to_string());
     fixture.write("last");
     let older = snapshot(volume.path());
@@ -311,8 +307,8 @@ fn after_a_clean_stop_the_volume_may_be_empty_older_or_unusable() {
 #[test]
 fn neither_another_node_nor_a_copy_takes_a_journal() {
     let volume = scratch();
-    let fixture = running(&volume, JOURNAL_VOLUME);
-    Stopped::after_crash(running(&volume, JOURNAL_VOLUME)).assert_complete(Some(&volume));
+    let fixture = running(&volume);
+    Stopped::after_crash(running(&volume)).assert_complete(Some(&volume));
     let copy = Stopped {
         dir: scratch(),
         ids: fixture.ids.clone(),
@@ -350,7 +346,7 @@ fn with_failing<T>(volume: &TempDir, errno: Errno, body: impl FnOnce() -> T) -> 
 fn a_volume_that_fails_under_a_running_broker_is_not_needed_again() {
     for is_clean in [false, true] {
         let volume = scratch();
-        let fixture = running(&volume, JOURNAL_VOLUME);
+        let fixture = running(&volume);
         assert_eq!(fixture.write("last"), 0);
         with_failing(&volume, Errno::IO, || {
             append(&fixture.logs[1], "direct");
@@ -387,7 +383,7 @@ fn a_volume_that_fails_under_a_running_broker_is_not_needed_again() {
 #[test]
 fn a_checkpoint_after_a_failed_group_reuses_no_file() {
     let volume = scratch();
-    let fixture = running(&volume, JOURNAL_VOLUME);
+    let fixture = running(&volume);
     assert_eq!(with_failing(&volume, Errno::IO, || fixture.write("fails")), 2);
     fixture.journal().checkpoint(Duration::ZERO).expect("checkpoint");
     assert!(fixture.journal().size_and_used_bytes().1 > 0);
@@ -396,7 +392,7 @@ fn a_checkpoint_after_a_failed_group_reuses_no_file() {
 #[test]
 fn a_full_volume_only_delays_the_growth_and_its_syncs_are_counted() {
     let volume = scratch();
-    let fixture = running(&volume, JOURNAL_VOLUME);
+    let fixture = running(&volume);
     fixture.journal().set_capacity(8 << 20);
     let syncs = || {
         fixture.manager.sync_totals()[0]
@@ -419,7 +415,7 @@ fn a_full_volume_only_delays_the_growth_and_its_syncs_are_counted() {
 #[test]
 fn a_group_after_a_stall_requires_the_volume_again() {
     let volume = scratch();
-    let fixture = running(&volume, JOURNAL_VOLUME);
+    let fixture = running(&volume);
     fixture.write("before the stall");
     fixture.journal().release_volume().expect("syncs");
     Stopped::after_crash(fixture).assert_complete(Some(&volume));
@@ -428,7 +424,7 @@ fn a_group_after_a_stall_requires_the_volume_again() {
 #[test]
 fn a_replaced_folder_takes_no_more_groups() {
     let volume = scratch();
-    let fixture = running(&volume, JOURNAL_VOLUME);
+    let fixture = running(&volume);
     for direct_flushes in [0, 2] {
         fixture.manager.check_journal_volume();
         assert_eq!(fixture.write("value"), direct_flushes);
@@ -439,7 +435,7 @@ fn a_replaced_folder_takes_no_more_groups() {
 #[test]
 fn an_older_log_directory_is_reported_and_keeps_the_newer_journal() {
     let volume = scratch();
-    let fixture = running(&volume, JOURNAL_VOLUME);
+    let fixture = running(&volume);
     let older = snapshot(fixture.dir.path());
     fixture.write("last");
     fixture.journal().checkpoint(Duration::ZERO).expect("checkpoints");
@@ -453,7 +449,6 @@ fn an_older_log_directory_is_reported_and_keeps_the_newer_journal() {
 fn a_volume_without_space_for_a_first_file_is_reported_until_it_has_some() {
     let (dir, volume) = (scratch(), scratch());
     let (manager, _) = start(&dir, Some(&volume)).expect("new");
-    manager.set_journal_level(JOURNAL_VOLUME);
     enable_journals(&manager, 2 << 20);
     let (journal, log) = (
         manager.directories[0].journal(),
@@ -470,7 +465,7 @@ fn a_volume_without_space_for_a_first_file_is_reported_until_it_has_some() {
 #[test]
 fn a_group_does_not_wait_for_the_syncs_that_a_stall_has_started() {
     let volume = scratch();
-    let fixture = running(&volume, JOURNAL_VOLUME);
+    let fixture = running(&volume);
     fixture.write("before the stall");
     let (segment, second) = (fixture.segment(0), fixture.segment(1));
     let mut writer = Some((Arc::clone(&fixture.manager), Arc::clone(&fixture.logs[0])));
