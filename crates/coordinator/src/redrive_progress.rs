@@ -50,8 +50,8 @@ impl HandledOffsets {
         }
     }
 
-    /// Whether the metadata needs [`protocol::features::PACKED_REDRIVE_PROGRESS`].
-    pub fn is_packed(&self) -> bool {
+    /// Whether the metadata has the packed form.
+    fn is_packed(&self) -> bool {
         self.ranges.len() > MAX_JSON_RANGES
     }
 

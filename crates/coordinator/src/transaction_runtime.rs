@@ -152,6 +152,8 @@ mod tests {
         let mut newer = ClusterImage::default();
         let delta = ImageDelta::between(&older, &newer);
         context_source.follow(&older, &newer, &delta);
+        told.mark_unchanged();
+        context_source.follow(&older, &newer, &delta);
         assert_eq!(told.has_changed().ok(), Some(false));
         newer.features.insert(TRANSACTION_VERSION.to_owned(), 2);
         context_source.follow(&older, &newer, &delta);
@@ -160,10 +162,6 @@ mod tests {
             TransactionFeatureLevel::EpochPerTransaction
         );
         // The default of message.max.bytes is a little above the lowest limit.
-        newer
-            .features
-            .insert(protocol::features::METADATA_VERSION.to_owned(), 17);
-        context_source.follow(&older, &newer, &delta);
         assert_eq!(told.borrow_and_update().max_record_bytes, 1_048_495);
     }
 }

@@ -77,16 +77,6 @@ pub struct FollowerSnapshot {
     pub awaited_write_limit: Option<u64>,
 }
 
-/// The status and capabilities that a follower reports in addition to its log position.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FollowerStatus {
-    /// Whether the follower cannot accept records at the moment, because it is out of disk space or file descriptors.
-    pub lacks_room: bool,
-    /// Whether the follower sends a fetch when only its log start offset has changed. Brokers of Ottla's first release
-    /// do not, so DeleteRecords does not wait for them.
-    pub tells_log_start: bool,
-}
-
 /// A consistent snapshot of a leader's epoch and offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderOffsets {

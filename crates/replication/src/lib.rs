@@ -57,8 +57,8 @@ pub use error::{
 };
 pub use exchange::{
     AlterIsr, AlteredPartition, BatchesForFollower, DirectoryAssignmentError, FollowerFetch,
-    FollowerFetchDecision, FollowerSnapshot, FollowerStatus, IsrChannel, IsrError, LeaderOffsets,
-    LogDirAssignmentChannel, LogPosition, ProgressListener, ReplicaFetcher,
+    FollowerFetchDecision, FollowerSnapshot, IsrChannel, IsrError, LeaderOffsets, LogDirAssignmentChannel,
+    LogPosition, ProgressListener, ReplicaFetcher,
 };
 pub use hand_off::{merge_hand_offs, merge_hand_offs_of, notify_after_hand_offs};
 pub use listeners::ListenerSubscription;

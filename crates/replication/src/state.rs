@@ -26,7 +26,7 @@ pub use truncation::TruncationDecision;
 pub(crate) use truncation::{DivergedLog, TruncationPlan};
 
 use crate::{
-    AlterIsr, AlteredPartition, FollowerFetch, FollowerFetchDecision, FollowerStatus, IsrError,
+    AlterIsr, AlteredPartition, FollowerFetch, FollowerFetchDecision, IsrError,
     error::{FollowerFetchError, PartitionReadError, RoleError},
 };
 
@@ -294,14 +294,14 @@ impl PartitionState {
         &mut self,
         from: BrokerId,
         leader_epoch: LeaderEpoch,
-        condition: FollowerStatus,
+        lacks_room: bool,
         facts: &PartitionEventInputs<'_>,
     ) -> PartitionEffects {
         let mut effects = PartitionEffects::default();
         if let Ok(leader) = self.leader_mut()
             && leader.epoch() == leader_epoch
         {
-            effects.propose_isr = leader.on_status(from, condition, facts);
+            effects.propose_isr = leader.on_status(from, lacks_room, facts);
         }
         effects
     }

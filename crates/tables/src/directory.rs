@@ -8,7 +8,7 @@ use futures::future::try_join_all;
 use metadata::configs::TableSettings;
 use metadata::tiering::TablePointer;
 use protocol::TopicId;
-use protocol::features::{CHANGE_DATA_TABLES, SAFE_DEFAULTS};
+use protocol::features::SAFE_DEFAULTS;
 use protocol::grpc::v1::TableCommit;
 use protocol::grpc::v1::tiering_change::Change;
 use schemas::rows::Mapping;
@@ -147,11 +147,6 @@ impl TableDirectory<'_> {
         Ok(TableSettings::resolve(&image, &topic.name))
     }
 
-    /// Whether every broker knows partitions, delete files and the second mapping.
-    fn has_new_formats(self) -> bool {
-        self.host.image().metadata_version() >= CHANGE_DATA_TABLES
-    }
-
     /// The offsets that belong into the pointer of `version`.
     pub(crate) fn offsets_of(self, version: &TableVersion) -> Vec<i64> {
         if self.host.image().metadata_version() < SAFE_DEFAULTS {
@@ -161,8 +156,8 @@ impl TableDirectory<'_> {
     }
 
     pub(crate) fn history_limits(self, settings: &TableSettings, layout: Layout) -> HistoryLimits {
-        // No engine streams position deletes, and a topic cannot shorten the lifetime below the level.
-        let serves_streams = layout != Layout::Latest && self.has_new_formats();
+        // No engine streams position deletes.
+        let serves_streams = layout != Layout::Latest;
         HistoryLimits::new(settings, serves_streams, self.host.expiry_ms())
     }
 
@@ -287,10 +282,10 @@ impl TableDirectory<'_> {
         }
         let settings = self.settings()?;
         let mapping = Mapping::from_number(settings.mapping).unwrap_or(Mapping::V2);
-        let (layout, mapping) = match (self.has_new_formats(), settings.keeps_latest_rows) {
-            (false, _) => (Layout::Unpartitioned, Mapping::V1),
-            (true, false) => (Layout::Daily, mapping),
-            (true, true) => (Layout::Latest, mapping),
+        let layout = if settings.keeps_latest_rows {
+            Layout::Latest
+        } else {
+            Layout::Daily
         };
         Ok((TableVersion::empty(self.topic, layout, mapping), sequence))
     }
@@ -349,7 +344,6 @@ impl TableDirectory<'_> {
             location: &location,
             now_ms: host.cluster_ms(),
             history: self.history_limits(&self.settings()?, base.layout),
-            has_all_fields: self.has_new_formats(),
         };
         let unreported_partitions = std::mem::take(&mut change.unreported_partitions);
         let ((version, files), mut pointer) = (base.next(change, context), self.pointer.clone());

@@ -69,8 +69,6 @@ pub(crate) struct CommitContext<'a> {
     pub(crate) location: &'a str,
     pub(crate) now_ms: i64,
     pub(crate) history: HistoryLimits,
-    /// Whether every broker can read manifests with all of Iceberg's fields.
-    pub(crate) has_all_fields: bool,
 }
 
 /// The files that a commit needs besides its data files. The last is the metadata file.
@@ -214,7 +212,7 @@ impl TableVersion {
             metadata.schemas.push(next.schema.to_iceberg());
             metadata.properties.remove(OUTDATED_PROPERTY);
         }
-        if context.has_all_fields && !metadata.properties.contains_key(OUTDATED_PROPERTY) {
+        if !metadata.properties.contains_key(OUTDATED_PROPERTY) {
             let last = metadata.last_sequence_number.to_string();
             metadata.properties.insert(OUTDATED_PROPERTY.to_owned(), last);
         }
@@ -268,7 +266,6 @@ impl TableVersion {
             format: ManifestFormat {
                 schema: self.schema.to_iceberg(),
                 layout: self.layout,
-                has_all_fields: context.has_all_fields || self.layout != Layout::Unpartitioned,
             },
             files: Vec::new(),
         };
@@ -317,7 +314,7 @@ impl TableVersion {
             manifests.extend((!entries.is_empty()).then(|| builder.add_manifest(kind, entries)));
             entries.retain(is_live);
         }
-        let list = write_manifest_list(&manifests, builder.format.has_all_fields);
+        let list = write_manifest_list(&manifests);
         let snapshot = Snapshot {
             id,
             parent_id: parent.map(|parent| parent.id),

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use metadata::ClusterImage;
 use metadata::tiering::{READ_ONLY_STORE, TABLES_DIRECTORY, is_table_directory};
 use protocol::BrokerId;
-use protocol::features::TIERED_STORAGE;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{RegisterTierStore, TierPurgeRecord, TierPurgeState};
 use tokio::time::Instant;
@@ -149,12 +148,6 @@ impl StoreCheck {
         url: &str,
     ) -> Result<String, StoreLookupError> {
         let image = tier.controller.image();
-        if image.metadata_version() < TIERED_STORAGE {
-            return Err(StoreLookupError::Undecided(format!(
-                "tiered storage needs metadata.version {TIERED_STORAGE}. Once every node runs this version, run \
-                 `ottla features upgrade`"
-            )));
-        }
         if image.tiering.store.as_deref() == Some(READ_ONLY_STORE) {
             // The store has no marker yet. It is recognised by the backup that the topics were restored from.
             let inherited = image

@@ -9,7 +9,7 @@ use memory_budget::Share;
 use metadata::ClusterImage;
 use metadata::configs::{NodeDefaults, node_keys};
 use parking_lot::Mutex;
-use protocol::features::{SAFE_DEFAULTS, TIER_OWNERSHIP};
+use protocol::features::SAFE_DEFAULTS;
 use protocol::grpc::v1::GroupOffsetsBackup;
 use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::tiering_change::Change;
@@ -432,7 +432,6 @@ impl TieredStorage {
                 Ok(_) if std::mem::take(&mut has_logged) => {
                     tracing::info!(url = self.url, "the object store is available again");
                 }
-                Err(_) if image.metadata_version() < protocol::features::TIERED_STORAGE => {}
                 // The first attempts may lose the race to register the store.
                 Err(error)
                     if backoff.delay() > 4 * RECHECK.0 && !std::mem::replace(&mut has_logged, true) =>
@@ -480,7 +479,7 @@ impl TieredStorage {
             })
             .await;
             let image = tier.controller.image();
-            if image.metadata_version() < TIER_OWNERSHIP || !self.is_registered(&image) {
+            if !self.is_registered(&image) {
                 continue;
             }
             if let Some(store) = &tier.store {

@@ -17,7 +17,6 @@ use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, OffsetCommitReques
 use kafka_protocol::protocol::StrBytes;
 use metadata::ClusterImage;
 use protocol::Offset;
-use protocol::features::SHARE_GROUPS;
 use protocol::grpc::v1::{GroupPositionReport, GroupPositionScan};
 
 use crate::world::TOPICS;
@@ -40,7 +39,6 @@ pub(crate) struct Groups {
 
 fn empty_shard() -> GroupShard {
     GroupShard::new(GroupConfig {
-        share_version: SHARE_GROUPS,
         ..GroupConfig::default()
     })
 }

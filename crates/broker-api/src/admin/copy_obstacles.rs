@@ -13,7 +13,7 @@ pub(super) struct ObservedCopy {
     pub(super) to: BrokerId,
     pub(super) progress: ReplicaCopyProgress,
     pub(super) sender: ReplicaCopyReport,
-    /// `None` if the destination does not respond, has no such replica, or runs an earlier release.
+    /// `None` if the destination does not respond, or has no such replica.
     pub(super) receiver: Option<ReplicaCopyReport>,
 }
 
@@ -113,10 +113,7 @@ impl ObservedCopy {
             ),
             CopyObstacle::DiskOrLink if self.receiver.is_none() => (
                 format!("broker {to} receives too little, and does not report why"),
-                format!(
-                    "Check its disk and its link to broker {leader}. If it runs an earlier release, upgrade it or raise its \
-                     `ottla.replica.recovery.max.bytes.per.second`, whose default there also counts new records."
-                ),
+                format!("Check its disk and its link to broker {leader}."),
             ),
             CopyObstacle::DiskOrLink => (
                 format!(

@@ -2,7 +2,7 @@
 
 use metadata::ClusterImage;
 use protocol::CONSUMER_OFFSETS;
-use protocol::features::{ALWAYS_ENABLED, COORDINATOR_PLACEMENT, METADATA_VERSION, SUPPORTED};
+use protocol::features::{ALWAYS_ENABLED, COORDINATOR_PLACEMENT, SUPPORTED};
 use protocol::grpc::v1::{
     AdminUpdateFeaturesRequest, AdminUpdateFeaturesResponse, DescribeFeaturesResponse, FeatureLevel,
     FeatureUpdate, FeatureUpgradeType, NamedError, UpdateFeaturesRequest, UpdatedFeature,
@@ -27,7 +27,7 @@ pub(super) fn describe(image: &ClusterImage) -> DescribeFeaturesResponse {
 
 fn finalized(image: &ClusterImage, name: &str) -> i32 {
     let is_always_enabled = ALWAYS_ENABLED.iter().any(|known| known.name == name);
-    let unnamed = i16::from(name == METADATA_VERSION || is_always_enabled);
+    let unnamed = i16::from(is_always_enabled);
     image.features.get(name).copied().unwrap_or(unnamed).into()
 }
 

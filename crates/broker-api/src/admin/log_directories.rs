@@ -13,7 +13,7 @@ use protocol::{BrokerId, LeaderEpoch, PartitionIndex, TopicPartition};
 use replication::{CopyReport, LogDirectory};
 use security::acl::Operation;
 use storage::StrayLog;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{QUERY_TIMEOUT, denied, describe};
 use broker::service::{CallerScopedBrokerService, ForwardingPolicy};
@@ -29,7 +29,7 @@ pub(super) async fn describe_broker(
     if !targets_this_broker(service, id, forwarding)? {
         let mut peer = service.peer(id, QUERY_TIMEOUT).await?;
         let described = peer.describe_broker(request).await;
-        return Ok(described.map_err(|status| of_peer(id, &status))?.into_inner());
+        return Ok(described.map_err(|status| of_peer(&status))?.into_inner());
     }
     let directories = service.log_directories().await.map_err(|error| {
         Status::unavailable(format!("broker {id} cannot inspect its log directories: {error}"))
@@ -119,7 +119,7 @@ pub(super) async fn remove_stray(
     if !targets_this_broker(service, id, forwarding)? {
         let mut peer = service.peer(id, QUERY_TIMEOUT).await?;
         let removed = peer.remove_aside_replica(request).await;
-        return Ok(removed.map_err(|status| of_peer(id, &status))?.into_inner());
+        return Ok(removed.map_err(|status| of_peer(&status))?.into_inner());
     }
     let removed = Some(stray_replica_to_wire(&service.remove_stray(request.name).await?));
     Ok(RemoveAsideReplicaResponse { removed })
@@ -142,13 +142,8 @@ pub(super) fn targets_this_broker(
 }
 
 /// Maps the error of a call that was forwarded to another broker to a status for the client.
-fn of_peer(id: BrokerId, status: &Status) -> Status {
-    match status.code() {
-        Code::Unimplemented => Status::unimplemented(format!(
-            "broker {id} runs an older release that cannot list its log directories; upgrade it"
-        )),
-        code => Status::new(code, status.message()),
-    }
+fn of_peer(status: &Status) -> Status {
+    Status::new(status.code(), status.message())
 }
 
 fn log_directory(found: &LogDirectory) -> BrokerLogDirectory {

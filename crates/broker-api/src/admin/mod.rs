@@ -81,17 +81,12 @@ impl AdminService {
 
     /// Whether this request may be forwarded to other brokers. A request that came from another broker is not forwarded
     /// again.
-    fn forwarding<T>(&self, request: &Request<T>) -> ForwardingPolicy {
-        if self.is_forwarded(request) {
+    fn forwarding<T>(request: &Request<T>) -> ForwardingPolicy {
+        if admin::is_forwarded(request) {
             ForwardingPolicy::LocalOnly
         } else {
             ForwardingPolicy::Cluster
         }
-    }
-
-    /// Whether another broker forwarded the request on behalf of a client.
-    fn is_forwarded<T>(&self, request: &Request<T>) -> bool {
-        admin::is_forwarded(request, &self.broker.images.current())
     }
 }
 

@@ -1,8 +1,6 @@
 //! CreateTopics (key 19), versions 2–7: forwarded to the active controller. The response is sent once every live broker
 //! has applied the result, within the request's timeout.
 
-use std::collections::BTreeSet;
-
 use kafka_protocol::{
     messages::{
         ApiKey, CreateTopicsRequest, CreateTopicsResponse,
@@ -25,23 +23,9 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::CreateTopics, 2, 7, |requ
     run(request, body, handle)
 });
 
-/// The configuration source codes for a topic override and for an inherited value. They apply if an older controller
-/// reports no sources.
-const SOURCE_TOPIC: i8 = 1;
-const SOURCE_DEFAULT: i8 = 5;
-
 async fn handle(request: RequestContext, message: CreateTopicsRequest) -> CreateTopicsResponse {
     let (timeout_ms, deadline) = admin::deadline(message.timeout_ms);
     let names: Vec<_> = message.topics.iter().map(|topic| topic.name.clone()).collect();
-    let own_keys: BTreeSet<(String, String)> = message
-        .topics
-        .iter()
-        .flat_map(|topic| {
-            let name = topic.name.to_string();
-            let keys = topic.configs.iter().map(|config| config.name.to_string());
-            keys.map(move |key| (name.clone(), key))
-        })
-        .collect();
     let create = v1::CreateTopicsRequest {
         topics: message.topics.into_iter().map(new_topic).collect(),
         validate_only: message.validate_only,
@@ -53,7 +37,7 @@ async fn handle(request: RequestContext, message: CreateTopicsRequest) -> Create
         Ok(reply) => reply
             .topics
             .into_iter()
-            .map(|topic| result(&request, topic, &own_keys))
+            .map(|topic| result(&request, topic))
             .collect(),
         Err(error) => names
             .into_iter()
@@ -95,13 +79,8 @@ fn new_topic(topic: CreatableTopic) -> NewTopic {
     }
 }
 
-/// Converts the controller's result for one topic to Kafka's format. `own_keys` are the (topic, configuration key)
-/// pairs that the request sets.
-fn result(
-    request: &RequestContext,
-    topic: v1::CreatedTopic,
-    own_keys: &BTreeSet<(String, String)>,
-) -> CreatableTopicResult {
+/// Converts the controller's result for one topic to Kafka's format.
+fn result(request: &RequestContext, topic: v1::CreatedTopic) -> CreatableTopicResult {
     let (code, text) = admin::outcome(topic.error);
     let result = CreatableTopicResult::default()
         .with_name(StrBytes::from_string(topic.name.clone()).into())
@@ -123,18 +102,16 @@ fn result(
     } else {
         result.with_topic_config_error_code(protocol::ErrorCode::TopicAuthorizationFailed.code())
     };
-    let mut sources = topic.config_sources.iter().map(|&source| source as i8);
-    let configs = topic.configs.into_iter().map(|config| {
-        let own = own_keys.contains(&(topic.name.clone(), config.key.clone()));
-        CreatableTopicConfigs::default()
-            .with_name(StrBytes::from_string(config.key))
-            .with_value(config.value.map(StrBytes::from_string))
-            .with_config_source(
-                sources
-                    .next()
-                    .unwrap_or(if own { SOURCE_TOPIC } else { SOURCE_DEFAULT }),
-            )
-    });
+    let configs = topic
+        .configs
+        .into_iter()
+        .zip(topic.config_sources)
+        .map(|(config, source)| {
+            CreatableTopicConfigs::default()
+                .with_name(StrBytes::from_string(config.key))
+                .with_value(config.value.map(StrBytes::from_string))
+                .with_config_source(source as i8)
+        });
     let result = result
         .with_num_partitions(topic.partitions)
         .with_replication_factor(topic.replication_factor as i16)

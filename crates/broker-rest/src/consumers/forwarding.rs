@@ -55,11 +55,7 @@ pub(crate) async fn forward(
             Err(status) => status,
         };
         if status.code() != Code::Aborted || Instant::now() >= deadline {
-            let why = if status.code() == Code::Unimplemented {
-                "it has not been upgraded yet"
-            } else {
-                status.message()
-            };
+            let why = status.message();
             return Err(RestErrorCode::Unavailable.error(format!(
                 "The group's coordinator is not available: {why}. Retry later."
             )));

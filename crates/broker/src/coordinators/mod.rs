@@ -9,13 +9,11 @@ pub mod schema_writer;
 #[cfg(test)]
 pub(crate) mod tests;
 mod transaction_metrics;
-mod transaction_support;
 mod transaction_views;
 pub mod transactions;
 
 pub use groups::{CoordinatorLookupResult, GroupCoordinator, GroupCoordinatorDependencies};
 pub(crate) use groups::{coordinator_of, located_in};
 pub use transaction_metrics::measure_transactions;
-pub(crate) use transaction_support::transactions_served;
 pub(crate) use transactions::located_in as transaction_located_in;
 pub use transactions::{TransactionCoordinator, TransactionCoordinatorDependencies};

@@ -11,7 +11,6 @@ use metadata::configs::{SCHEMA_REGISTRY_KEY, SCHEMAS_TOPIC, is_registry_topic, n
 use metadata::{ClusterImage, Topic};
 use mirror::link::reversal::schema_id_floor;
 use protocol::batch::{BatchBuilder, KeyValue};
-use protocol::features::{METADATA_VERSION, SCHEMA_REGISTRY};
 use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use replication::{Acks, Partition, PartitionAppendError, ProduceAppendRequest, ReplicaManager};
 use schema_worker::WorkerQueue;
@@ -114,13 +113,6 @@ impl SchemaWriter {
 
     /// The leader of `_schemas`. The topic is created if it does not exist.
     pub(crate) async fn locate(&self) -> Result<protocol::BrokerId, RegistryError> {
-        let level = self.images.current().metadata_version();
-        if level < SCHEMA_REGISTRY {
-            return Err(RegistryErrorCode::NotPermitted.error(format!(
-                "The schema registry needs {METADATA_VERSION} {SCHEMA_REGISTRY}, and the cluster is at {level}. Run `ottla \
-                 features upgrade` once every node runs this version."
-            )));
-        }
         let image = self.topic.ensure().await.map_err(|(_, why)| unchanged(why))?;
         let partition = writable_topic(&image)?.partitions.get(&PartitionIndex(0));
         partition

@@ -155,7 +155,6 @@ fn partitions_are_accepted_only_with_the_leaders_topic_id() {
         has_all_partitions(&image, &partitions.into_iter().collect(), &ids.collect())
     };
     assert!(knows(CONSUMER_OFFSETS, 0, &[7]));
-    assert!(knows(CONSUMER_OFFSETS, 0, &[]), "an older leader sends no ids");
     assert!(!knows("new", 0, &[]), "a new topic");
     assert!(!knows(CONSUMER_OFFSETS, 1, &[7]), "a new partition");
     assert!(!knows(CONSUMER_OFFSETS, 0, &[8]), "a re-created topic");

@@ -89,7 +89,7 @@ impl MirrorManager {
                 .await?;
         }
         let low_ids = has_issued_low_producer_ids(&self.image()).then(|| LOW_PRODUCER_IDS.to_owned());
-        let not_copied = not_copied(&self.image(), &settings);
+        let not_copied = not_copied(&settings);
         let change = Change::CreateLink(CreateLinkChange {
             settings: Some(settings),
             source_cluster_id: source.cluster_id.to_string(),

@@ -313,11 +313,10 @@ impl Fetcher {
         {
             self.store_states(pending).await;
         }
-        let level = self.manager.image().metadata_version();
         accepted.retain(|(fetch, records)| {
             let partition = &fetch.route.partition;
             let mut state = partition.state.lock();
-            if !state.progress.awaits_store(state.stored, level) {
+            if !state.progress.awaits_store(state.stored) {
                 return true;
             }
             state.progress.on_source_end(records.high_watermark);
@@ -373,7 +372,6 @@ impl Fetcher {
         if changes.is_empty() {
             return;
         }
-        // An older controller rejects the change, which is then repeated until that controller is upgraded.
         if let Ok(Ok(results)) =
             timeout(STORE_TIMEOUT, self.manager.alter(&self.link.name, changes, false)).await
         {

@@ -126,11 +126,7 @@ impl MirrorManager {
         };
         let replies = join_all(led.into_iter().map(|(leader, count)| async move {
             let reply = self.send_import(leader?, request.clone()).await?;
-            // A broker of an earlier release cannot scan. Its offsets go back through `rewind_before_ms`.
-            reply
-                .scanned_partitions
-                .is_none_or(|scanned| scanned == count)
-                .then_some(reply.positions)
+            (reply.scanned_partitions == Some(count)).then_some(reply.positions)
         }))
         .await;
         let is_complete = replies.iter().all(Option::is_some);

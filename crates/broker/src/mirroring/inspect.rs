@@ -82,7 +82,7 @@ impl MirrorManager {
             let needs_keys = for_promotion || progress.stored().resumed_unchecked;
             report.unconfirmed = state.compared_in.is_none()
                 || (needs_keys && progress.unchecked_gaps() > 0)
-                || progress.awaits_store(state.stored, self.image().metadata_version());
+                || progress.awaits_store(state.stored);
             report.source_high_watermark = progress.source_high_watermark().map(protocol::Offset::get);
             report.is_source_end_stale = progress.is_source_end_stale(now_ms);
             report.problem = progress.problem(now_ms).unwrap_or_default();

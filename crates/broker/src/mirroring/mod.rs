@@ -35,7 +35,6 @@ use metadata::ClusterImage;
 use mirror::link::InvalidPattern;
 use parking_lot::Mutex;
 use protocol::BrokerId;
-use protocol::features::MIRROR_LINKS;
 use protocol::grpc::v1::{AlterMirrorRequest, KafkaError, MirrorChange, mirror_change::Change};
 use replication::ReplicaManager;
 use tokio::time::Instant;
@@ -153,14 +152,6 @@ impl MirrorManager {
         changes: Vec<Change>,
         validate_only: bool,
     ) -> OperationResult<Vec<KafkaError>> {
-        // An older controller does not know the request, which would look like a timeout.
-        let level = self.image().metadata_version();
-        if level < MIRROR_LINKS {
-            return Err(MirrorOperationError::Rejected(format!(
-                "mirror links need metadata.version {MIRROR_LINKS}, but the cluster is at {level}; upgrade all nodes, and run \
-                 `ottla features upgrade`"
-            )));
-        }
         let mut results = Vec::with_capacity(changes.len());
         let mut changes = changes.into_iter().peekable();
         while changes.peek().is_some() {

@@ -73,7 +73,7 @@ impl MirrorManager {
         response.blockers = abridged(response.blockers);
         response.warnings = abridged(response.warnings);
         self.add_differences(&self.image(), &request.name, was_complete, &mut response.warnings);
-        response.not_copied = not_copied(&self.image(), &link.settings);
+        response.not_copied = not_copied(&link.settings);
         Ok(response)
     }
 }

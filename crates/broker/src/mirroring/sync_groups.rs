@@ -197,10 +197,6 @@ impl LinkSync<'_> {
         let is_complete = self.manager.image().mirrors.is_complete(&self.link.name);
         for (id, error) in &errors {
             match error {
-                // From a coordinator of an earlier release.
-                ErrorCode::NonEmptyGroup => outcome.notes.warnings.push(format!(
-                    "group {id:?} has members here, so its offsets are not copied"
-                )),
                 ErrorCode::InconsistentGroupProtocol | ErrorCode::GroupIdNotFound => {
                     let notes = if is_complete {
                         &mut outcome.notes.warnings

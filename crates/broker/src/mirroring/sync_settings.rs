@@ -11,7 +11,6 @@ use mirror::link::LinkNotes;
 use mirror::link::differences::{Differences, describe_differences};
 use mirror::link::group_settings::GroupSettingsPlanner;
 use mirror::link::lost_source::{LostTopics, has_lost_topics};
-use protocol::features::SITE_SWITCHOVER;
 use protocol::grpc::v1::{
     MirrorDifferenceKind as Kind, MirrorDifferences, SyncGroupChange, mirror_change::Change,
 };
@@ -90,7 +89,7 @@ impl LinkSync<'_> {
             differences.into_stored(),
         );
         let change = Change::StoreDifferences(differences.clone());
-        // An older controller rejects the change.
+        // Differences that cannot be stored are reported as warnings.
         if differences != *last && self.manager.alter_one(name, change, false).await.is_err() {
             let node = &self.manager.broker.node_defaults;
             notes.warnings = describe_differences(&self.manager.image(), node, &differences, false);
@@ -181,14 +180,6 @@ impl LinkSync<'_> {
         &self,
         groups: Vec<SyncGroupChange>,
     ) -> OperationResult<Vec<(SyncGroupChange, String)>> {
-        let level = self.manager.image().metadata_version();
-        if level < SITE_SWITCHOVER {
-            // An older controller would not know the change.
-            let why = format!(
-                "that needs metadata.version {SITE_SWITCHOVER}; run `ottla features upgrade`, or set it here"
-            );
-            return Ok(groups.into_iter().map(|change| (change, why.clone())).collect());
-        }
         let changes = groups.iter().cloned().map(Change::SyncGroup).collect();
         let results = self.manager.alter(&self.link.name, changes, false).await?;
         let rejected = groups

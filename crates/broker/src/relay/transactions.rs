@@ -38,7 +38,7 @@ impl PeerConnections {
     ) -> Result<TransactionPartitions, ErrorCode> {
         let unreachable_error = |status: Status| {
             tracing::debug!(%coordinator, %status, "the transaction coordinator is unreachable");
-            // `Unimplemented` is temporary here. Every broker with transactions has this call, but not during startup.
+            // `Unimplemented` is temporary here. Every broker has this call, but not during startup.
             if is_permanent(&status) && status.code() != Code::Unimplemented {
                 ErrorCode::UnknownServerError
             } else {

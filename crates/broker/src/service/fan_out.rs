@@ -21,12 +21,7 @@ pub fn fan_out<'a, T: Send + 'a, F: Future<Output = ServiceResult<T>> + Send + '
 
 /// Explains why a broker's part of a response is missing.
 pub(super) fn why_unavailable(id: BrokerId, error: &ServiceError) -> String {
-    match error {
-        ServiceError::Grpc(status) if status.code() == tonic::Code::Unimplemented => {
-            format!("broker {id}: it runs an older release")
-        }
-        _ => format!("broker {id}: {error}"),
-    }
+    format!("broker {id}: {error}")
 }
 
 async fn until<T>(

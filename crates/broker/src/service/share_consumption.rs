@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use protocol::features::{SHARE_GROUPS, SHARE_VERSION};
 use protocol::{ErrorCode, TopicId, TopicPartition};
 use security::acl::Operation;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -160,17 +159,6 @@ impl CallerScopedBrokerService {
     }
 
     fn admit_share_request(&self, request: &ShareRequest<'_>) -> Result<AuthorizationGrant, ShareError> {
-        let image = self.broker(AuthorizationGrant::FREE).images.current();
-        if image
-            .features
-            .get(SHARE_VERSION)
-            .is_none_or(|&level| level < SHARE_GROUPS)
-        {
-            return Err(ShareError::new(
-                ErrorCode::UnsupportedVersion,
-                format!("share groups need the feature {SHARE_VERSION}; run `ottla features upgrade`"),
-            ));
-        }
         let length = request.group.len();
         if !(1..=MAX_GROUP_ID).contains(&length) {
             return Err(ShareError::invalid_request(format!(

@@ -6,7 +6,6 @@ use std::time::Duration;
 use metadata::ClusterImage;
 use metadata::configs::ShareGroupSettings;
 use parking_lot::Mutex;
-use protocol::features::{DEAD_LETTER_QUEUES, SHARE_VERSION};
 use replication::FetchIsolation;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -28,7 +27,6 @@ pub struct ResolvedShareSettings {
 impl ResolvedShareSettings {
     pub(crate) fn new(config: &BrokerConfig, image: &ClusterImage, group: &str) -> Self {
         let configured = config.groups.share.for_group(image, group);
-        let level = image.features.get(SHARE_VERSION).copied().unwrap_or(0);
         let millis = |ms: i32| Duration::from_millis(ms.unsigned_abs().into());
         Self {
             rules: DeliveryRules {
@@ -37,7 +35,7 @@ impl ResolvedShareSettings {
                 max_retry_backoff: millis(configured.retry_backoff_max_ms),
                 delivery_limit: configured.delivery_count_limit.clamp(1, 1000) as i16,
                 max_locks: configured.partition_max_record_locks.max(1).into(),
-                has_dead_letters: level >= DEAD_LETTER_QUEUES && configured.dead_letter_topic.is_some(),
+                has_dead_letters: configured.dead_letter_topic.is_some(),
             },
             isolation: if configured.read_committed {
                 FetchIsolation::ReadCommitted

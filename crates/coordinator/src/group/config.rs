@@ -37,14 +37,10 @@ pub struct GroupConfig {
     pub consumer_migration_policy: MigrationPolicy,
     /// The per-group overrides of the KIP-848 session timeout and heartbeat interval.
     pub consumer_overrides: Arc<BTreeMap<GroupId, ConsumerGroupOverrides>>,
-    /// The finalized level of the feature `share.version`.
-    pub share_version: i16,
     /// The broker's `group.share.*` keys.
     pub share: ShareBrokerSettings,
     /// Each share group's settings.
     pub share_groups: PerGroupSettings<ShareGroupSettings>,
-    /// The finalized level of the feature `streams.version`.
-    pub streams_version: i16,
     /// The broker's `group.streams.*` keys.
     pub streams: StreamsBrokerSettings,
     /// Each streams group's settings.
@@ -83,10 +79,8 @@ impl Default for GroupConfig {
             consumer_assignors: AssignorKind::ALL.to_vec(),
             consumer_migration_policy: MigrationPolicy::default(),
             consumer_overrides: Arc::default(),
-            share_version: 0,
             share_groups: PerGroupSettings::all(share.defaults.clone()),
             share,
-            streams_version: 0,
             streams_groups: PerGroupSettings::all(streams.defaults.clone()),
             streams,
             offset_metadata_max_bytes: 4_096,

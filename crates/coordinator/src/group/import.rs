@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use protocol::grpc::v1::{GroupPositionScan, ImportedGroup, ImportedOffset};
+use protocol::grpc::v1::{GroupPositionScan, ImportedGroup};
 use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 
 use super::config::GroupConfig;
@@ -42,33 +42,16 @@ pub(super) fn needs_empty_group(import: &ImportedGroup) -> bool {
     import.offsets.iter().any(|offset| offset.source.is_none())
 }
 
-/// Whether an import replaces an offset that an earlier release, which records no origins, may have copied.
-///
-/// Until the upgrade is finalized, such an offset moves forward as it did in that release. It would otherwise miss the
-/// source's commits from the time of the restart.
-fn replaces_unmarked(old: &OffsetValue, new: &ImportedOffset, origins_since_ms: i64) -> bool {
-    let is_behind =
-        old.offset.get() <= new.offset && new.source.is_some_and(|source| old.offset.get() < source.offset);
-    let is_unfinalized = new.rewind_before_ms > 0;
-    old.origin.is_none()
-        && (old.commit_timestamp_ms < new.rewind_before_ms
-            || (is_unfinalized && is_behind && old.commit_timestamp_ms < origins_since_ms))
-}
-
 impl GroupRequestHandler<'_> {
     pub(super) fn import(&mut self, import: &ImportedGroup) {
         let id = GroupId::from(import.group_id.as_str());
-        if import.offsets.iter().any(|offset| offset.source.is_some()) {
-            self.shard.origins_since_ms.get_or_insert(self.now.wall_ms);
-        }
         for offset in &import.offsets {
             self.shard.deleted.note_offset_in(&offset.topic);
         }
-        let origins_since_ms = self.shard.origins_since_ms.unwrap_or(0);
         let (entry, mut fx) = self.group_or_new(id.as_str());
         let reports = entry
             .prepare_import(&id, import, &mut fx)
-            .and_then(|()| entry.import(&id, import, origins_since_ms, &mut fx));
+            .and_then(|()| entry.import(&id, import, &mut fx));
         self.respond_after_commit(GroupReply::Import(
             reports.map(|reports| reports.finish(id.as_str(), false)),
         ));
@@ -171,7 +154,6 @@ impl GroupWithOffsets {
         &mut self,
         id: &GroupId,
         import: &ImportedGroup,
-        origins_since_ms: i64,
         fx: &mut GroupEventContext<'_>,
     ) -> Result<PositionReports, ErrorCode> {
         let (mut changes, mut reports) = (Vec::new(), PositionReports::default());
@@ -189,9 +171,7 @@ impl GroupWithOffsets {
                 continue;
             }
             let old = self.offsets.get(&new.topic, partition);
-            let old = old
-                .as_ref()
-                .filter(|old| !replaces_unmarked(old, new, origins_since_ms));
+            let old = old.as_ref();
             let has_other_details =
                 old.is_some_and(|old| (old.leader_epoch, &*old.metadata) != (leader_epoch, &*new.metadata));
             let position = old.map(position_of);

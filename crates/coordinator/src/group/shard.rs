@@ -233,8 +233,6 @@ pub struct GroupShard {
     pub(super) share_state_epochs: StateEpochs,
     /// While this is false, a topic deletion need not look for share group windows.
     pub(super) has_had_share_groups: bool,
-    /// When the shard first stored a link's import with origins, in milliseconds since 1970.
-    pub(super) origins_since_ms: Option<i64>,
     pub(super) deleted: DeletedTopicOffsets,
     /// As of the last lag measurement.
     pub(super) log_starts: Arc<LogStartOffsets>,
@@ -252,7 +250,6 @@ impl GroupShard {
             pending_offset_keys: HashMap::new(),
             share_state_epochs: StateEpochs::default(),
             has_had_share_groups: false,
-            origins_since_ms: None,
             deleted: DeletedTopicOffsets::default(),
             log_starts: Arc::default(),
         }

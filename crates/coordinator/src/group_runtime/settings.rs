@@ -8,25 +8,19 @@ use metadata::configs::{SessionAndHeartbeatOverrides, TurnedAway};
 use metadata::delta::ImageDelta;
 use metadata::{ClusterImage, ConfigResource};
 
-use protocol::features::{SHARE_VERSION, STREAMS_VERSION};
-
 use crate::group::{ConsumerGroupOverrides, GroupConfig, GroupId, PerGroupSettings};
 
 /// Updates the group configuration from a newer metadata image. `delta` is the difference from the previous image.
 /// Returns whether the configuration changed.
 pub(super) fn follow(config: &mut GroupConfig, newer: &ClusterImage, delta: &ImageDelta) -> bool {
-    let level = |feature| newer.features.get(feature).copied().unwrap_or(0);
-    let levels = (level(SHARE_VERSION), level(STREAMS_VERSION));
     let have_clients_moved = newer.turned_away() == TurnedAway::Everybody;
     let mut changed = delta.changed_configs.iter();
-    if levels == (config.share_version, config.streams_version)
-        && have_clients_moved == config.have_clients_moved
+    if have_clients_moved == config.have_clients_moved
         && !changed.any(|resource| matches!(resource, ConfigResource::Group(_)))
     {
         return false;
     }
     let before = config.clone();
-    (config.share_version, config.streams_version) = levels;
     config.have_clients_moved = have_clients_moved;
     config.consumer_overrides = Arc::new(overrides(newer));
     config.share_groups = per_group(newer, |image, group| before.share.for_group(image, group));

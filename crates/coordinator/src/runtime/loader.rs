@@ -108,17 +108,9 @@ pub(super) async fn load<S: CoordinatorShard>(
                 tokio::time::sleep(READ_RETRY_DELAY).await;
                 continue;
             }
-            Err(PartitionReadError::Corrupt { .. }) if partition.can_skip_damaged() => {
+            // The range is repaired when a copy appears, or an operator skips it.
+            Err(PartitionReadError::Corrupt { .. }) => {
                 tokio::time::sleep(SKIP_RETRY_DELAY).await;
-                continue;
-            }
-            Err(PartitionReadError::Corrupt { end: next }) if next > from => {
-                loaded.skipped += 1;
-                tracing::error!(
-                    partition = %partition.tp().partition, %from, up_to = %next,
-                    "loading {} without a damaged range, because no intact copy was found", S::TOPIC
-                );
-                from = next;
                 continue;
             }
             Err(PartitionReadError::Role(_)) => return Err(LoadError::Lost),

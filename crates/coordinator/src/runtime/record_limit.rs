@@ -4,11 +4,10 @@ use metadata::ClusterImage;
 use metadata::configs::{NodeDefaults, TopicSettings};
 use protocol::TopicName;
 use protocol::batch::HEADER_LEN;
-use protocol::features::LARGE_COORDINATOR_RECORDS;
 
 use super::CoordinatorRecord;
 
-/// The limit that applies however low `max.message.bytes` is. Earlier releases always have this limit.
+/// The limit that applies however low `max.message.bytes` is.
 pub const MIN_BYTES: usize = 1_000_000;
 /// The limit that applies however high `max.message.bytes` is. It is the default segment size of the internal topics, and
 /// about the most that one broker reads from another for a client.
@@ -19,13 +18,13 @@ const BATCH_OVERHEAD: usize = HEADER_LEN + CoordinatorRecord::FRAMING;
 /// Returns the maximum size of a record in the internal topic `topic`, in bytes.
 pub fn resolve(image: &ClusterImage, topic: &str, node: &NodeDefaults) -> usize {
     match TopicName::new(topic) {
-        Ok(topic) if image.metadata_version() >= LARGE_COORDINATOR_RECORDS => {
+        Ok(topic) => {
             let batch_bytes = TopicSettings::resolve(image, &topic, node).max_message_bytes as usize;
             batch_bytes
                 .saturating_sub(BATCH_OVERHEAD)
                 .clamp(MIN_BYTES, MAX_BYTES)
         }
-        _ => MIN_BYTES,
+        Err(_) => MIN_BYTES,
     }
 }
 
@@ -35,14 +34,9 @@ pub fn explain(what: &str, bytes: usize, max_bytes: usize, topic: &str) -> Strin
     if bytes > MAX_BYTES {
         return format!("{problem} No setting allows more than {MAX_BYTES}, so split the application.");
     }
-    let condition = if max_bytes == MIN_BYTES {
-        format!(" That takes effect from metadata.version {LARGE_COORDINATOR_RECORDS}.")
-    } else {
-        String::new()
-    };
     format!(
         "{problem} Raise max.message.bytes of that topic to {} or more. It defaults to the brokers' \
-         message.max.bytes.{condition}",
+         message.max.bytes.",
         bytes + BATCH_OVERHEAD
     )
 }
@@ -53,15 +47,8 @@ mod tests {
 
     use metadata::{ConfigResource, records};
     use protocol::CONSUMER_OFFSETS;
-    use protocol::features::METADATA_VERSION;
 
     use super::*;
-
-    fn at_level(level: i16) -> ClusterImage {
-        let mut image = ClusterImage::default();
-        image.features.insert(METADATA_VERSION.to_owned(), level);
-        image
-    }
 
     fn node(message_max_bytes: usize) -> NodeDefaults {
         let value = ("message.max.bytes".to_owned(), message_max_bytes.to_string());
@@ -70,11 +57,10 @@ mod tests {
 
     #[test]
     fn the_limit_follows_the_key_within_its_bounds() {
-        let limit = |level, bytes| resolve(&at_level(level), CONSUMER_OFFSETS, &node(bytes));
-        assert_eq!(limit(17, 5_000_000), 5_000_000 - BATCH_OVERHEAD);
-        assert_eq!(limit(17, 100), MIN_BYTES);
-        assert_eq!(limit(17, 2_000_000_000), MAX_BYTES);
-        assert_eq!(limit(16, 5_000_000), MIN_BYTES);
+        let limit = |bytes| resolve(&ClusterImage::default(), CONSUMER_OFFSETS, &node(bytes));
+        assert_eq!(limit(5_000_000), 5_000_000 - BATCH_OVERHEAD);
+        assert_eq!(limit(100), MIN_BYTES);
+        assert_eq!(limit(2_000_000_000), MAX_BYTES);
     }
 
     #[test]
@@ -84,7 +70,9 @@ mod tests {
             "message.max.bytes",
             Some("3000000"),
         );
-        let image = at_level(17).speculate(&[set]).expect("the record applies");
+        let image = ClusterImage::default()
+            .speculate(&[set])
+            .expect("the record applies");
         let limit = resolve(&image, CONSUMER_OFFSETS, &node(5_000_000));
         assert_eq!(limit, 3_000_000 - BATCH_OVERHEAD);
     }
@@ -92,12 +80,9 @@ mod tests {
     #[test]
     fn the_advised_value_is_enough() {
         let advice = explain("The group", 2_000_000, MIN_BYTES, CONSUMER_OFFSETS);
-        assert!(
-            advice.contains("to 2000093 or more") && advice.contains("metadata.version 17"),
-            "{advice}"
-        );
+        assert!(advice.contains("to 2000093 or more"), "{advice}");
         assert_eq!(
-            resolve(&at_level(17), CONSUMER_OFFSETS, &node(2_000_093)),
+            resolve(&ClusterImage::default(), CONSUMER_OFFSETS, &node(2_000_093)),
             2_000_000
         );
         let advice = explain("The group", MAX_BYTES + 1, MAX_BYTES, CONSUMER_OFFSETS);

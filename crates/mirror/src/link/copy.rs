@@ -3,7 +3,6 @@
 
 use metadata::ClusterImage;
 use protocol::batch::{BatchBuilder, BatchHeader, emptied};
-use protocol::features::MIRROR_COPY_STATES;
 use protocol::grpc::v1::{MirrorCopyState, MirrorFailure, MirrorFailureKind, MirrorLogEnd, MirrorRepair};
 use protocol::{LeaderEpoch, Offset, TopicPartition};
 
@@ -238,11 +237,10 @@ impl CopyProgress {
 
     /// Whether copying must wait for the controller, which has `stored` if that is known. After the next append, a new
     /// leader could not see what was left unchecked.
-    pub fn awaits_store(&self, stored: Option<MirrorCopyState>, metadata_version: i16) -> bool {
+    pub fn awaits_store(&self, stored: Option<MirrorCopyState>) -> bool {
         let stored = stored.unwrap_or_default();
-        metadata_version >= MIRROR_COPY_STATES
-            && ((self.unchecked_gaps > 0 && !stored.keys_unchecked)
-                || (self.resumed_unchecked && !stored.resumed_unchecked))
+        (self.unchecked_gaps > 0 && !stored.keys_unchecked)
+            || (self.resumed_unchecked && !stored.resumed_unchecked)
     }
 
     /// Notes that the log's last record could not be compared after an interruption, so a restore of the source may be

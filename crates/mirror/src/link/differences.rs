@@ -10,7 +10,6 @@ use metadata::access::GROUP_ACLS_IGNORED;
 use metadata::configs::{NodeDefaults, SettingValue, VisibleSettings, is_same_setting};
 use metadata::state_kinds::StateKind;
 use metadata::{ClusterImage, ConfigResource};
-use protocol::features::SITE_SWITCHOVER;
 use protocol::grpc::v1::{
     MirrorDifference, MirrorDifferenceKind as Kind, MirrorDifferences, MirrorLinkSettings,
 };
@@ -267,12 +266,8 @@ pub fn describe_differences(
 }
 
 /// The kinds of state that a link with these settings does not copy.
-pub fn not_copied(image: &ClusterImage, settings: &MirrorLinkSettings) -> Vec<String> {
+pub fn not_copied(settings: &MirrorLinkSettings) -> Vec<String> {
     let skipped = [
-        (
-            StateKind::GroupSettings,
-            image.metadata_version() < SITE_SWITCHOVER,
-        ),
         (StateKind::Acls, settings.skip_acls),
         (StateKind::Quotas, settings.skip_quotas),
     ];

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use kafka_client::{ClusterMetadata, CommittedOffset, GroupListing, GroupType, NamedPartition};
 use metadata::ClusterImage;
 use metadata::mirrors::MirrorTopic;
-use protocol::features::OFFSET_ORIGINS;
 use protocol::grpc::v1::{
     GroupPositionReport, GroupPositionScan, GroupPositionState, ImportedGroup, ImportedOffset, PositionLimit,
     SourceOffset, TopicPositionLimits, TopicPromotion,
@@ -140,16 +139,9 @@ fn plan_offset(
     let (tp, mirror, limit) = round.copy_of(name, committed.partition.partition)?;
     let promoted = mirror.is_promoted();
     let update_only = promoted && seen.insert(tp, offset).is_none_or(|before| before == offset) && !is_active;
-    let has_old_brokers = round.image.metadata_version() < OFFSET_ORIGINS;
-    if offset.get() < 0 || (update_only && has_old_brokers) {
+    if offset.get() < 0 {
         return None;
     }
-    let truncated_ms = round
-        .image
-        .mirrors
-        .partitions
-        .get(&tp)
-        .map_or(0, |partition| partition.truncated_ms);
     // An offset beyond the copy would be out of range here. The group has consumed everything below the limit.
     Some(ImportedOffset {
         topic: name.to_owned(),
@@ -160,11 +152,6 @@ fn plan_offset(
             committed.metadata.clone()
         } else {
             String::new()
-        },
-        rewind_before_ms: if has_old_brokers && !promoted {
-            mirror.since_ms.max(truncated_ms)
-        } else {
-            0
         },
         source: Some(SourceOffset {
             offset: offset.get(),

@@ -127,7 +127,7 @@ pub fn describe_link(
         problems: abridged(problems),
         warnings: [skipped_records(image, name), sync.warnings].concat(),
         groups_at_source: sync.groups_at_source,
-        not_copied: super::differences::not_copied(image, &link.settings),
+        not_copied: super::differences::not_copied(&link.settings),
         topics: if request.include_topics {
             topics
         } else {

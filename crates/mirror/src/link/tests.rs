@@ -7,10 +7,10 @@ use kafka_client::{
     AclListing, ClusterMetadata, CommittedOffset, ConfigEntry, ConfigSource, GroupListing, GroupType,
     NamedPartition, PartitionMetadata, TopicMetadata, TransactionDescription,
 };
+use metadata::configs::PINNED_DEFAULTS_KEY;
 use metadata::mirrors::{self, MirrorTopic};
 use metadata::{ClusterImage, ConfigResource, PartitionRegistration, Topic, access, records};
 use protocol::batch::BatchBuilder;
-use protocol::features::MIRROR_COPY_STATES;
 use protocol::grpc::v1::{
     Acl, DescribeMirrorLinksRequest, MirrorLinkSettings, MirrorPartitionReport, MirrorPromotionPoint,
     MirrorSyncReport, MirrorTopicState, RelayInspectMirrorReply, mirror_change::Change,
@@ -259,6 +259,7 @@ fn settings_of_older_and_other_brokers_are_translated() {
     let values: Vec<_> = change
         .configs
         .into_iter()
+        .filter(|config| config.key != PINNED_DEFAULTS_KEY)
         .filter_map(|config| config.value)
         .collect();
     assert_eq!(values, ["3155760000000", "7", "5"]);
@@ -297,6 +298,7 @@ fn settings_are_pinned_copied_removed_or_left_alone() {
         let shown = change
             .configs
             .iter()
+            .filter(|config| config.key != PINNED_DEFAULTS_KEY)
             .map(|config| format!("{}={}", config.key, config.value.as_deref().unwrap_or("-")));
         shown.collect::<Vec<_>>().join(" ")
     };
@@ -436,14 +438,13 @@ fn acls_are_copied_denials_first_and_without_the_write_block() {
 fn copying_waits_until_what_is_unchecked_is_stored() {
     let (mut after_gap, mut resumed) = (CopyProgress::new(0), CopyProgress::new(0));
     let before = after_gap.stored();
-    assert!(!after_gap.awaits_store(None, MIRROR_COPY_STATES));
+    assert!(!after_gap.awaits_store(None));
     after_gap.on_unchecked_gap();
     resumed.on_end_unchecked(false);
     for progress in [after_gap, resumed] {
-        assert!(progress.awaits_store(Some(before), MIRROR_COPY_STATES));
-        assert!(progress.awaits_store(None, MIRROR_COPY_STATES));
-        assert!(!progress.awaits_store(Some(progress.stored()), MIRROR_COPY_STATES));
-        assert!(!progress.awaits_store(None, MIRROR_COPY_STATES - 1));
+        assert!(progress.awaits_store(Some(before)));
+        assert!(progress.awaits_store(None));
+        assert!(!progress.awaits_store(Some(progress.stored())));
     }
 }
 
@@ -526,11 +527,8 @@ fn offsets_are_limited_to_the_copy_and_created_after_a_promotion_only_for_runnin
             &group,
             &[committed],
         )?;
-        Some((
-            import.offsets[0].offset,
-            import.offsets[0].leader_epoch,
-            import.offsets[0].source?.offset,
-        ))
+        let (copy, at_source) = (&import.offsets[0], import.offsets[0].source?);
+        (!at_source.update_only).then_some((copy.offset, copy.leader_epoch, at_source.offset))
     };
     assert_eq!(plan(&image(None), "Empty", 20, 3_000), Some((20, 5, 20)));
     assert_eq!(plan(&image(None), "Stable", 90, 5_000), Some((80, -1, 90)));
@@ -816,11 +814,7 @@ fn an_allow_is_copied_with_the_denials_that_may_limit_it_through_a_group() {
     ] {
         let setting =
             records::config_record(&ConfigResource::ClusterDefault, "ottla.acl.groups.claim", claim);
-        let mut image = image(None).speculate(&[setting]).unwrap();
-        image.features.insert(
-            protocol::features::METADATA_VERSION.to_owned(),
-            protocol::features::GROUP_ACLS,
-        );
+        let image = image(None).speculate(&[setting]).unwrap();
         let listing = AclListing {
             has_authorizer: true,
             bindings: vec![read("*", allowed, 3), read("not-selected", denied, 2)],

@@ -4,13 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_client::{BrokerError, ClusterMetadata, ConfigEntry, ConfigSource, TopicMetadata};
 use metadata::configs::{
-    ConfigScope, NodeDefaults, PINNED_DEFAULTS_KEY, PROTOBUF_SCHEMA_KEYS, PinnedDefaults,
-    SCHEMA_REGISTRY_KEY, SCHEMA_VALIDATION_KEYS, TIERING_KEY, TopicSettings, is_previous_delay_key,
-    is_same_setting, is_table_key, is_tiering_key, topic_keys, validate,
+    ConfigScope, NodeDefaults, PINNED_DEFAULTS_KEY, PinnedDefaults, SCHEMA_REGISTRY_KEY,
+    SCHEMA_VALIDATION_KEYS, TIERING_KEY, TopicSettings, is_previous_delay_key, is_same_setting, is_table_key,
+    is_tiering_key, topic_keys, validate,
 };
 use metadata::{ClusterImage, ConfigResource, records};
 use protocol::TopicName;
-use protocol::features::{SITE_SWITCHOVER, TOPIC_SCHEMAS};
 use protocol::grpc::v1::{ConfigEntry as ConfigChange, MirrorDifferenceKind, SyncTopicChange};
 
 use super::differences::Differences;
@@ -320,9 +319,7 @@ impl<'a> TopicPlanner<'a> {
             self.image.config(&resource, key) != *value && !self.inherits(name, key, *value)
         });
         let pinned = self.pinned_defaults(&resource, configs, &wanted, &changed);
-        if self.image.metadata_version() >= SITE_SWITCHOVER
-            && self.image.config(&resource, PINNED_DEFAULTS_KEY) != pinned.as_deref()
-        {
+        if self.image.config(&resource, PINNED_DEFAULTS_KEY) != pinned.as_deref() {
             changed.insert(PINNED_DEFAULTS_KEY, pinned.as_deref());
         }
         let configs: Vec<_> = changed
@@ -457,9 +454,7 @@ impl<'a> TopicPlanner<'a> {
             }
             // Once the mirror exists, this cluster's controller sets these when the link copies a shorter delay.
             if is_previous_delay_key(key) {
-                let is_supported =
-                    self.image.metadata_version() >= protocol::features::PREVIOUS_DELIVERY_DELAY;
-                if is_new && is_supported && entry.value.as_deref() != Some("0") {
+                if is_new && entry.value.as_deref() != Some("0") {
                     wanted.insert(key, entry.value.as_deref());
                 }
                 continue;
@@ -519,12 +514,6 @@ impl<'a> TopicPlanner<'a> {
                     if SCHEMA_VALIDATION_KEYS.contains(&key) && value.trim().eq_ignore_ascii_case("true") =>
                 {
                     format!("set {key}=true once this cluster's registry has the schemas")
-                }
-                Ok(())
-                    if PROTOBUF_SCHEMA_KEYS.contains(&key)
-                        && self.image.metadata_version() < TOPIC_SCHEMAS =>
-                {
-                    format!("{key}={value} needs `ottla features upgrade` in this cluster")
                 }
                 // Operators use it to stop writes at the source before a promotion.
                 Ok(()) if key == topic_keys::MAX_MESSAGE_BYTES.name && value.trim() == "0" => {

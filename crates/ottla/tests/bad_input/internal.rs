@@ -110,7 +110,6 @@ impl Talk {
                 hello: Some(hello),
                 broker_epoch,
                 tells_log_start: false,
-                can_leave_elr: false,
                 catching_up: false,
             }),
             fetches: vec![PartitionFetch {
@@ -206,7 +205,6 @@ fn nodes_with_a_mismatched_handshake_are_rejected() {
                 hello: Some(hello.clone()),
                 broker_epoch: talk.broker_epoch(),
                 tells_log_start: false,
-                can_leave_elr: false,
                 catching_up: false,
             }),
             ..FollowerMessage::default()

@@ -238,12 +238,9 @@ async fn is_intact(
     }
 }
 
-/// Every replica must be intact. One on an older broker cannot be verified, and is ignored if another one was.
+/// Every replica must be known to be intact.
 fn allows_removal(outcomes: &[Result<bool, PeerError>]) -> bool {
-    outcomes.contains(&Ok(true))
-        && outcomes
-            .iter()
-            .all(|outcome| matches!(outcome, Ok(true) | Err(PeerError::OlderRelease)))
+    !outcomes.is_empty() && outcomes.iter().all(|outcome| *outcome == Ok(true))
 }
 
 #[cfg(test)]
@@ -252,8 +249,8 @@ mod tests {
 
     #[test]
     fn missing_information_does_not_allow_a_removal() {
-        assert!(allows_removal(&[Ok(true), Err(PeerError::OlderRelease)]));
-        assert!(!allows_removal(&[Err(PeerError::OlderRelease)]));
+        assert!(allows_removal(&[Ok(true), Ok(true)]));
+        assert!(!allows_removal(&[]));
         assert!(!allows_removal(&[Ok(true), Err(PeerError::NotRunning)]));
         assert!(!allows_removal(&[Ok(true), Ok(false)]));
     }

@@ -1,6 +1,5 @@
 //! How damaged ranges affect a replica's state: rewriting them, and replicating past one that the leader cannot read.
 
-use protocol::features::REPLICA_REPAIR;
 use protocol::grpc::v1::{RepairEpochStart, RepairGapReply};
 use protocol::{BrokerId, LeaderEpoch, Offset};
 use storage::{DamagedRange, Log};
@@ -84,9 +83,6 @@ impl Partition {
             tracing::error!(topic = %self.topic, partition = %self.tp.partition, %start, "records were damaged before they were replicated; another replica must lead");
             self.storage_failed();
             return Err(RoleError::Failed.into());
-        }
-        if self.shared.image.load().metadata_version() < REPLICA_REPAIR {
-            return Err(PartitionReadError::Repairing);
         }
         let epochs = self.log.load().epochs_between(start, range.end).into_iter();
         Ok(RepairGapReply {

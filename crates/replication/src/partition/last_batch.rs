@@ -8,7 +8,6 @@ use std::time::Duration;
 use protocol::{BrokerId, LeaderEpoch, Offset, batch::BatchHeader};
 
 use super::Partition;
-use crate::repair::PeerError;
 
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
@@ -66,13 +65,10 @@ impl Partition {
         let (image, peers) = (self.shared.image.load_full(), self.shared.repair.peers().ok()?);
         // The second read finds a batch that ends after `own`.
         for end in [own.next_offset(), Offset(i64::MAX)] {
-            let copies = match peers
+            let copies = peers
                 .read_range(&image, leader, self.tp, &(own.base_offset..end))
                 .await
-            {
-                Err(PeerError::OlderRelease) => break,
-                read => read.ok()?,
-            };
+                .ok()?;
             let copy = copies.into_iter().find(|copy| !copy.is_stray)?;
             if let Ok(other) = BatchHeader::parse(&copy.batches) {
                 // A leader that copied a compacted log has gaps above its own compacted offset.

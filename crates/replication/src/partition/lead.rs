@@ -6,8 +6,8 @@ use storage::{ReadRequest, Records, TransferMode};
 
 use super::{Partition, read_guard::TruncationGuard};
 use crate::{
-    BatchChunks, BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerFetchError,
-    FollowerStatus, LeaderOffsets, PartitionEffects, PartitionReadError, RoleError,
+    BatchChunks, BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerFetchError, LeaderOffsets,
+    PartitionEffects, PartitionReadError, RoleError,
 };
 
 /// Reads from the write buffer and the page cache. Returns the batches, their base offset and the offset after them.
@@ -34,9 +34,9 @@ impl Partition {
         })
     }
 
-    /// Handles the status that a follower reports with its fetch, such as whether its disk is full.
-    pub fn on_follower_condition(&self, from: BrokerId, epoch: LeaderEpoch, condition: FollowerStatus) {
-        self.on_event(|state, facts| state.on_follower_condition(from, epoch, condition, facts));
+    /// Handles a follower's report of whether it is out of disk space or file descriptors, which comes with its fetch.
+    pub fn on_follower_condition(&self, from: BrokerId, epoch: LeaderEpoch, lacks_room: bool) {
+        self.on_event(|state, facts| state.on_follower_condition(from, epoch, lacks_room, facts));
     }
 
     /// Handles a follower's fetch, which is also its acknowledgement.

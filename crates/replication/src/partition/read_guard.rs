@@ -209,6 +209,13 @@ mod tests {
 
         /// Elects broker 2 uncleanly, without those records, and replicates other records in their place.
         async fn is_deposed_and_refilled(&self) {
+            let mut image = metadata::ClusterImage::default();
+            let election = metadata::ElectionState {
+                unclean_epoch: Some(LeaderEpoch(1)),
+                ..Default::default()
+            };
+            image.elections.insert(self.partition.tp(), Arc::new(election));
+            self.shared.image.store(Arc::new(image));
             self.elect(TWO, 1).await;
             let following = self.partition.following().expect("it follows");
             self.partition

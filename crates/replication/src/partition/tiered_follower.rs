@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::{
     RelayTieredFollowerReply, RelayTieredFollowerRequest, RemoteAbortedTransaction, TieredFollowerAction,
 };
@@ -82,11 +81,7 @@ impl Partition {
             return leader_start;
         }
         let image = self.shared.image.load();
-        // The leader of an earlier release would never evict them.
-        let pointer = image
-            .tiering
-            .pointer(self.tp)
-            .filter(|_| image.metadata_version() >= TIER_OWNERSHIP);
+        let pointer = image.tiering.pointer(self.tp);
         pointer.map_or(leader_start, |pointer| leader_start.min(pointer.log_start))
     }
 
@@ -101,7 +96,7 @@ impl Partition {
         let range = log.log_start_offset().max(pointer.log_start)
             ..log.log_end_offset().min(leader_start).min(pointer.end());
         let known = tier.last_copies.lock().remove(&self.tp);
-        if range.is_empty() || image.metadata_version() < TIER_OWNERSHIP {
+        if range.is_empty() {
             return false;
         }
         let mut wait = REPAIR_WAIT;

@@ -83,13 +83,6 @@ impl Partition {
         }
         attempt.consulted.retain(|id| !attempt.failed.contains_key(id));
         self.repairs().progress.lock().consulted = std::mem::take(&mut attempt.consulted);
-        if !unrepaired.is_empty() && attempt.needs_older_broker() {
-            tracing::warn!(
-                topic = %self.topic(), partition = %self.tp().partition,
-                "only a broker of an older release may have the damaged range; the whole replica will be rebuilt"
-            );
-            self.storage_failed();
-        }
         unrepaired
     }
 
@@ -277,16 +270,6 @@ impl RepairAttempt<'_> {
                 missing.obstacle = Some(format!("the copy from {source} cannot be written: {error}"));
                 None
             }
-        }
-    }
-
-    /// Whether a rebuild would copy from an in-sync replica that could not be asked because its broker is too old.
-    fn needs_older_broker(&self) -> bool {
-        let is_older = |id: &BrokerId| self.failed.get(id) == Some(&PeerError::OlderRelease);
-        if self.replica.is_leader() {
-            self.record.isr.iter().any(is_older)
-        } else {
-            self.record.leader.as_ref().is_some_and(is_older)
         }
     }
 }

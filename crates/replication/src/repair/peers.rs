@@ -10,7 +10,7 @@ use protocol::grpc::v1::{
     RepairCopy, RepairGapReply, RepairGapRequest, RepairReadRequest, RepairScrubReply, RepairScrubRequest,
 };
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 use transport::{PeerChannel, Traffic};
 
 use crate::streams::{LocalBroker, wire::partition_to_wire};
@@ -22,8 +22,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) enum PeerError {
     #[error("is not running")]
     NotRunning,
-    #[error("runs an older release, which cannot supply single ranges")]
-    OlderRelease,
     #[error("cannot be used: {0}")]
     Failed(String),
 }
@@ -102,7 +100,6 @@ impl RepairPeers {
 async fn response<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, PeerError> {
     match tokio::time::timeout(REQUEST_TIMEOUT, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => Err(PeerError::OlderRelease),
         Ok(Err(status)) => Err(PeerError::Failed(status.message().to_owned())),
         Err(_) => Err(PeerError::Failed("the request timed out".to_owned())),
     }

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use protocol::features::REPLICA_REPAIR;
 use protocol::{ErrorCode, Offset, ProducerId, batch::TransactionOutcome};
 use storage::DamagedRange;
 
@@ -20,11 +19,6 @@ pub enum SkipError {
     /// The replica is not the leader.
     #[error(transparent)]
     Role(#[from] RoleError),
-    /// An older broker would take the skipped range for a gap that compaction left.
-    #[error(
-        "skipping needs metadata.version {REPLICA_REPAIR}, but the cluster is at {0}; finalize the upgrade first"
-    )]
-    FeatureLevel(i16),
     /// Not every copy could be checked.
     #[error("an intact copy may still exist: {0}; fix that, or use --force to accept the loss anyway")]
     CopyMayExist(String),
@@ -38,7 +32,6 @@ impl SkipError {
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::Role(role) => role.code(),
-            Self::FeatureLevel(_) => ErrorCode::UnsupportedVersion,
             Self::CopyMayExist(_) => ErrorCode::InvalidRequest,
             Self::Storage(_) => ErrorCode::KafkaStorageError,
         }
@@ -46,11 +39,6 @@ impl SkipError {
 }
 
 impl Partition {
-    /// Whether the cluster's `metadata.version` allows [`Partition::skip_damaged`].
-    pub fn can_skip_damaged(&self) -> bool {
-        self.shared().image.load().metadata_version() >= REPLICA_REPAIR
-    }
-
     /// Tries to repair the leader's log, and then skips and returns what is still damaged from `start` up to `end`.
     /// Unless `force` is set, nothing is skipped while a copy cannot be checked. `outcomes` decides the transactions
     /// whose outcome is lost.
@@ -62,9 +50,6 @@ impl Partition {
         outcomes: HashMap<ProducerId, TransactionOutcome>,
     ) -> Result<Vec<DamagedRange>, SkipError> {
         let image = self.shared().image.load_full();
-        if image.metadata_version() < REPLICA_REPAIR {
-            return Err(SkipError::FeatureLevel(image.metadata_version()));
-        }
         self.repair_now().await;
         self.leading()?;
         let mut skipped = Vec::new();

@@ -14,8 +14,7 @@ use super::{
     progress::FollowerProgress,
 };
 use crate::{
-    AlterIsr, AlteredPartition, FollowerFetch, FollowerFetchDecision, FollowerStatus, IsrError, LogPosition,
-    MonotonicTime,
+    AlterIsr, AlteredPartition, FollowerFetch, FollowerFetchDecision, IsrError, LogPosition, MonotonicTime,
     error::{FollowerFetchError, RoleError},
 };
 
@@ -307,11 +306,11 @@ impl LeaderState {
     pub(super) fn on_status(
         &mut self,
         from: BrokerId,
-        condition: FollowerStatus,
+        lacks_room: bool,
         facts: &PartitionEventInputs<'_>,
     ) -> Option<AlterIsr> {
-        self.followers.get_mut(&from)?.on_status(condition);
-        if !condition.lacks_room || self.isr.is_pending() {
+        self.followers.get_mut(&from)?.on_status(lacks_room);
+        if !lacks_room || self.isr.is_pending() {
             return None;
         }
         self.propose_shrink(facts)
@@ -475,7 +474,7 @@ impl LeaderState {
             .followers
             .iter()
             .filter(|(id, _)| facts.brokers.is_live(**id));
-        live.filter_map(|(_, progress)| progress.reported_log_start())
+        live.map(|(_, progress)| progress.reported_log_start())
             .fold(facts.log.start, Offset::min)
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use protocol::{BrokerEpoch, Offset};
 use storage::CompactionProgress;
 
-use crate::{FollowerStatus, LogPosition, MonotonicTime};
+use crate::{LogPosition, MonotonicTime};
 
 /// The leader's log end offset at a point in time, for measuring follower lag. Once the follower has reached `end`, it
 /// counts as having been caught up at `at`.
@@ -62,7 +62,7 @@ pub struct FollowerProgress {
     durable: Option<Offset>,
     log_end: Option<Offset>,
     log_start: Option<Offset>,
-    condition: Option<FollowerStatus>,
+    lacks_room: bool,
     compaction: CompactionProgress,
     mark: LeaderEndOffsetAtTime,
     caught_up_at: Option<MonotonicTime>,
@@ -80,7 +80,7 @@ impl FollowerProgress {
             durable: None,
             log_end: None,
             log_start: None,
-            condition: None,
+            lacks_room: false,
             compaction: CompactionProgress::default(),
             mark: LeaderEndOffsetAtTime { at: now, end },
             caught_up_at: in_sync.then_some(now),
@@ -101,10 +101,11 @@ impl FollowerProgress {
         let durable = position.durable.min(position.log_end);
         if self.broker_epoch != Some(broker_epoch) {
             let in_sync = self.broker_epoch.is_none() && self.caught_up_at.is_some();
-            let (caught_up_at, condition, compaction) = (self.caught_up_at, self.condition, self.compaction);
+            let (caught_up_at, lacks_room, compaction) =
+                (self.caught_up_at, self.lacks_room, self.compaction);
             *self = Self::before_first_fetch(in_sync, leader_end, now);
             // Keep these reports, which arrived just before the first fetch.
-            self.condition = condition;
+            self.lacks_room = lacks_room;
             self.compaction = compaction;
             self.broker_epoch = Some(broker_epoch);
             self.caught_up_at = if in_sync { caught_up_at } else { None };
@@ -130,8 +131,8 @@ impl FollowerProgress {
         }
     }
 
-    pub(super) fn on_status(&mut self, condition: FollowerStatus) {
-        self.condition = Some(condition);
+    pub(super) fn on_status(&mut self, lacks_room: bool) {
+        self.lacks_room = lacks_room;
     }
 
     pub(super) fn set_compaction(&mut self, progress: CompactionProgress) {
@@ -146,16 +147,12 @@ impl FollowerProgress {
 
     /// Whether the follower has reported that it cannot accept records at the moment.
     pub fn lacks_room(&self) -> bool {
-        self.condition.is_some_and(|condition| condition.lacks_room)
+        self.lacks_room
     }
 
-    /// Returns the follower's last known log start offset, or `None` if the follower runs an older release that does
-    /// not report changes to that offset.
-    pub(super) fn reported_log_start(&self) -> Option<Offset> {
-        match self.condition {
-            Some(condition) if !condition.tells_log_start => None,
-            _ => Some(self.log_start.unwrap_or(Offset::ZERO)),
-        }
+    /// Returns the follower's last known log start offset.
+    pub(super) fn reported_log_start(&self) -> Offset {
+        self.log_start.unwrap_or(Offset::ZERO)
     }
 
     /// Counts the follower as caught up now, because it is joining the ISR or the leader itself was paused.

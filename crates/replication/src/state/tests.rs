@@ -21,8 +21,8 @@ use super::{
     PartitionState, RoleTransition,
 };
 use crate::{
-    AlterIsr, AlteredPartition, FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerStatus,
-    IsrError, LogPosition, MonotonicTime,
+    AlterIsr, AlteredPartition, FollowerFetch, FollowerFetchDecision, FollowerFetchError, IsrError,
+    LogPosition, MonotonicTime,
 };
 
 const ME: BrokerId = BrokerId(1);
@@ -258,12 +258,8 @@ impl Replica {
             brokers: &self.cluster,
             now: self.now,
         };
-        let condition = FollowerStatus {
-            lacks_room,
-            tells_log_start: true,
-        };
         self.state
-            .on_follower_condition(from, LeaderEpoch(5), condition, &facts)
+            .on_follower_condition(from, LeaderEpoch(5), lacks_room, &facts)
     }
 
     fn tick(&mut self) -> PartitionEffects {

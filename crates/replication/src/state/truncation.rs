@@ -1,7 +1,6 @@
 //! Decides where a follower truncates its log, and whether it may discard the records that its leader lacks.
 
 use metadata::ClusterImage;
-use protocol::features::REPLICA_REPAIR;
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 
 /// The log of a follower whose leader has reported a divergence.
@@ -87,7 +86,6 @@ impl TruncationDecision {
             Self::Truncate
         } else if last_epoch < election.unclean_epoch
             || election.compared.contains(&broker)
-            || image.metadata_version() < REPLICA_REPAIR
             // A mirror's batches have its source's epochs, and its leader copies missing records again.
             || image.mirrors.unpromoted(tp.topic_id).is_some()
         {

@@ -421,8 +421,8 @@ impl FollowerStreamTask {
                 hello: Some(ReplicationHello {
                     hello: Some(hello),
                     broker_epoch: epoch.get(),
+                    // A leader of 0.6.0 reads it.
                     tells_log_start: true,
-                    can_leave_elr: false,
                     catching_up,
                 }),
                 ..Default::default()

@@ -25,9 +25,7 @@ use super::wire::{
     OutgoingMessage, PartitionFetchInSession, PartitionUpdate, WireError, partition_from_wire,
 };
 use super::{HEARTBEAT, IDLE_TIMEOUT};
-use crate::exchange::{
-    BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerStatus, LeaderOffsets,
-};
+use crate::exchange::{BatchesForFollower, FollowerFetch, FollowerFetchDecision, LeaderOffsets};
 use crate::merge_hand_offs;
 
 /// The size in bytes of the unsent batches at which a leader stops starting new reads for a follower's stream.
@@ -98,7 +96,6 @@ impl LeaderService {
         let follower = FollowerIdentity {
             id: BrokerId(node.node_id),
             epoch: BrokerEpoch(hello.broker_epoch),
-            tells_log_start: hello.tells_log_start,
             catching_up: hello.catching_up,
         };
         follower.check(&self.partitions.image())?;
@@ -111,7 +108,6 @@ impl LeaderService {
 struct FollowerIdentity {
     id: BrokerId,
     epoch: BrokerEpoch,
-    tells_log_start: bool,
     /// Whether this is the follower's stream for replicas that are catching up, rather than for in-sync replicas.
     catching_up: bool,
 }
@@ -200,12 +196,8 @@ impl LeaderPartitionLookup for FollowerPartitionView {
     }
 
     fn on_disk_status(&self, partition: TopicPartition, leader_epoch: LeaderEpoch, lacks_room: bool) {
-        let condition = FollowerStatus {
-            lacks_room,
-            tells_log_start: self.follower.tells_log_start,
-        };
         self.partitions
-            .on_status(self.follower.id, partition, leader_epoch, condition);
+            .on_status(self.follower.id, partition, leader_epoch, lacks_room);
     }
 
     fn on_compaction(

@@ -17,7 +17,7 @@ use super::stream_state::{
     FollowerAppendJob, FollowerPartitionLookup, FollowerReadRequest, FollowerTruncationJob,
 };
 use crate::exchange::{
-    BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerStatus, LeaderOffsets, ProgressListener,
+    BatchesForFollower, FollowerFetch, FollowerFetchDecision, LeaderOffsets, ProgressListener,
 };
 
 /// This broker's identity, for the stream handshake.
@@ -70,7 +70,7 @@ pub trait LeaderPartitions: Send {
         from: BrokerId,
         partition: TopicPartition,
         leader_epoch: LeaderEpoch,
-        condition: FollowerStatus,
+        lacks_room: bool,
     );
 
     /// Handles a follower's compaction report, before the fetch that carries it.

@@ -21,8 +21,7 @@ use crate::hasher::FastHasher;
 use crate::partition::ReplicatedAppendOutcome;
 use crate::{
     BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerFetchError, FollowerSnapshot,
-    FollowerStatus, LeaderOffsets, ListenerSubscription, Partition, ProgressListener, ReplicaManager,
-    RoleError,
+    LeaderOffsets, ListenerSubscription, Partition, ProgressListener, ReplicaManager, RoleError,
 };
 
 impl StreamPartitions for ReplicaManager {
@@ -102,11 +101,11 @@ impl LeaderPartitions for StreamReplicas {
         from: BrokerId,
         partition: TopicPartition,
         leader_epoch: LeaderEpoch,
-        condition: FollowerStatus,
+        lacks_room: bool,
     ) {
         // If there is no such replica, the fetch that follows reports the error.
         if let Ok(replica) = self.partition(partition) {
-            replica.on_follower_condition(from, leader_epoch, condition);
+            replica.on_follower_condition(from, leader_epoch, lacks_room);
         }
     }
 

@@ -34,8 +34,8 @@ use super::{
     StreamPartitions, replication_server,
 };
 use crate::exchange::{
-    BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerSnapshot, FollowerStatus,
-    LeaderOffsets, ProgressListener, ReplicaFetcher,
+    BatchesForFollower, FollowerFetch, FollowerFetchDecision, FollowerSnapshot, LeaderOffsets,
+    ProgressListener, ReplicaFetcher,
 };
 
 const LEADER: BrokerId = BrokerId(1);
@@ -176,9 +176,7 @@ impl LeaderPartitions for Access {
         self.with(partition, |model| model.fetch(fetch))
     }
 
-    fn on_status(&self, _: BrokerId, _: TopicPartition, _: LeaderEpoch, condition: FollowerStatus) {
-        assert!(condition.tells_log_start);
-    }
+    fn on_status(&self, _: BrokerId, _: TopicPartition, _: LeaderEpoch, _: bool) {}
 
     fn positions(&self, partition: TopicPartition) -> Result<LeaderOffsets, ErrorCode> {
         let models = self.models.lock();
@@ -375,7 +373,6 @@ fn hello(node: i32, expected: BrokerId, epoch: i64) -> FollowerMessage {
             hello: Some(node),
             broker_epoch: epoch,
             tells_log_start: true,
-            can_leave_elr: true,
             catching_up: false,
         }),
         ..Default::default()

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::batch::{BatchBuilder, BatchIterator};
 use protocol::{Offset, TopicPartition};
-use replication::{Acks, FollowerStatus, Partition, ProduceAppendRequest};
+use replication::{Acks, Partition, ProduceAppendRequest};
 use storage::ReadRequest;
 
 use crate::network::{ALL, Node, THREE, all_in_sync, assert_same, catch_up, start, stop};
@@ -84,7 +84,7 @@ async fn elect_stale_replica(
     catch_up(&nodes).await;
     meanwhile(&nodes).await;
     nodes.push(Node::start_again(cluster, id, dir, tp));
-    cluster.elect(tp, THREE, &[THREE]);
+    cluster.elect_uncleanly(tp, THREE);
     catch_up(&nodes[2..]).await;
     nodes
 }
@@ -237,11 +237,7 @@ async fn retention_is_notified_when_a_followers_disk_is_full() {
     let leader = nodes[0].broker.partition(tp);
     let epoch = leader.leading().expect("leads").leader_epoch;
     for lacks_room in [true, false] {
-        let condition = FollowerStatus {
-            lacks_room,
-            tells_log_start: true,
-        };
-        leader.on_follower_condition(TWO, epoch, condition);
+        leader.on_follower_condition(TWO, epoch, lacks_room);
         let bounds = leader.cleanup_bounds().expect("online");
         assert_eq!(bounds.follower_lacks_room, lacks_room);
     }

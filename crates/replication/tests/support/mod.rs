@@ -189,6 +189,17 @@ impl Cluster {
         });
     }
 
+    /// Elects `leader` alone, and accepts the loss of the records that it lacks.
+    pub(crate) fn elect_uncleanly(&self, tp: TopicPartition, leader: BrokerId) {
+        self.elect(tp, leader, &[leader]);
+        let mut image = self.image.lock();
+        let election = metadata::ElectionState {
+            unclean_epoch: image.partition(tp).map(|record| record.leader_epoch),
+            ..Default::default()
+        };
+        image.elections.insert(tp, Arc::new(election));
+    }
+
     fn alter(&self, tp: TopicPartition, change: &AlterIsr) -> AlteredPartition {
         self.proposals.lock().push(change.clone());
         self.change(tp, |record| {

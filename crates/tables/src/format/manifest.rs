@@ -11,7 +11,7 @@ use crate::data::{ColumnStats, TIMESTAMP_COLUMN};
 pub(crate) const DAY_MS: i64 = 86_400_000;
 /// Iceberg's id for the `file_path` of a position delete.
 const FILE_PATH_COLUMN: i32 = 2_147_483_546;
-/// In the header of a file that was written with [`ManifestFormat::has_all_fields`].
+/// In the header of a file that has all the fields that Iceberg's Java library writes. Those of Ottla 0.4.0 have fewer.
 const ALL_FIELDS: (&str, &str) = ("ottla.fields", "all");
 
 /// How a snapshot's manifests are written.
@@ -19,8 +19,6 @@ pub(crate) struct ManifestFormat {
     /// The table's current schema.
     pub(crate) schema: Value,
     pub(crate) layout: Layout,
-    /// Whether they have all the fields that Iceberg's Java library writes. Ottla 0.4.0 cannot read such files.
-    pub(crate) has_all_fields: bool,
 }
 
 impl ManifestFormat {
@@ -199,32 +197,28 @@ fn optional_list(element_id: i32, items: Value) -> Value {
     json!(["null", {"type": "array", "element-id": element_id, "items": items}])
 }
 
-fn entry_schema(has_all_fields: bool, is_partitioned: bool) -> Value {
+fn entry_schema(is_partitioned: bool) -> Value {
     let date = json!(["null", {"type": "int", "logicalType": "date"}]);
     let day = is_partitioned.then_some((DAY_FIELD.0, DAY_FIELD.1, date));
-    let mut file = vec![
+    let file = [
         (134, "content", json!("int")),
         (100, "file_path", json!("string")),
         (101, "file_format", json!("string")),
         (102, "partition", record("r102", day.as_slice())),
         (103, "record_count", json!("long")),
         (104, "file_size_in_bytes", json!("long")),
+        (108, "column_sizes", by_column(117, "long")),
         (109, "value_counts", by_column(119, "long")),
         (110, "null_value_counts", by_column(121, "long")),
         (137, "nan_value_counts", by_column(138, "long")),
         (125, "lower_bounds", by_column(126, "bytes")),
         (128, "upper_bounds", by_column(129, "bytes")),
+        (131, "key_metadata", json!(["null", "bytes"])),
+        (132, "split_offsets", optional_list(133, json!("long"))),
+        (135, "equality_ids", optional_list(136, json!("int"))),
+        (140, "sort_order_id", json!(["null", "int"])),
+        (143, "referenced_data_file", json!(["null", "string"])),
     ];
-    if has_all_fields {
-        file.insert(6, (108, "column_sizes", by_column(117, "long")));
-        file.extend([
-            (131, "key_metadata", json!(["null", "bytes"])),
-            (132, "split_offsets", optional_list(133, json!("long"))),
-            (135, "equality_ids", optional_list(136, json!("int"))),
-            (140, "sort_order_id", json!(["null", "int"])),
-            (143, "referenced_data_file", json!(["null", "string"])),
-        ]);
-    }
     let entry = [
         (0, "status", json!("int")),
         (1, "snapshot_id", json!(["null", "long"])),
@@ -262,10 +256,10 @@ fn wide_columns(kind: &Value) -> BTreeSet<i64> {
 /// Returns a manifest of either data files or delete files.
 pub(crate) fn write_manifest(format: &ManifestFormat, entries: &[ManifestEntry]) -> Vec<u8> {
     let (schema, is_partitioned) = (&format.schema, format.days(entries).is_some());
-    let avro = entry_schema(format.has_all_fields, is_partitioned);
+    let avro = entry_schema(is_partitioned);
     let spec = partition_fields(is_partitioned.into());
     let texts = [&avro, schema, &schema["schema-id"], &spec].map(Value::to_string);
-    let mut header = vec![
+    let header = [
         ("avro.schema", texts[0].as_str()),
         ("schema", &texts[1]),
         ("schema-id", &texts[2]),
@@ -273,8 +267,8 @@ pub(crate) fn write_manifest(format: &ManifestFormat, entries: &[ManifestEntry])
         ("partition-spec-id", if is_partitioned { "1" } else { "0" }),
         ("format-version", "2"),
         ("content", if has_deletes(entries) { "deletes" } else { "data" }),
+        ALL_FIELDS,
     ];
-    header.extend(format.has_all_fields.then_some(ALL_FIELDS));
     // ClickHouse decodes a bound by the column's current type, so one from before a widening is left out.
     let wide = wide_columns(schema);
     let fits = |id: i32, bound: &[u8]| bound.len() == 8 || !wide.contains(&i64::from(id));
@@ -293,9 +287,7 @@ pub(crate) fn write_manifest(format: &ManifestFormat, entries: &[ManifestEntry])
         out.long(file.rows).long(file.bytes);
         let count = |out: &mut AvroWriter, count: &i64| _ = out.long(*count);
         let bound = |out: &mut AvroWriter, bound: &&[u8]| _ = out.bytes(bound);
-        if format.has_all_fields {
-            write_by_column(out, columns, |column| column.bytes, count);
-        }
+        write_by_column(out, columns, |column| column.bytes, count);
         write_by_column(out, columns, |column| Some(column.values), count);
         write_by_column(out, columns, |column| Some(column.nulls), count);
         write_by_column(out, columns, |column| column.nans, count);
@@ -311,11 +303,9 @@ pub(crate) fn write_manifest(format: &ManifestFormat, entries: &[ManifestEntry])
             |column| column.upper.as_deref().filter(|upper| fits(column.id, upper)),
             bound,
         );
-        if format.has_all_fields {
-            // The four fields from `key_metadata` on are null.
-            out.long(0).long(0).long(0).long(0);
-            out.optional(file.referenced_file());
-        }
+        // The four fields from `key_metadata` on are null.
+        out.long(0).long(0).long(0).long(0);
+        out.optional(file.referenced_file());
     })
 }
 
@@ -390,7 +380,7 @@ pub fn read_manifest(bytes: &[u8]) -> Option<Vec<ManifestEntry>> {
     })
 }
 
-pub(crate) fn write_manifest_list(manifests: &[ManifestFile], has_all_fields: bool) -> Vec<u8> {
+pub(crate) fn write_manifest_list(manifests: &[ManifestFile]) -> Vec<u8> {
     let fields = [
         (500, "manifest_path", "string"),
         (501, "manifest_length", "long"),
@@ -407,19 +397,20 @@ pub(crate) fn write_manifest_list(manifests: &[ManifestFile], has_all_fields: bo
         (514, "deleted_rows_count", "long"),
     ];
     let mut fields = Vec::from(fields.map(|(id, name, kind)| (id, name, json!(kind))));
-    if has_all_fields {
-        let summary = [
-            (509, "contains_null", json!("boolean")),
-            (518, "contains_nan", json!(["null", "boolean"])),
-            (510, "lower_bound", json!(["null", "bytes"])),
-            (511, "upper_bound", json!(["null", "bytes"])),
-        ];
-        fields.push((507, "partitions", optional_list(508, record("r508", &summary))));
-        fields.push((519, "key_metadata", json!(["null", "bytes"])));
-    }
+    let summary = [
+        (509, "contains_null", json!("boolean")),
+        (518, "contains_nan", json!(["null", "boolean"])),
+        (510, "lower_bound", json!(["null", "bytes"])),
+        (511, "upper_bound", json!(["null", "bytes"])),
+    ];
+    fields.push((507, "partitions", optional_list(508, record("r508", &summary))));
+    fields.push((519, "key_metadata", json!(["null", "bytes"])));
     let schema = record("manifest_file", &fields).to_string();
-    let mut header = vec![("avro.schema", schema.as_str()), ("format-version", "2")];
-    header.extend(has_all_fields.then_some(ALL_FIELDS));
+    let header = [
+        ("avro.schema", schema.as_str()),
+        ("format-version", "2"),
+        ALL_FIELDS,
+    ];
     write_file(&header, manifests, |out, manifest| {
         out.bytes(&manifest.path).long(manifest.bytes);
         out.long(manifest.days.is_some().into());
@@ -430,16 +421,14 @@ pub(crate) fn write_manifest_list(manifests: &[ManifestFile], has_all_fields: bo
         for count in manifest.files.into_iter().chain(manifest.rows) {
             out.long(count);
         }
-        if has_all_fields {
-            out.present().items(manifest.days.as_slice(), |out, days| {
-                // `false` has the same encoding as 0.
-                out.long(0).present().long(0);
-                for day in days {
-                    out.present().bytes(day.to_le_bytes());
-                }
-            });
-            out.long(0);
-        }
+        out.present().items(manifest.days.as_slice(), |out, days| {
+            // `false` has the same encoding as 0.
+            out.long(0).present().long(0);
+            for day in days {
+                out.present().bytes(day.to_le_bytes());
+            }
+        });
+        out.long(0);
     })
 }
 

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use metadata::{ClusterImage, Topic};
 use parking_lot::Mutex;
-use protocol::features::CHANGE_DATA_TABLES;
 use protocol::grpc::v1::TablePublication;
 use protocol::{BrokerId, TopicId, TopicName};
 use serde_json::json;
@@ -169,11 +168,6 @@ async fn step(
     table: &Arc<CommittedTable>,
 ) -> Result<bool, String> {
     let (host, ours) = (namespace.host, &table.version.metadata);
-    if host.image().metadata_version() < CHANGE_DATA_TABLES {
-        return Err(format!(
-            "publishing needs metadata.version {CHANGE_DATA_TABLES}. Run `ottla features upgrade` once every node runs this version"
-        ));
-    }
     let current = &ours
         .snapshots
         .last()

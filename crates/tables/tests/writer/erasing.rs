@@ -84,7 +84,6 @@ async fn values_leave_an_idle_a_disabled_and_a_stuck_table() {
 #[tokio::test(start_paused = true)]
 async fn an_erasure_reaches_sealed_days_while_the_writer_is_busy_and_requests_fail() {
     let world = quick_world(1, 1, "10000");
-    world.upgrade();
     let broker = world.start_broker();
     for day in -25..=0 {
         world.state.lock().timestamp_lead_ms = day * 86_400_000;

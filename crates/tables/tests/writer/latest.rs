@@ -26,7 +26,6 @@ pub(super) struct KeyedTopic {
 impl KeyedTopic {
     pub(super) fn new(seed: u64, partitions: i32) -> Self {
         let world = quick_world(seed, partitions, "10000");
-        world.upgrade();
         world.configure("ottla.iceberg.rows", "latest");
         world.configure("ottla.iceberg.snapshot.lifetime.ms", "20000");
         Self {

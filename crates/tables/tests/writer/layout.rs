@@ -7,9 +7,7 @@ use super::*;
 const DAY_MS: i64 = 86_400_000;
 
 fn daily_world() -> World {
-    let world = quick_world(1, 1, "10000");
-    world.upgrade();
-    world
+    quick_world(1, 1, "10000")
 }
 
 fn snapshots(world: &World) -> Vec<Snapshot> {
@@ -119,7 +117,6 @@ async fn merging_does_not_postpone_a_retention_of_less_than_a_day() {
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_outlives_its_replacement_by_more_than_a_day() {
     let world = World::new(1, 1);
-    world.upgrade();
     let commit_after = async |hours: u64| {
         advance(hours * 3600).await;
         world.produce(0, false);
@@ -198,23 +195,6 @@ async fn a_lost_oldest_snapshot_costs_the_later_ones_no_file() {
     advance(60).await;
     for key in files.keys().filter(|key| key.contains("/data/")) {
         assert!(world.state.lock().files.contains_key(key), "{key}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_old_table_gets_the_new_manifest_fields_with_the_level_and_stays_unpartitioned() {
-    let world = quick_world(1, 1, "0");
-    let _broker = world.start_broker();
-    for has_sizes in [false, true] {
-        commit_records(&world, 2).await;
-        let manifest = current_manifests(&world).remove(0);
-        let entry = read_manifest(&world.file(&manifest.path)).unwrap().pop().unwrap();
-        assert_eq!(
-            (entry.file.columns[0].bytes.is_some(), manifest.days),
-            (has_sizes, None)
-        );
-        assert_eq!(world.rows(), world.records());
-        world.upgrade();
     }
 }
 

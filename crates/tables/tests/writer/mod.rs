@@ -66,7 +66,6 @@ async fn a_day_of_one_record_per_second_leaves_few_files() {
 
 async fn one_record_per_second(hours: u64) {
     let world = World::new(1, 3);
-    world.upgrade();
     world.configure(LIFETIME, "3600000");
     let broker = world.start_broker();
     let (mut most_files, mut most_snapshots) = (0, 0);
@@ -115,9 +114,6 @@ async fn one_record_per_second(hours: u64) {
 async fn rival_writers_crashes_and_late_requests_add_each_record_once() {
     for seed in 0..2 {
         let world = quick_world(seed, 2, "4000");
-        if seed > 0 {
-            world.upgrade();
-        }
         world.state.lock().failure_rate = 0.05;
         let mut brokers = [world.start_broker(), world.start_broker()];
         for round in 0..300 {
@@ -536,7 +532,6 @@ async fn records_past_the_retention_get_no_rows() {
 #[tokio::test(start_paused = true)]
 async fn notices_and_the_position_of_an_error_outlast_the_writer() {
     let world = quick_world(1, 1, "0");
-    world.upgrade();
     world.configure("ottla.iceberg.mode", "json");
     world.state.lock().padding_bytes = 20;
     world.state.lock().timestamp_lead_ms = 1 << 50;

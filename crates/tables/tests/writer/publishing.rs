@@ -125,7 +125,6 @@ impl ExternalCatalog for Catalog {
 /// A published table of two rows, whose snapshots expire after ten seconds.
 async fn published() -> (World, Arc<Catalog>, Broker) {
     let mut world = quick_world(1, 1, "60000");
-    world.upgrade();
     world.configure("ottla.iceberg.snapshot.lifetime.ms", "10000");
     let catalog = Arc::new(Catalog(world.clone(), Mutex::default()));
     world.catalog = Some(catalog.clone());

@@ -43,10 +43,10 @@ async fn the_rows_below_each_log_start_are_counted() {
 #[tokio::test(start_paused = true)]
 async fn a_setting_that_differs_from_the_table_is_named_and_starts_no_rebuild() {
     let world = quick_world(1, 1, "0");
+    world.configure("ottla.iceberg.mapping", "1");
     let broker = world.start_broker();
     advance(10).await;
     let before = world.pointer();
-    world.upgrade();
     assert_eq!(broker.status().contents.unwrap().notices, []);
     world.configure("ottla.iceberg.rows", "latest");
     world.configure("ottla.iceberg.mapping", "2");

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use parquet::record::RowAccessor;
 use protocol::batch::{BatchBuilder, BatchHeader};
-use protocol::features::{CHANGE_DATA_TABLES, ICEBERG_TABLES, METADATA_VERSION};
+use protocol::features::METADATA_VERSION;
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{FeatureRecord, MetadataRecord, TableStatus};
@@ -133,10 +133,6 @@ impl World {
             removing: Vec::new(),
         };
         let mut made = vec![
-            records::record(Record::Feature(FeatureRecord {
-                name: METADATA_VERSION.to_owned(),
-                level: ICEBERG_TABLES.into(),
-            })),
             tiering::store_record("store"),
             records::topic_record(world.topic, &TopicName::new("orders").unwrap()),
         ];
@@ -150,11 +146,6 @@ impl World {
     pub(crate) fn apply(&self, made: &[MetadataRecord]) {
         self.images
             .send_modify(|image| *image = Arc::new(image.speculate(made).unwrap()));
-    }
-
-    /// Raises `metadata.version` to the level of partitions and delete files.
-    pub(crate) fn upgrade(&self) {
-        self.upgrade_to(CHANGE_DATA_TABLES);
     }
 
     pub(crate) fn upgrade_to(&self, level: i16) {

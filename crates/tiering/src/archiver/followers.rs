@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::batch::BatchHeader;
-use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::{RelayTieredFollowerReply, RelayTieredFollowerRequest, TieredFollowerAction};
 use protocol::{BrokerId, Offset, ProducerId, TopicPartition};
 use replication::TierPeers;
@@ -138,7 +137,7 @@ impl PartitionArchiver {
         leader: LeaderPosition,
     ) -> Option<FollowerLog> {
         let (peers, partition) = (log.peers()?, step.image.partition(self.tp)?);
-        if step.image.metadata_version() < TIER_OWNERSHIP || leader.start == Offset::ZERO {
+        if leader.start == Offset::ZERO {
             return None;
         }
         let mut longer = Vec::new();

@@ -21,7 +21,6 @@ use metadata::configs::{
 };
 use metadata::tiering::{TierPointer, TieredTopic, is_inside};
 use protocol::batch::BatchHeader;
-use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{ManifestSummary, TierCommit};
 use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch, TopicPartition};
@@ -142,10 +141,6 @@ pub(crate) struct PartitionArchiver {
     /// The followers that had no records below the leader's log, and the epochs in which they said so.
     aligned_followers: HashMap<BrokerId, (BrokerEpoch, PartitionEpoch)>,
     failed_runs: u32,
-    /// The sequence number of the last manifest for which the store was searched for a newer one.
-    searched: Option<u64>,
-    /// Whether a manifest has been read since the task began.
-    has_read_manifest: bool,
     pub(crate) compactor: RemoteCompactor,
     /// Some of the objects in the partition's directory that the last sweep did not recognise.
     pub(crate) unknown_objects: Vec<String>,
@@ -168,8 +163,6 @@ impl PartitionArchiver {
             inherited_tail: None,
             aligned_followers: HashMap::new(),
             failed_runs: 0,
-            searched: None,
-            has_read_manifest: false,
             compactor: RemoteCompactor::default(),
             unknown_objects: Vec::new(),
         }
@@ -259,14 +252,6 @@ impl PartitionArchiver {
                 urgency,
                 upload_interval_ms: settings.upload_interval(step.settings).as_millis() as i64,
             };
-            if self.may_have_lost_commits(&step, planner.has_gap()).await {
-                let commit = publish::recover_lost_commits(&step, log, position).await?;
-                self.searched = Some(step.pointer.sequence());
-                if let Some(commit) = commit {
-                    self.commit(tier, commit).await?;
-                }
-                continue;
-            }
             // Total retention and DeleteRecords need no store.
             let deleted_below = step.pointer.log_start.min(position.high_watermark);
             if deleted_below > position.start {
@@ -367,30 +352,6 @@ impl PartitionArchiver {
         // A timestamp in the future says nothing about the record's arrival.
         matches!(self.inherited_tail, Some((offset, Some(timestamp)))
             if offset == from && !(0..wait_ms).contains(&now_ms.saturating_sub(timestamp)))
-    }
-
-    /// Whether the metadata may be older than the store, as after a quorum recovery. Then either the local log begins
-    /// after the tiered end (`has_gap`), or the committed manifest has been replaced and deleted.
-    /// From [`TIER_OWNERSHIP`] on, the pointers are updated before any replica leads.
-    async fn may_have_lost_commits(&mut self, step: &StepContext<'_>, has_gap: bool) -> bool {
-        let was_recovered = !step.image.recoveries.is_empty();
-        if step.image.metadata_version() >= TIER_OWNERSHIP || self.searched == Some(step.pointer.sequence()) {
-            return false;
-        }
-        if has_gap && was_recovered {
-            return true;
-        }
-        let (Some(summary), Ok(store)) = (&step.pointer.manifest, step.tier.verified_store(&step.image))
-        else {
-            return false;
-        };
-        let is_suspect = was_recovered && !self.has_read_manifest || store.reader.recent_damage().is_some();
-        if !is_suspect {
-            return false;
-        }
-        let read = store.reader.manifest(summary).await;
-        self.has_read_manifest |= read.is_ok();
-        read.is_err_and(|error| error.concerns_object())
     }
 
     /// Sends a commit. Its objects are never deleted here, because even a rejection may follow an attempt that succeeded.

@@ -5,19 +5,16 @@ use std::time::Duration;
 
 use metadata::tiering::is_inside;
 use protocol::Offset;
-use protocol::batch::BatchHeader;
-use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::{
     RemoteSegment, TierCommit, TierEpochStart, TierManifest, TierPage, TierPageSummary,
 };
 
 use super::{CLOCK_TOLERANCE_MS, PartitionArchiver, PendingDeletions, StepContext};
-use crate::backup::find_manifest;
 use crate::compaction::CompactionChange;
 use crate::context::{RemoteStore, TaskError};
 use crate::format::{self, Expiry, Manifest, ObjectKind, ObjectName, Page, SegmentBuilder};
 use crate::housekeeping::confirm_store;
-use crate::leader_log::{LeaderLog, LeaderPosition};
+use crate::leader_log::LeaderLog;
 use crate::plan::{PartitionPlanner, PlannedUpload};
 use crate::store::ObjectWriter;
 
@@ -167,47 +164,6 @@ impl PartitionArchiver {
     }
 }
 
-/// Searches the store for a newer manifest that agrees with the local log, and returns the commit that publishes a copy of
-/// it. A quorum recovery can lose commits after which records were evicted, and objects were replaced.
-pub(super) async fn recover_lost_commits(
-    step: &StepContext<'_>,
-    log: &impl LeaderLog,
-    position: LeaderPosition,
-) -> Result<Option<TierCommit>, TaskError> {
-    let store = step.tier.verified_store(&step.image)?;
-    let Some(found) = find_manifest(&*store.bucket, &step.directory()).await? else {
-        return Ok(None);
-    };
-    let end = Offset(found.summary.end_offset);
-    let is_newer = (end, found.summary.sequence) > (step.pointer.end(), step.pointer.sequence());
-    // Without a recovery, the node has been restored from an old copy. It reuses leader epochs, so equal epochs do not
-    // show that the records beyond the tiered end are the same.
-    let is_comparable = end == step.pointer.end() || !step.image.recoveries.is_empty();
-    if !is_newer || !is_comparable || end > position.end {
-        return Ok(None);
-    }
-    if end > position.start {
-        let last = BatchHeader::parse(&log.read(Offset(end.get() - 1)..end).await?).ok();
-        if last.is_none_or(|last| last.leader_epoch.get() != found.summary.end_epoch) {
-            return Ok(None);
-        }
-    }
-    tracing::warn!(
-        partition = %step.tp, manifest = found.summary.key, committed_end = %step.pointer.end(), %end,
-        "the object store has a newer manifest than the metadata; publishing it again"
-    );
-    let sequence = found
-        .summary
-        .sequence
-        .max(step.pointer.sequence())
-        .saturating_add(1);
-    let log_start = step.pointer.log_start.max(Offset(found.summary.log_start_offset));
-    ManifestDraft::new(step, store, found.manifest, sequence)
-        .finish(log_start)
-        .await
-        .map(Some)
-}
-
 impl<'a> ManifestDraft<'a> {
     pub(super) fn new(
         step: &'a StepContext<'a>,
@@ -333,16 +289,12 @@ impl<'a> ManifestDraft<'a> {
             for segment in expired {
                 self.manifest.release(segment.key, self.now_ms);
             }
-            // Only the page's summary changes. An older broker would miss the expired segments that the page still lists.
-            if !segments.is_empty() && self.step.image.metadata_version() >= TIER_OWNERSHIP {
+            // Only the page's summary changes.
+            if !segments.is_empty() {
                 self.manifest.0.pages[0] = Page(TierPage { segments }).summary(first.key, first.page_bytes);
                 break;
             }
             self.manifest.release(first.key, self.now_ms);
-            if !segments.is_empty() {
-                self.manifest.0.pages[0] = self.write_page(segments).await?;
-                break;
-            }
             self.manifest.0.pages.remove(0);
         }
         Ok(())

@@ -142,7 +142,7 @@ impl TopicSource<'_> {
         if has_transactions && matches!(self.coverage, Coverage::Unknown) && !self.is_latest {
             problems.push(
                 "no cut covers the topic, so its transactions may be incomplete, and their offsets may be ahead. A cut needs \
-                 metadata.version 10, a topic that is no mirror, and uploads that are neither delayed nor disabled; \
+                 a topic that is no mirror, and uploads that are neither delayed nor disabled; \
                  `ottla tier restore --latest` does without"
                     .to_owned(),
             );

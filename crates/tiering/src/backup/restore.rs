@@ -6,7 +6,6 @@ use std::sync::Arc;
 use futures::future::try_join_all;
 use metadata::configs::{SCHEMAS_TOPIC, is_tiering_key};
 use metadata::tiering::{READ_ONLY_STORE, TieredTopic, is_inside};
-use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{
@@ -23,7 +22,6 @@ use super::{
     Backups, CONCURRENCY, RestoreError, cluster_directory, groups_directory, metadata_directory, read_first,
     read_newest, versions,
 };
-use crate::rollback::first_offset;
 use crate::store::StoreError;
 
 /// The maximum number of warnings about one topic.
@@ -222,14 +220,14 @@ impl Backups<'_> {
         let image = self.0.controller.image();
         match image.tiering.store.as_deref() {
             Some(READ_ONLY_STORE) => Ok(()),
-            None if image.metadata_version() >= TIER_OWNERSHIP => {
+            None => {
                 let change = RegisterTierStore {
                     id: READ_ONLY_STORE.to_owned(),
                     previous_id: String::new(),
                 };
                 Ok(self.0.controller.alter(Change::RegisterStore(change)).await?)
             }
-            _ => Ok(self.0.identified_store(&image).map(drop)?),
+            Some(_) => Ok(self.0.identified_store(&image).map(drop)?),
         }
     }
 
@@ -238,9 +236,9 @@ impl Backups<'_> {
         self.0.controller.image().tiering.restore_steps.contains(step)
     }
 
-    /// Records that a step of a restore is finished, if the cluster's feature level allows that.
+    /// Records that a step of a restore is finished.
     pub async fn finish(self, step: String) -> Result<(), RestoreError> {
-        if self.0.controller.image().metadata_version() >= TIER_OWNERSHIP && !self.is_finished(&step) {
+        if !self.is_finished(&step) {
             self.0.alter_state(Kind::RestoreStep(step)).await?;
         }
         Ok(())
@@ -334,14 +332,6 @@ impl Backups<'_> {
                         }
                         let start = existing.pointer(PartitionIndex(index)).log_start;
                         end = end.min(restored.max(start.get()));
-                    }
-                    if image.metadata_version() < TIER_OWNERSHIP
-                        && std::mem::take(&mut summary.rollbacks)
-                            .iter()
-                            .any(|rollback| first_offset(rollback) < rollback.end_offset)
-                    {
-                        stored.rolls_back = false;
-                        stored.problems.push(format!("it has incomplete transactions, and aborting them needs metadata.version {TIER_OWNERSHIP}"));
                     }
                     summary.store_replacements = image.tiering.state.replacements;
                     response.remote_bytes = response.remote_bytes.saturating_add(summary.segment_bytes);

@@ -8,14 +8,13 @@ use metadata::configs::{
     is_same_setting, node_keys, topic_keys,
 };
 use metadata::{ClusterImage, ConfigResource, Topic, records};
-use protocol::features::SITE_SWITCHOVER;
 use protocol::grpc::v1::{ClusterBackup, ConfigEntry, NewTopic, TopicBackup};
 
 /// A new table would download the whole topic and store it again, also in a rehearsal. It would have the name of the source's
 /// table, but not the rows that the topic no longer has. So a restore leaves this key out.
 pub(super) const TABLE_MODE_KEY: &str = topic_keys::OTTLA_ICEBERG_MODE.name;
 
-const NO_SUCH_RACKS: &str = "because this cluster lacks those racks or metadata.version 17";
+const NO_SUCH_RACKS: &str = "because this cluster lacks those racks ";
 /// The most topics that one message names.
 const MAX_TOPICS_NAMED: usize = 20;
 
@@ -60,9 +59,7 @@ pub(super) fn restored_settings(image: &ClusterImage, topic: &TopicBackup) -> Ve
     for (key, value) in configs.iter().filter(|(key, _)| topic.pinned_keys.contains(key)) {
         pinned.insert(key, value, false);
     }
-    let pinned = pinned
-        .encode()
-        .filter(|_| image.metadata_version() >= SITE_SWITCHOVER);
+    let pinned = pinned.encode();
     configs.extend(pinned.map(|pinned| (PINNED_DEFAULTS_KEY.to_owned(), pinned)));
     let entries = configs.into_iter().map(|(key, value)| ConfigEntry {
         key,
@@ -167,7 +164,6 @@ pub(super) fn cluster_differences(
 
 #[cfg(test)]
 mod tests {
-    use protocol::features::METADATA_VERSION;
     use protocol::{TopicId, TopicName};
 
     use super::*;
@@ -229,20 +225,14 @@ mod tests {
             pinned_keys: vec!["cleanup.policy".to_owned()],
             ..TopicBackup::default()
         };
-        let marks = [SITE_SWITCHOVER - 1, SITE_SWITCHOVER].map(|level| {
-            let mut image = ClusterImage::default();
-            image.features.insert(METADATA_VERSION.to_owned(), level);
-            let mut restored = restored_settings(&image, &topic);
-            assert!(restored.iter().all(|entry| entry.key != TABLE_MODE_KEY));
-            restored.retain(|entry| entry.key == PINNED_DEFAULTS_KEY);
-            restored.pop()?.value
-        });
+        let restored = restored_settings(&ClusterImage::default(), &topic);
+        assert!(restored.iter().all(|entry| entry.key != TABLE_MODE_KEY));
+        let marks = restored
+            .into_iter()
+            .find(|entry| entry.key == PINNED_DEFAULTS_KEY);
         assert_eq!(
-            marks,
-            [
-                None,
-                Some("cleanup.policy=delete;max.message.bytes=7;retention.ms=4".to_owned())
-            ]
+            marks.unwrap().value.as_deref(),
+            Some("cleanup.policy=delete;max.message.bytes=7;retention.ms=4")
         );
     }
 }

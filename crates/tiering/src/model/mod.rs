@@ -38,6 +38,7 @@ use crate::format::partition_directory;
 use crate::housekeeping::{Purger, unknown_directories};
 use crate::plan::Urgency;
 use crate::reader::RemoteReader;
+use crate::safeguard::{DISABLED, Safeguard};
 
 /// The components of a broker that leads, or believes so, in the current leader epoch.
 fn broker(world: &World) -> TierContext {
@@ -236,6 +237,8 @@ fn simulate<T>(run: impl Future<Output = T>) -> T {
 #[test]
 fn committed_manifests_name_existing_objects_whatever_fails() {
     let seeds = std::env::var("OTTLA_MODEL_SEEDS").map_or(24, |seeds| seeds.parse().unwrap());
+    // This model has one cluster, which renews no ownership. `operator` models clusters that share a store.
+    DISABLED.set(Some(Safeguard::Ownership));
     let mut seen = std::collections::BTreeSet::new();
     for seed in 0..seeds {
         println!("seed {seed}");

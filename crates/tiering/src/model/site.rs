@@ -11,7 +11,6 @@ use metadata::configs::NodeDefaults;
 use metadata::tiering::{self, TierPointer};
 use metadata::{BrokerRegistration, ClusterImage, ConfigResource, MetadataLogIdentity, mirrors, records};
 use parking_lot::Mutex;
-use protocol::features::{METADATA_VERSION, TIER_OWNERSHIP};
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{
     InheritedTierDirectory, MetadataRecord, RelayCutReply, RestoreTieredTopic, TierCut, TierCutPartition,
@@ -69,7 +68,6 @@ impl Disks {
             id: LineageId::from_slice(&id()).unwrap(),
             since: Offset::ZERO,
         });
-        image.features.insert(METADATA_VERSION.to_owned(), TIER_OWNERSHIP);
         let mut disks = Self {
             image: Arc::new(image),
             topic: TopicId::from_slice(&id()).unwrap(),

@@ -19,7 +19,6 @@ use std::time::Duration;
 use metadata::ClusterImage;
 use metadata::configs::BrokerTierSettings;
 use parking_lot::Mutex;
-use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::TierOwner;
 use protocol::grpc::v1::tier_state_change::Kind;
 use tokio::time::{Instant, sleep, timeout};
@@ -286,7 +285,7 @@ async fn note_listing(
     }
     note_standing(store, &standing, &owner, began);
     if matches!(standing, Standing::Superseded(_)) && !is_rival_recorded(&tier.controller.image()) {
-        // The next listing repeats it. A controller of an earlier release rejects it.
+        // The next listing repeats it.
         if let Err(error) = tier
             .alter_state(Kind::SupersededGeneration(owner.generation))
             .await
@@ -327,7 +326,7 @@ pub(crate) async fn await_first_listing(tier: &TierContext) {
         return;
     };
     let (cluster, owner) = (cluster_directory(&image), owner_of(&image));
-    let is_needed = image.metadata_version() >= TIER_OWNERSHIP && !image.tiering.topics.is_empty();
+    let is_needed = !image.tiering.topics.is_empty();
     let attempt = || async {
         let began = Instant::now();
         let listing = list_owners(&*store.bucket, &cluster).await.ok()?;
@@ -391,12 +390,11 @@ pub(crate) async fn check_deleting(tier: &TierContext, key: &str) -> Result<(), 
         return Ok(());
     }
     let since = store.ownership.0.lock().owner_since;
-    let is_settled = image.metadata_version() < TIER_OWNERSHIP
-        || since.is_some_and(|(generation, at)| {
-            // A claim skips generations, so the time counts too.
-            owner_of(&image).generation >= generation + u64::from(RENEWALS_BEFORE_DELETING)
-                && at.elapsed() >= interval * RENEWALS_BEFORE_DELETING
-        });
+    let is_settled = since.is_some_and(|(generation, at)| {
+        // A claim skips generations, so the time counts too.
+        owner_of(&image).generation >= generation + u64::from(RENEWALS_BEFORE_DELETING)
+            && at.elapsed() >= interval * RENEWALS_BEFORE_DELETING
+    });
     if !is_settled || store.ownership.own_doubt(&image).is_some() {
         return Err(TaskError::OwnershipInDoubt);
     }

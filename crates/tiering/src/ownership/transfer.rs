@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use metadata::ClusterImage;
 use protocol::LineageId;
-use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{
@@ -76,7 +75,7 @@ impl Backups<'_> {
                 }
             }
         }
-        // A cluster below the feature level shows itself only by its uploads and backups.
+        // A cluster of an earlier release, which records no owner, shows itself only by its uploads and backups.
         let mut listed = bucket.list(&cluster, MAX_SEARCHED_OBJECTS).await?;
         listed.extend(
             bucket
@@ -310,11 +309,6 @@ impl Backups<'_> {
     /// report. In any other partition, the local records at the offsets of unknown uploads are set aside.
     pub async fn claim(self, mode: TierClaimMode, conflicts: &[TierConflict]) -> Result<(), RestoreError> {
         let (tier, image) = (self.0, self.0.controller.image());
-        if image.metadata_version() < TIER_OWNERSHIP {
-            return Err(RestoreError::Invalid(format!(
-                "this needs metadata.version {TIER_OWNERSHIP}: once every node runs this version, run `ottla features upgrade`"
-            )));
-        }
         let keeps_uploads = match mode {
             TierClaimMode::Unspecified => {
                 return Err(RestoreError::Invalid("the request has no known mode".to_owned()));

@@ -6,7 +6,6 @@ use std::time::Duration;
 use metadata::configs::{BrokerTierSettings, TopicTierSettings, UploadPolicy};
 use metadata::tiering::{TierPointer, TieredTopic};
 use metadata::{ClusterImage, Topic};
-use protocol::features::TIERED_STORAGE;
 use protocol::grpc::v1::{
     DescribeTieringResponse, TierConflict, TierUsage, TieredPartitionStatus, TieredTopicStatus, TieringBroker,
 };
@@ -103,7 +102,7 @@ impl TieredStorage {
         let error = self.context.verified_store(image).err();
         error
             .filter(|error| *error != TaskError::AwaitsOriginal)
-            .filter(|_| is_needed && image.metadata_version() >= TIERED_STORAGE)
+            .filter(|_| is_needed)
             .map(|error| error.to_string())
     }
 
@@ -304,7 +303,8 @@ impl TieredStorage {
             conflicts,
             pending_purges: image.tiering.purges.len() as u32,
             unavailable: Vec::new(),
-            allows_mirrors: image.tiered_mirror_obstacle().is_none(),
+            // The command line of 0.6.0 reads it.
+            allows_mirrors: true,
         }
     }
 }

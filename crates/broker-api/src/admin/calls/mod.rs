@@ -65,7 +65,7 @@ macro_rules! route {
                         let missing = MissingPermission::of(&mut request);
                         let method = stringify!($request).trim_end_matches("Request");
                         let audit = admin.auditor().begin(method, &mut request);
-                        let (service, forwarding) = (admin.service(&request), admin.forwarding(&request));
+                        let (service, forwarding) = (admin.service(&request), AdminService::forwarding(&request));
                         let (metadata, _extensions, request) = request.into_parts();
                         let call = AdminCall { admin, service, forwarding, metadata };
                         let result = $module::$name(&call, request)$(.$wait)?.map(Response::new);

@@ -2,7 +2,6 @@
 
 use metadata::configs::SCHEMAS_TOPIC;
 use metadata::{ClusterImage, InternalTopicFactors};
-use protocol::features::RACK_LAYOUT;
 use protocol::grpc::v1::{FactorOrigin, HealthLevel, HealthProblem};
 use protocol::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 
@@ -33,20 +32,12 @@ pub(super) fn problems(image: &ClusterImage, factors: InternalTopicFactors) -> V
         let (level, advice) = match image.factor_origin(topic) {
             FactorOrigin::Operator => (HealthLevel::Ok, format!("Run {raise}.")),
             _ if wanted != configured => (HealthLevel::Ok, format!("Run {raise}.")),
-            // A warning would block the rolling upgrade that comes first.
-            FactorOrigin::Unspecified if image.metadata_version() < RACK_LAYOUT => {
-                (HealthLevel::Ok, format!("Run {raise}."))
-            }
             FactorOrigin::Unspecified => (
                 HealthLevel::Warning,
                 format!(
                     "It is not raised automatically, because an operator may have chosen its replicas. Run {raise}, or \
                      confirm the present factor with {keep}."
                 ),
-            ),
-            FactorOrigin::Cluster if image.metadata_version() < RACK_LAYOUT => (
-                HealthLevel::Ok,
-                format!("The cluster raises it after `ottla features upgrade`. To raise it now, run {raise}."),
             ),
             FactorOrigin::Cluster => (
                 HealthLevel::Ok,
@@ -79,7 +70,6 @@ mod tests {
     use std::sync::Arc;
 
     use metadata::{AssignmentOrigin, BrokerRegistration, ConfigResource, PartitionRegistration, records};
-    use protocol::features::METADATA_VERSION;
     use protocol::grpc::v1::MoveReason;
     use protocol::{
         BrokerEpoch, BrokerId, DirectoryId, IncarnationId, LeaderEpoch, PartitionEpoch, PartitionIndex,
@@ -89,7 +79,7 @@ mod tests {
     use super::*;
 
     /// The finding for an offsets topic with one replica, whose only partition last changed for `reason`.
-    fn finding(brokers: i32, configured: u32, level: i16, reason: MoveReason) -> Option<HealthProblem> {
+    fn finding(brokers: i32, configured: u32, reason: MoveReason) -> Option<HealthProblem> {
         let name: TopicName = CONSUMER_OFFSETS.parse().expect("a topic's name");
         let tp = TopicPartition::new(TopicId::random(), PartitionIndex(0));
         let partition = PartitionRegistration {
@@ -111,7 +101,6 @@ mod tests {
             records::config_record(&resource, "compression.type", Some("producer")),
         ];
         let mut image = ClusterImage::default().speculate(&made).expect("fits");
-        image.features.insert(METADATA_VERSION.to_owned(), level);
         let origin = AssignmentOrigin {
             reason,
             pinned: Vec::new(),
@@ -144,29 +133,20 @@ mod tests {
     #[test]
     fn a_cluster_that_is_too_small_for_the_factor_has_no_finding() {
         for brokers in [1, 2] {
-            assert_eq!(finding(brokers, 3, RACK_LAYOUT, MoveReason::Drain), None);
+            assert_eq!(finding(brokers, 3, MoveReason::Drain), None);
         }
     }
 
     #[test]
     fn only_a_shortfall_of_unknown_origin_is_a_warning() {
         let command = "`ottla topics set-replication-factor __consumer_offsets 3`";
-        let (new, old) = (RACK_LAYOUT, RACK_LAYOUT - 1);
-        for (configured, level, reason, expected, advice) in [
-            (3, new, MoveReason::Drain, HealthLevel::Warning, command),
-            (3, old, MoveReason::Drain, HealthLevel::Ok, command),
-            (1, new, MoveReason::Drain, HealthLevel::Ok, command),
-            (3, new, MoveReason::Operator, HealthLevel::Ok, command),
-            (3, new, MoveReason::Created, HealthLevel::Ok, "is raising it"),
-            (
-                3,
-                old,
-                MoveReason::Created,
-                HealthLevel::Ok,
-                "`ottla features upgrade`",
-            ),
+        for (configured, reason, expected, advice) in [
+            (3, MoveReason::Drain, HealthLevel::Warning, command),
+            (1, MoveReason::Drain, HealthLevel::Ok, command),
+            (3, MoveReason::Operator, HealthLevel::Ok, command),
+            (3, MoveReason::Created, HealthLevel::Ok, "is raising it"),
         ] {
-            let found = finding(3, configured, level, reason).expect("a finding");
+            let found = finding(3, configured, reason).expect("a finding");
             assert_eq!(found.level(), expected, "{found:?}");
             assert!(found.advice.contains(advice), "{found:?}");
         }

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::configs::min_insync_replicas;
 use metadata::{ClusterImage, PartitionRegistration, Topic};
 use protocol::BrokerId;
-use protocol::features::LOG_RESET;
 use protocol::grpc::v1::{HealthLevel, HealthProblem, IsrShortfall};
 
 use super::causes::{OutOfSyncAnalyzer, OutOfSyncCause};
@@ -37,23 +36,18 @@ impl PartitionProblemKind {
         }
     }
 
-    fn problem(self, image: &ClusterImage, topic: &str, affected: AffectedPartitions) -> HealthProblem {
+    fn problem(self, topic: &str, affected: AffectedPartitions) -> HealthProblem {
         let which = named("partition", &affected.partitions);
         let advice = affected.advice(topic);
         let is_gone = |cause: &OutOfSyncCause| {
             matches!(cause, OutOfSyncCause::Down(_) | OutOfSyncCause::Unregistered(_))
         };
-        let mut precondition = String::new();
-        if affected.causes.iter().all(is_gone) {
-            precondition.push_str(
-                " If none of the replicas' brokers is running, first run `ottla brokers unregister ID` for each one \
-                 that is still registered",
-            );
-            if image.metadata_version() < LOG_RESET {
-                precondition.push_str(", and `ottla features upgrade`");
-            }
-            precondition.push('.');
-        }
+        let precondition = if affected.causes.iter().all(is_gone) {
+            " If none of the replicas' brokers is running, first run `ottla brokers unregister ID` for each one \
+             that is still registered."
+        } else {
+            ""
+        };
         let found = match self {
             Self::Offline => problem(
                 HealthLevel::Critical,
@@ -88,11 +82,11 @@ impl PartitionProblemKind {
     }
 
     /// One problem for all the topics that have the same causes.
-    fn merged_problem(self, image: &ClusterImage, mut topics: AffectedTopics<'_>) -> HealthProblem {
+    fn merged_problem(self, mut topics: AffectedTopics<'_>) -> HealthProblem {
         if topics.len() == 1
             && let Some((topic, affected)) = topics.pop_first()
         {
-            return self.problem(image, topic, affected);
+            return self.problem(topic, affected);
         }
         let count: usize = topics.values().map(|affected| affected.partitions.len()).sum();
         let which = format!("{count} partitions of {}", named("topic", topics.keys()));
@@ -113,7 +107,7 @@ impl PartitionProblemKind {
                 }
                 Self::UnderReplicated => format!("Not all replicas of {which} are in sync."),
             },
-            ..self.problem(image, "TOPIC", all)
+            ..self.problem("TOPIC", all)
         }
     }
 }
@@ -210,7 +204,7 @@ impl PartitionProblems {
                 }
                 found
                     .problems
-                    .push(problem.problem(image, topic.name.as_str(), affected));
+                    .push(problem.problem(topic.name.as_str(), affected));
             }
         }
         let worst = all_causes.into_values().next().unwrap_or_default();
@@ -221,7 +215,7 @@ impl PartitionProblems {
         found.blamed = only_down(worst);
         found.by_cause = by_cause
             .into_iter()
-            .map(|((kind, _), topics)| kind.merged_problem(image, topics))
+            .map(|((kind, _), topics)| kind.merged_problem(topics))
             .collect();
         found
     }

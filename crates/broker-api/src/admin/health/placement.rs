@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::ClusterImage;
 use metadata::configs::is_drained;
 use metadata::rack_spread::RackLayout;
-use protocol::features::{KRAFT_VERSION, RACK_LAYOUT, REASSIGNMENT, VOTERS_CHANGE};
 use protocol::grpc::v1::{HealthLevel, HealthProblem};
 use protocol::{BrokerId, TopicPartition};
 
@@ -24,7 +23,7 @@ pub(super) fn voters(
     let count = voters.len();
     let is_even = count.is_multiple_of(2);
     let is_shrunken = count < configured;
-    let mut level = match count {
+    let level = match count {
         0 => return None,
         _ if is_even => HealthLevel::Warning,
         1 if is_shrunken => HealthLevel::Warning,
@@ -43,11 +42,6 @@ pub(super) fn voters(
         _ => format!("The controller quorum has {count} voters ({ids})."),
     };
     let mut advice = "Start a new controller, then run `ottla quorum add HOST:PORT`.".to_owned();
-    if image.features.get(KRAFT_VERSION).copied().unwrap_or(0) < VOTERS_CHANGE {
-        // Such a cluster cannot change its voters, and a warning would block the upgrade that lets it.
-        level = HealthLevel::Ok;
-        advice = format!("Run `ottla features upgrade` once every node runs this version. {advice}");
-    }
     if is_shrunken {
         message = format!("{message} It has shrunk: controller.quorum.voters lists {configured}.");
         advice.push_str(
@@ -114,7 +108,7 @@ pub(super) fn shared_racks(image: &ClusterImage) -> Vec<HealthProblem> {
                     "at least two fewer"
                 },
             );
-            let (level, advice) = rack_advice(image, name, crowding, &without_rack);
+            let (level, advice) = rack_advice(name, crowding, &without_rack);
             problems.push(HealthProblem {
                 topic: name.to_owned(),
                 partitions,
@@ -125,17 +119,12 @@ pub(super) fn shared_racks(image: &ClusterImage) -> Vec<HealthProblem> {
     problems
 }
 
-fn rack_advice(
-    image: &ClusterImage,
-    topic: &str,
-    crowding: Crowding,
-    without_rack: &[BrokerId],
-) -> (HealthLevel, String) {
+fn rack_advice(topic: &str, crowding: Crowding, without_rack: &[BrokerId]) -> (HealthLevel, String) {
     // Counts that only differ too much are a note: the cluster evens them out, and `ottla doctor` warns if it cannot.
-    let (level, needed_version) = if crowding.has_empty_rack {
-        (HealthLevel::Warning, REASSIGNMENT)
+    let level = if crowding.has_empty_rack {
+        HealthLevel::Warning
     } else {
-        (HealthLevel::Ok, RACK_LAYOUT)
+        HealthLevel::Ok
     };
     if crowding.is_pinned {
         let advice = format!(
@@ -143,11 +132,6 @@ fn rack_advice(
             argument(topic)
         );
         (HealthLevel::Ok, advice)
-    } else if image.metadata_version() < needed_version {
-        // A warning would block the rolling upgrade that comes first.
-        let advice =
-            "Replicas cannot move yet. Run `ottla features upgrade` once every node runs this version.";
-        (HealthLevel::Ok, advice.to_owned())
     } else if crowding.may_be_chosen {
         let advice = format!(
             "An operator may have placed them there. To let them move, run `ottla partitions unpin {}`.",

@@ -68,7 +68,7 @@ pub(super) fn notes(
     let mut losses = partition_losses(image, &racks);
     let mut unknown = Vec::new();
     for id in voters {
-        // A combined node of an older version reports its rack only as a broker.
+        // A combined node that is down has still registered its rack as a broker.
         let reported = controller_racks.get(id).map(String::as_str);
         match reported.or_else(|| racks.get(id).copied()) {
             Some(rack) => losses.entry(rack).or_default().voters.push(*id),
@@ -237,7 +237,7 @@ fn unknown_racks_note(voters: &[BrokerId]) -> Option<HealthProblem> {
                 "No rack is known for {}, so the loss of one rack may end the controllers' majority.",
                 named("controller", voters)
             ),
-            "Set broker.rack on every controller. One that is down, or older than 0.6.0, does not report its rack.",
+            "Set broker.rack on every controller. One that is down does not report its rack.",
         )
     })
 }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use metadata::{AssignmentOrigin, BrokerRegistration, ConfigResource, PartitionRegistration, records};
-use protocol::features::{METADATA_VERSION, RACK_LAYOUT};
 use protocol::grpc::v1::{FactorOrigin, MoveReason};
 use protocol::{
     BrokerEpoch, CONSUMER_OFFSETS, DirectoryId, IncarnationId, LeaderEpoch, PartitionEpoch, PartitionIndex,
@@ -35,7 +34,6 @@ fn cluster(brokers: &str, topics: &[(&str, &[&[i32]])]) -> ClusterImage {
         }
     }
     let mut image = ClusterImage::default().speculate(&made).expect("fits");
-    image.features.insert(METADATA_VERSION.to_owned(), RACK_LAYOUT);
     for (id, rack) in (1..).map(BrokerId).zip(brokers.chars()) {
         let broker = BrokerRegistration {
             id,
@@ -186,14 +184,6 @@ fn three_replicas_and_one_are_a_note_that_waits_for_the_level() {
     image.assignment_origins.insert(first, origin);
     let found = placement::shared_racks(&image);
     assert!(found[0].level() == HealthLevel::Ok && found[0].advice.contains("ottla.balance.enable=false"));
-    image
-        .features
-        .insert(METADATA_VERSION.to_owned(), RACK_LAYOUT - 1);
-    assert!(
-        placement::shared_racks(&image)[0]
-            .advice
-            .contains("features upgrade")
-    );
 }
 
 #[test]

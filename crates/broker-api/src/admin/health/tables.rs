@@ -206,7 +206,7 @@ fn notices(name: &str, same: &[&TableNotice], since_ms: i64) -> Option<Found> {
         Kind::NullColumn => (false, "Check the queries that use these columns. This note ends a day after the last such row.".to_owned()),
         Kind::RecordsWithoutKey => (false, "Give every record a key.".to_owned()),
         Kind::OldMapping => (false, format!(
-            "The table keeps the types of mapping 1. To correct them, finalize the upgrade, leave `ottla.iceberg.mapping` at 2, and {rebuild}"
+            "The table keeps the types of mapping 1. To correct them, leave `ottla.iceberg.mapping` at 2, and {rebuild}"
         )),
         Kind::NeedsRebuild => (false, format!("Undo the setting, or {rebuild}")),
         Kind::MissedTombstones => (true, format!("Raise the topic's `delete.retention.ms`, and {rebuild}")),

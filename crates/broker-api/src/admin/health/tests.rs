@@ -311,12 +311,7 @@ fn replicas_that_share_a_rack_are_reported_if_another_rack_is_free() {
 
 #[test]
 fn even_and_shrunken_voter_sets_are_reported() {
-    let mut image = image(&[]);
-    let frozen = placement::voters(&image, &[1, 2].map(BrokerId).into(), 2).expect("even");
-    assert!(frozen.level() == HealthLevel::Ok && frozen.advice.contains("features upgrade"));
-    image
-        .features
-        .insert(protocol::features::KRAFT_VERSION.to_owned(), 1);
+    let image = image(&[]);
     let level = |voters: i32, configured| {
         let voters = (0..voters).map(BrokerId).collect();
         placement::voters(&image, &voters, configured).map(|found| found.level())

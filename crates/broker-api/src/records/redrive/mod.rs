@@ -16,7 +16,6 @@ use broker::redrive_progress::HandledOffsets;
 use broker::service::{CallerScopedBrokerService, ForwardingPolicy};
 use metadata::Topic;
 use parking_lot::Mutex;
-use protocol::features::PACKED_REDRIVE_PROGRESS;
 use protocol::grpc::v1::offset_query::At;
 use protocol::grpc::v1::{
     AssignedTopic, CommitRequest, CommittedRequest, EarliestOffset, KafkaError, KeyHash, LatestOffset,
@@ -320,7 +319,6 @@ impl Redrive {
     fn extended(&self, handled: &HandledOffsets, offsets: Range<i64>) -> Result<HandledOffsets, String> {
         let mut extended = handled.clone();
         extended.insert(offsets);
-        let level = self.service.images().borrow().metadata_version();
         let limit = self
             .records
             .broker
@@ -328,16 +326,12 @@ impl Redrive {
             .groups
             .offset_metadata_max_bytes
             .min(MAX_METADATA_BYTES);
-        let remedy = if extended.is_packed() && level < PACKED_REDRIVE_PROGRESS {
-            format!("finalize metadata.version {PACKED_REDRIVE_PROGRESS}")
-        } else if extended.metadata().len() > limit {
-            format!("raise offset.metadata.max.bytes, at most to {MAX_METADATA_BYTES}")
-        } else {
+        if extended.metadata().len() <= limit {
             return Ok(extended);
-        };
+        }
         Err(format!(
             "too many letters have been sent ahead of the one at offset {}, so the rest of this partition was left out. \
-             Send the earlier ones first, or {remedy}",
+             Send the earlier ones first, or raise offset.metadata.max.bytes, at most to {MAX_METADATA_BYTES}",
             handled.offset()
         ))
     }

@@ -133,7 +133,7 @@ mod tests {
     fn nothing_is_deleted_before_the_controller_reports_the_cluster_time() {
         let mut clock = ClusterTimeEstimate::new(T);
         assert_eq!(clock.deletion_ms(T, 5), None);
-        // A controller of an earlier release, or one that has not received enough brokers' times yet, reports 0.
+        // A controller that has not received enough brokers' times yet reports 0.
         clock.on_message(0, 10);
         assert_eq!(clock.deletion_ms(T, 20), None);
         clock.on_message(T + 30, 30);

@@ -73,8 +73,8 @@ impl ClusterClock {
             if self.0.started.elapsed() >= UNKNOWN_TIME_TIMEOUT && self.may_log() {
                 warn!(
                     "the controller cannot determine the cluster time (the time agreed by most nodes' clocks), \
-                     because fewer than half of the registered brokers report their clocks or it runs an older \
-                     release. Time-based retention is paused on this broker. Start the brokers that are down, or \
+                     because fewer than half of the registered brokers report their clocks. \
+                     Time-based retention is paused on this broker. Start the brokers that are down, or \
                      unregister those that are permanently lost"
                 );
             }

@@ -172,8 +172,7 @@ impl ControllerResponse for PrepareShutdownReply {
 }
 
 impl ControllerClient {
-    /// Asks whether the quorum keeps its majority if this node's controller shuts down. An older controller has no such
-    /// check, and allows the shutdown.
+    /// Asks whether the quorum keeps its majority if this node's controller shuts down.
     pub async fn prepare_shutdown(
         &self,
         request: PrepareShutdownRequest,
@@ -184,14 +183,10 @@ impl ControllerClient {
             deadline,
             RetrySafety::Idempotent,
             WaitForLocalMetadataPolicy::Response,
-            async |mut rpc, request| match rpc.prepare_shutdown(request).await {
-                Err(status) if status.code() == tonic::Code::Unimplemented => Ok(PrepareShutdownReply {
-                    header: Some(ControllerReplyHeader {
-                        error: Some(protocol::grpc::v1::KafkaError::default()),
-                        ..ControllerReplyHeader::default()
-                    }),
-                }),
-                reply => reply.map(tonic::Response::into_inner),
+            async |mut rpc, request| {
+                rpc.prepare_shutdown(request)
+                    .await
+                    .map(tonic::Response::into_inner)
             },
         )
         .await

@@ -53,13 +53,10 @@ async fn probe_peer(
         hello: Some(identity.hello(Some(id))),
     };
     let calls = async {
-        // Every release serves this call, and only on the internal port, so it verifies both the node and the port.
+        // Only the internal port serves this call, so it verifies both the node and the port.
         node.probe(request()).await?;
         let (sent_ms, sent) = (wall_ms(), Instant::now());
-        let process = match node.describe_process(request()).await {
-            Err(status) if status.code() == Code::Unimplemented => return Ok(PeerDiagnosis::default()),
-            response => response?.into_inner(),
-        };
+        let process = node.describe_process(request()).await?.into_inner();
         let half_trip_ms = sent.elapsed().as_millis() as i64 / 2;
         Ok(PeerDiagnosis {
             clock_ahead_ms: process.clock_ms.saturating_sub(sent_ms + half_trip_ms),

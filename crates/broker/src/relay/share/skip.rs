@@ -45,10 +45,6 @@ pub(crate) async fn skip_at(
     let call = async { broker.peers.client(leader)?.skip_share_record(relayed).await };
     match timeout(2 * TIMEOUT, call).await {
         Ok(Ok(response)) => response.into_inner(),
-        Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => failed(
-            ErrorCode::UnsupportedVersion,
-            format!("upgrade broker {leader}, which leads the partition"),
-        ),
         _ => unconfirmed(&format!("broker {leader} did not respond")),
     }
 }

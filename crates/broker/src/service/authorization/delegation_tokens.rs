@@ -178,13 +178,6 @@ impl CallerScopedBrokerService {
         change: Change,
         deadline: Instant,
     ) -> Result<DelegationToken, ErrorCode> {
-        if self.image().metadata_version() < protocol::features::DELEGATION_TOKENS {
-            // An older controller does not have the RPC.
-            tracing::info!(
-                "delegation token request refused: it requires metadata.version 8; run `ottla features upgrade`"
-            );
-            return Err(ErrorCode::UnsupportedVersion);
-        }
         let request = AlterDelegationTokenRequest {
             token_id,
             caller: caller.to_string(),

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::configs::{BrokerTierSettings, SCHEMAS_TOPIC};
-use protocol::features::TIER_OWNERSHIP;
 use protocol::{PartitionIndex, TopicPartition};
 use tokio::time::{Instant, sleep};
 
@@ -76,11 +75,6 @@ pub async fn back_up(broker: Arc<BrokerContext>) {
 /// Writes a cut, after the schemas that its records may use.
 pub(super) async fn back_up_now(broker: &Arc<BrokerContext>) -> anyhow::Result<()> {
     let backups = broker.tiering.backups();
-    if broker.images.current().metadata_version() < TIER_OWNERSHIP {
-        schemas::back_up(broker).await?;
-        backups.note_cut_failure(None);
-        return Ok(());
-    }
     let cut = cut::take(broker).await;
     schemas::back_up(broker).await?;
     Ok(backups.write_cut(cut?).await?)

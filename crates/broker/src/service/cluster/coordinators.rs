@@ -7,13 +7,9 @@ use metadata::ClusterImage;
 use protocol::{BrokerId, CONSUMER_OFFSETS, ErrorCode, TRANSACTION_STATE};
 use security::acl::Operation;
 
-use crate::coordinators::{located_in, transaction_located_in, transactions_served};
+use crate::coordinators::{located_in, transaction_located_in};
 use crate::service::access::AuthorizationGrant;
 use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult, TopicRef, denied};
-
-/// The error message for a client if the cluster does not support transactions. The broker's log has the reason.
-const TRANSACTIONS_UNAVAILABLE_MESSAGE: &str =
-    "Transactions are not available until an administrator runs `ottla features upgrade`.";
 
 /// How long FindCoordinator does not return a broker after this broker has lost its connection to it. By then the
 /// connection is restored, or the controller has fenced that broker.
@@ -40,8 +36,6 @@ impl CallerScopedBrokerService {
                 CONSUMER_OFFSETS
             }
             CoordinatorType::Transaction => {
-                transactions_served(&self.image())
-                    .map_err(|error| (error, TRANSACTIONS_UNAVAILABLE_MESSAGE.to_owned()))?;
                 self.broker(AuthorizationGrant::FREE)
                     .transactions
                     .ensure_topic()

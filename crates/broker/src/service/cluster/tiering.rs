@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use protocol::features::TIERED_STORAGE;
 use protocol::grpc::v1::{DescribeTieringRequest, DescribeTieringResponse, TierConflict};
 use tokio::time::Instant;
 
@@ -16,8 +15,7 @@ impl CallerScopedBrokerService {
     /// Whether this broker has an object store, or the cluster has registered one.
     pub fn uses_tiering(&self, grant: AuthorizationGrant) -> bool {
         let (broker, image) = (self.broker(grant), self.image());
-        image.metadata_version() >= TIERED_STORAGE
-            && (broker.tiering.has_store() || image.tiering.store.is_some())
+        broker.tiering.has_store() || image.tiering.store.is_some()
     }
 
     /// Describes the tiered topics and the brokers' access to the store. `grant` is for describing the cluster.
@@ -31,7 +29,7 @@ impl CallerScopedBrokerService {
         let mut described = broker
             .tiering
             .describe(Some(request.topic.as_str()).filter(|name| !name.is_empty()));
-        if forwarding == ForwardingPolicy::LocalOnly || image.metadata_version() < TIERED_STORAGE {
+        if forwarding == ForwardingPolicy::LocalOnly {
             return described;
         }
         let others = image

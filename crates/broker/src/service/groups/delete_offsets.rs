@@ -10,7 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 use protocol::ErrorCode;
 use protocol::grpc::v1::{DeleteGroupOffsetsRequest, DeleteGroupOffsetsResponse, KafkaError};
 use security::acl::Operation;
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 use super::administration::{
     GroupAdminCall, GroupAdminCallIdempotency, GroupAdminResponse as _, unknown_outcome,
@@ -46,17 +46,10 @@ impl GroupAdminCall for DeleteOffsetsCall {
     }
 
     async fn call_remote(&self, mut coordinator: PeerAdminClient) -> Result<Self::Response, Status> {
-        match coordinator.delete_group_offsets(self.0.clone()).await {
-            // Returning this status would report an unknown outcome.
-            Err(status) if status.code() == Code::Unimplemented => {
-                let why = "the group's coordinator runs an older release without this command; upgrade it";
-                Ok(DeleteGroupOffsetsResponse::failed(kafka_error(
-                    ErrorCode::UnsupportedVersion,
-                    why,
-                )))
-            }
-            reply => reply.map(Response::into_inner),
-        }
+        coordinator
+            .delete_group_offsets(self.0.clone())
+            .await
+            .map(Response::into_inner)
     }
 }
 

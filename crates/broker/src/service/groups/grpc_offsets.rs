@@ -184,7 +184,7 @@ fn response_of<T: Default>(error: Option<KafkaError>, response: Option<T>) -> Re
     }
 }
 
-/// Whether the call certainly had no effect, because the connection failed or the peer does not implement it.
+/// Whether the call certainly had no effect, because the connection failed or the peer is still starting.
 fn had_no_effect(status: &Status) -> bool {
     let mut causes = std::iter::successors(std::error::Error::source(status), |error| error.source());
     status.code() == Code::Unimplemented || causes.any(<dyn std::error::Error>::is::<ConnectError>)
@@ -589,7 +589,7 @@ mod tests {
         assert!(!is_permanent(&status), "{status:?}");
         assert!(!has_unknown_outcome(&Err(status)));
         assert!(!has_unknown_outcome(&Err(Status::unimplemented(
-            "an older broker"
+            "a starting broker"
         ))));
         // The oversized message may have been the response.
         assert!(has_unknown_outcome(&Err(Status::out_of_range("too large"))));

@@ -4,20 +4,18 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use coordinator::group::GroupPositions;
-use protocol::ErrorCode;
 use protocol::grpc::v1::{
     DescribeGroupLagRequest, DescribeGroupLagResponse, GroupLagSummary, LagDiagnosis, LagSample, LagTrend,
     ListGroupLagRequest, ListGroupLagResponse,
 };
 use security::acl::Operation;
 use tokio::time::Instant;
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 use super::administration::{GroupAdminCall, GroupAdminCallIdempotency, GroupAdminResponse as _};
 use super::group_error;
 use crate::monitoring::group_lag::{PartialDiagnosis, diagnose};
 use crate::peers::admin::PeerAdminClient;
-use crate::relay::kafka_error;
 use crate::service::access::AuthorizationGrant;
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy, LeaderOffsetLookup, fan_out};
 
@@ -70,15 +68,10 @@ impl GroupAdminCall for DescribeLagCall {
         &self,
         mut coordinator: PeerAdminClient,
     ) -> Result<DescribeGroupLagResponse, Status> {
-        match coordinator.describe_group_lag(self.0.clone()).await {
-            // Returning this status would cause pointless retries.
-            Err(status) if status.code() == Code::Unimplemented => {
-                let why = "the group's coordinator runs an older release without lag history; upgrade it";
-                let error = kafka_error(ErrorCode::UnsupportedVersion, why);
-                Ok(DescribeGroupLagResponse::failed(error))
-            }
-            reply => reply.map(Response::into_inner),
-        }
+        coordinator
+            .describe_group_lag(self.0.clone())
+            .await
+            .map(Response::into_inner)
     }
 }
 

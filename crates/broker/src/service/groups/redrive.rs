@@ -1,9 +1,8 @@
 //! Routes a redrive of a share group's given-up records through the group's coordinator to the partition's leader.
 
-use protocol::ErrorCode;
 use protocol::grpc::v1::{RedriveGivenUpRequest, RedriveGivenUpResponse};
 use security::acl::Operation;
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 use super::administration::{GroupAdminCall, GroupAdminCallIdempotency, GroupAdminResponse as _};
 use crate::peers::admin::PeerAdminClient;
@@ -43,14 +42,10 @@ impl GroupAdminCall for RedriveCall {
     }
 
     async fn call_remote(&self, mut coordinator: PeerAdminClient) -> Result<RedriveGivenUpResponse, Status> {
-        match coordinator.redrive_given_up(self.0.clone()).await {
-            Err(status) if status.code() == Code::Unimplemented => {
-                let why = "the group's coordinator runs an older release, which keeps no given-up records; upgrade it";
-                let error = kafka_error(ErrorCode::UnsupportedVersion, why);
-                Ok(RedriveGivenUpResponse::failed(error))
-            }
-            reply => reply.map(Response::into_inner),
-        }
+        coordinator
+            .redrive_given_up(self.0.clone())
+            .await
+            .map(Response::into_inner)
     }
 }
 

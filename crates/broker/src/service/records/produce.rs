@@ -12,7 +12,6 @@ use protocol::{ErrorCode, PartitionIndex, TopicName, batch::TransactionVersion};
 use replication::{Acks, TransactionVerification, TransactionVerificationStatus};
 use security::acl::{Operation, ResourceType};
 
-use crate::coordinators::transactions_served;
 use crate::partitions::append::{AppendError, AppendOptions, StartedAppend, TopicAppender, ValidatedBatch};
 use crate::relay::{AddOrVerifyPartitions, join};
 use crate::service::access::AuthorizationGrant;
@@ -109,12 +108,6 @@ impl CallerScopedBrokerService {
         let id = transaction.transactional_id.as_str();
         if let Err(error) = self.authorize_transactional_id(Operation::Write, id) {
             return reject(error, "not authorized for the transactional id");
-        }
-        if let Err(error) = transactions_served(&self.image()) {
-            return reject(
-                error,
-                "transactions are not available until the cluster's feature levels are upgraded",
-            );
         }
         let mut turns = CooperativeYieldBudget::default();
         let mut pending_batch = Vec::with_capacity(produced.len());

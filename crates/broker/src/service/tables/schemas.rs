@@ -131,7 +131,6 @@ impl SchemaLookup for TopicSchemas {
 mod tests {
     use metadata::ConfigResource;
     use metadata::configs::GROUPS_CLAIM_KEY;
-    use protocol::features::{GROUP_ACLS, METADATA_VERSION};
     use security::acl::{AclBinding, PatternType, Permission};
 
     use super::*;
@@ -147,7 +146,6 @@ mod tests {
             (true, vec![("Group:staff", Permission::Allow)], false),
         ] {
             let mut image = ClusterImage::default();
-            image.features.insert(METADATA_VERSION.to_owned(), GROUP_ACLS);
             if has_claim {
                 let settings = image.configs.entry(ConfigResource::ClusterDefault).or_default();
                 settings.insert(GROUPS_CLAIM_KEY.to_owned(), "groups".to_owned());

@@ -11,7 +11,7 @@ use tonic::Status;
 use crate::context::BrokerContext;
 use crate::monitoring::stats::{CachedHealth, TopicStatsByName};
 use crate::service::access::AuthorizationGrant;
-use crate::service::{CallerScopedBrokerService, ForwardingPolicy, ServiceError, ServiceResult, fan_out};
+use crate::service::{CallerScopedBrokerService, ForwardingPolicy, ServiceResult, fan_out};
 
 /// The timeout for another broker's statistics.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -100,12 +100,5 @@ async fn query_broker(broker: &BrokerContext, id: BrokerId) -> ServiceResult<Lis
         include_figures: true,
     };
     let mut peer = broker.peers.admin(id, TIMEOUT).await?;
-    let response = peer.list_topics(request).await?.into_inner();
-    // A broker that supports statistics returns only the topics that it leads, each with statistics.
-    if response.topics.iter().any(|topic| topic.figures.is_none()) {
-        return Err(ServiceError::FailedPrecondition(
-            "the broker runs an older release without topic statistics".to_owned(),
-        ));
-    }
-    Ok(response)
+    Ok(peer.list_topics(request).await?.into_inner())
 }

@@ -12,12 +12,11 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use super::{PAUSE, REQUEST_TIMEOUT, TIMEOUT, TransactionAdmin, coordinators};
 use crate::control_plane::controller_client::MetadataReadBarrierTimeout;
 use crate::control_plane::session::MetadataImageStore;
-use crate::coordinators::transactions_served;
 use crate::service::{ForwardingPolicy, ServiceError, ServiceResult, fan_out};
 
 /// The gRPC header with which a broker that forwards ListTransactions tells the receiver not to ask the controller
 /// whether its metadata is current, as long as its heartbeats are recent
-/// ([`MetadataFreshnessCheckMethod::Heartbeats`]). Older brokers ignore it.
+/// ([`MetadataFreshnessCheckMethod::Heartbeats`]).
 const SKIP_CONTROLLER_CHECK_HEADER: &str = "ottla-heartbeats-suffice";
 
 /// How a broker checks that its metadata names the current transaction coordinators, before it reports a transaction
@@ -70,10 +69,6 @@ impl TransactionAdmin<'_> {
         let filter = filter(&request)?;
         if forwarding == ForwardingPolicy::LocalOnly {
             return Ok(self.list_transactions_here(filter, confirmation).await);
-        }
-        if transactions_served(&self.0.images.current()).is_err() {
-            let why = "transactions are not available until you run `ottla features upgrade`";
-            return Err(ServiceError::FailedPrecondition(why.to_owned()));
         }
         let deadline = Instant::now() + TIMEOUT;
         loop {

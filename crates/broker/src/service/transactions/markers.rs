@@ -7,7 +7,6 @@ use security::acl::Operation;
 use tokio::time::Instant;
 
 use crate::audit::AuditedOperation;
-use crate::coordinators::transactions_served;
 use crate::relay::write_markers_locally;
 use crate::service::access::AuthorizationGrant;
 use crate::service::{CallerScopedBrokerService, TopicRef};
@@ -41,7 +40,7 @@ impl CallerScopedBrokerService {
         } else {
             self.authorize_cluster(Operation::Alter)
         };
-        let grant = match allowed.and_then(|grant| transactions_served(&image).map(|()| grant)) {
+        let grant = match allowed {
             Ok(grant) => grant,
             Err(rejected) => return vec![Err(rejected); markers.len()],
         };

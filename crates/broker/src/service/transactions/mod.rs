@@ -16,7 +16,6 @@ use security::acl::Operation;
 
 use super::CallerScopedBrokerService;
 use super::access::AuthorizationGrant;
-use crate::coordinators::transactions_served;
 use crate::relay::{AddOrVerifyPartitions, add_or_verify_locally};
 
 impl CallerScopedBrokerService {
@@ -77,7 +76,6 @@ impl CallerScopedBrokerService {
         grant: AuthorizationGrant,
         requested: AddOrVerifyPartitions,
     ) -> Result<TransactionPartitions, ErrorCode> {
-        transactions_served(&self.image())?;
         add_or_verify_locally(self.broker(grant), requested).await
     }
 
@@ -90,7 +88,6 @@ impl CallerScopedBrokerService {
     ) -> Result<(), ErrorCode> {
         self.authorize_transactional_id(Operation::Write, transactional_id.as_str())?;
         let grant = self.authorize_group(Operation::Read, group)?;
-        transactions_served(&self.image())?;
         let image = self
             .broker(grant)
             .groups
@@ -154,7 +151,6 @@ impl CallerScopedBrokerService {
         request: TransactionRequest,
     ) -> Result<TransactionReply, ErrorCode> {
         let grant = self.authorize_transactional_id(Operation::Write, id.as_str())?;
-        transactions_served(&self.image())?;
         self.broker(grant).transactions.ask(id.as_str(), request).await
     }
 }

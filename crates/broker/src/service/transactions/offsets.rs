@@ -16,7 +16,6 @@ use protocol::{CONSUMER_OFFSETS, ErrorCode, ProducerEpoch, ProducerId, TopicPart
 use replication::{PartitionAppendError, TransactionVerification, TransactionVerificationStatus};
 use security::acl::Operation;
 
-use crate::coordinators::transactions_served;
 use crate::relay::{AddOrVerifyPartitions, join};
 use crate::service::access::AuthorizationGrant;
 use crate::service::groups::exists;
@@ -79,7 +78,6 @@ impl CallerScopedBrokerService {
         request: &TxnOffsetCommitRequest,
     ) -> Result<TransactionalProducerContext, ErrorCode> {
         let (broker, image) = (self.broker(grant), self.image());
-        transactions_served(&image)?;
         if request.group_id.is_empty() {
             return Err(ErrorCode::InvalidGroupId);
         }

@@ -8,7 +8,6 @@ use kafka_protocol::{
 };
 use protocol::{
     ErrorCode,
-    features::SHARE_GROUPS,
     grpc::v1::{ImportedGroup, ShareWindowOperation},
 };
 
@@ -55,12 +54,6 @@ impl GroupRequestHandler<'_> {
     /// Looks up a share group. A new group for which the request writes nothing is removed again.
     fn share_group(&mut self, id: &str, missing: IfMissing) -> Result<ShareGroupAccess<'_>, ShareGroupError> {
         let shard = &mut *self.shard;
-        if shard.config.share_version < SHARE_GROUPS {
-            return Err(ShareGroupError::new(
-                ErrorCode::UnsupportedVersion,
-                "Share groups are disabled. Enable them with `ottla features upgrade`.",
-            ));
-        }
         if missing == IfMissing::Create && shard.groups.get(id).is_none_or(|entry| entry.is_vacant()) {
             let id = GroupId::from(id);
             shard.has_had_share_groups = true;

@@ -6,7 +6,7 @@ use kafka_protocol::messages::{
     streams_group_heartbeat_response::StreamsGroupHeartbeatResponse,
 };
 use kafka_protocol::protocol::StrBytes;
-use protocol::{ErrorCode, features::STREAMS_GROUPS};
+use protocol::ErrorCode;
 
 use super::{StreamsGroup, StreamsHeartbeatReply, error::StreamsGroupError, validate::validate};
 use crate::group::{
@@ -74,7 +74,6 @@ impl GroupRequestHandler<'_> {
         &mut self,
         body: &StreamsGroupHeartbeatRequest,
     ) -> Result<StreamsHeartbeatReply, StreamsGroupError> {
-        self.check_streams_version()?;
         validate(body)?;
         let (caller, id, epoch) = (self.caller, body.group_id.as_str(), GroupEpoch(body.member_epoch));
         let (entry, mut fx) = if epoch == GroupEpoch::JOINING {
@@ -116,19 +115,8 @@ impl GroupRequestHandler<'_> {
         }
     }
 
-    fn check_streams_version(&self) -> Result<(), StreamsGroupError> {
-        if self.shard.config.streams_version >= STREAMS_GROUPS {
-            return Ok(());
-        }
-        let why = "Streams groups are not enabled. Raise the feature streams.version to 1.";
-        Err(StreamsGroupError::new(ErrorCode::UnsupportedVersion, why))
-    }
-
     pub(in super::super) fn describe_streams(&mut self, id: &StrBytes) {
         let rejected = |StreamsGroupError { error, why }| describe_error(id, error, Some(why));
-        if let Err(error) = self.check_streams_version() {
-            return self.respond_now(rejected(error));
-        }
         let reply = match self.shard.groups.get(id.as_str()).map(|entry| &entry.group) {
             Some(Group::Streams(group)) => {
                 GroupReply::DescribeStreams(group.describe(&self.shard.topics.view))

@@ -94,24 +94,6 @@ fn another_offset_stays_until_the_source_changes() {
 }
 
 #[test]
-fn an_earlier_releases_copy_catches_up_and_a_later_write_stays() {
-    let mut bench = Bench::new();
-    bench.set_topics(&[("t", 1)]);
-    let import = |bench: &mut Bench| {
-        let mut group = group_at(50, Some(1));
-        group.offsets[0].rewind_before_ms = 1;
-        bench.pass(10);
-        bench.ask(0, GroupRequest::Import(group));
-        bench.committed("t")
-    };
-    bench.ask(0, GroupRequest::Import(group_at(10, None)));
-    assert_eq!(import(&mut bench), 50);
-    delete(&mut bench, 2);
-    bench.ask(0, GroupRequest::Import(group_at(5, None)));
-    assert_eq!(import(&mut bench), 5);
-}
-
-#[test]
 fn members_block_imports_only_for_their_topics_and_never_a_truncation() {
     let mut bench = Bench::new();
     bench.set_topics(&[("t", 1), ("other", 1)]);

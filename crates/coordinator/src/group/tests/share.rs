@@ -21,13 +21,6 @@ use super::bench::{self, Bench, error_of, text, topic_id};
 use super::import::{group_at, truncation};
 use crate::group::{GroupConfig, GroupReply, GroupRequest, GroupShard};
 
-fn config() -> GroupConfig {
-    GroupConfig {
-        share_version: 1,
-        ..GroupConfig::default()
-    }
-}
-
 fn bench_with(config: GroupConfig) -> Bench {
     let mut bench = Bench::with(config);
     bench.set_topics(&[("t", 3), ("u", 1)]);
@@ -156,7 +149,7 @@ fn offsets(bench: &mut Bench) -> Vec<(i64, i64)> {
 
 #[test]
 fn the_first_heartbeat_carries_an_assignment() {
-    let mut bench = bench_with(config());
+    let mut bench = bench_with(GroupConfig::default());
     let first = join(&mut bench, "a");
     assert_eq!((first.member_epoch, partitions(&first)), (1, Some(vec![0, 1, 2])));
     assert_eq!(partitions(&join(&mut bench, "b")), Some(vec![2]));
@@ -173,7 +166,7 @@ fn the_first_heartbeat_carries_an_assignment() {
 
 #[test]
 fn departures_and_new_partitions_are_assigned_after_the_interval() {
-    let mut bench = bench_with(config());
+    let mut bench = bench_with(GroupConfig::default());
     join(&mut bench, "a");
     join(&mut bench, "b");
     assert_eq!(beat(&mut bench, "a", -1, None).member_epoch, -1);
@@ -190,7 +183,7 @@ fn departures_and_new_partitions_are_assigned_after_the_interval() {
 
 #[test]
 fn members_get_only_the_topics_that_they_subscribe_to() {
-    let mut bench = bench_with(config());
+    let mut bench = bench_with(GroupConfig::default());
     join(&mut bench, "a");
     let other = beat(&mut bench, "b", 0, Some(&["u", "missing"]));
     let topics = other.assignment.expect("an assignment").topic_partitions;
@@ -200,7 +193,7 @@ fn members_get_only_the_topics_that_they_subscribe_to() {
 
 #[test]
 fn invalid_heartbeats_are_rejected_and_leave_no_group() {
-    let mut small = config();
+    let mut small = GroupConfig::default();
     small.share.max_size = 1;
     let mut bench = bench_with(small);
     let mut error = |member, epoch, topics| code(beat(&mut bench, member, epoch, topics).error_code);
@@ -213,28 +206,20 @@ fn invalid_heartbeats_are_rejected_and_leave_no_group() {
     assert_eq!(error("b", 1, None), ErrorCode::UnknownMemberId);
     assert_eq!(error("b", 0, Some(&["t"])), ErrorCode::GroupMaxSizeReached);
 
-    let mut disabled = bench_with(GroupConfig::default());
-    assert_eq!(
-        code(join(&mut disabled, "a").error_code),
-        ErrorCode::UnsupportedVersion
-    );
-    assert_eq!(alter(&mut disabled, 5), ErrorCode::UnsupportedVersion);
     let mut tight = bench_with(GroupConfig {
         max_records_bytes: 100,
-        ..config()
+        ..GroupConfig::default()
     });
     assert_eq!(
         code(join(&mut tight, "a").error_code),
         ErrorCode::UnknownServerError
     );
-    for bench in [disabled, tight] {
-        assert_eq!((bench.state(), bench.log.len()), ("Dead", 0));
-    }
+    assert_eq!((tight.state(), tight.log.len()), ("Dead", 0));
 }
 
 #[test]
 fn members_expire_but_the_group_does_not() {
-    let mut bench = bench_with(config());
+    let mut bench = bench_with(GroupConfig::default());
     join(&mut bench, "a");
     bench.fail_over();
     bench.pass(44_999);
@@ -252,7 +237,7 @@ fn members_expire_but_the_group_does_not() {
 
 #[test]
 fn a_name_belongs_to_one_group_type() {
-    let mut bench = bench_with(config());
+    let mut bench = bench_with(GroupConfig::default());
     let commit = || GroupRequest::CommitOffsets(bench::commit("", -1, "t", 5));
     assert_eq!(error_of(&bench.ask(9, commit())), ErrorCode::None);
     assert_eq!(code(join(&mut bench, "a").error_code), ErrorCode::GroupIdNotFound);
@@ -276,7 +261,7 @@ fn a_name_belongs_to_one_group_type() {
 
 #[test]
 fn stale_and_reordered_writes_never_move_progress_back() {
-    let mut bench = bench_with(config());
+    let mut bench = bench_with(GroupConfig::default());
     assert_eq!(
         code(sync(&mut bench, 3, None).error_code),
         ErrorCode::GroupIdNotFound
@@ -323,7 +308,7 @@ fn stale_and_reordered_writes_never_move_progress_back() {
 
 #[test]
 fn offsets_change_only_in_an_empty_group_and_fence_the_leader() {
-    let mut bench = bench_with(config());
+    let mut bench = bench_with(GroupConfig::default());
     join(&mut bench, "a");
     let loaded = sync(&mut bench, 7, None).state_epoch;
     for change in [|bench: &mut Bench| alter(bench, 1), delete_offsets, delete_group] {
@@ -350,7 +335,7 @@ fn offsets_change_only_in_an_empty_group_and_fence_the_leader() {
 
 #[test]
 fn a_partition_that_is_added_to_a_consumed_topic_starts_at_zero() {
-    let mut bench = bench_with(config());
+    let mut bench = bench_with(GroupConfig::default());
     join(&mut bench, "a");
     sync_partition(&mut bench, 1, 0, None);
     bench.set_topics(&[("t", 4)]);
@@ -364,7 +349,7 @@ fn a_partition_that_is_added_to_a_consumed_topic_starts_at_zero() {
 
 #[test]
 fn a_deleted_topic_loses_its_windows_but_its_successor_does_not() {
-    let mut bench = bench_with(config());
+    let mut bench = bench_with(GroupConfig::default());
     alter(&mut bench, 40);
     assert_eq!(bench.shard.topics_deleted(bench.now, &["t"]).records, []);
     // A topic that is only missing from the metadata may come back.
@@ -380,7 +365,7 @@ fn a_deleted_topic_loses_its_windows_but_its_successor_does_not() {
 
 #[test]
 fn a_restorable_topic_keeps_its_windows_until_it_is_purged() {
-    let mut bench = bench_with(config());
+    let mut bench = bench_with(GroupConfig::default());
     alter(&mut bench, 40);
     let topic = bench
         .shard
@@ -404,7 +389,7 @@ fn a_restorable_topic_keeps_its_windows_until_it_is_purged() {
 
 #[test]
 fn a_loaded_window_outlasts_its_deletion_at_the_source() {
-    let mut bench = bench_with(config());
+    let mut bench = bench_with(GroupConfig::default());
     let mut group = group_at(30, Some(1));
     group.share_group = true;
     bench.ask(0, GroupRequest::Import(group.clone()));
@@ -417,7 +402,7 @@ fn a_loaded_window_outlasts_its_deletion_at_the_source() {
 
 #[test]
 fn a_loaded_window_follows_its_source_and_a_truncation() {
-    let mut bench = bench_with(config());
+    let mut bench = bench_with(GroupConfig::default());
     let import = |bench: &mut Bench, share_group, offset, read_ms| {
         let mut group = group_at(offset, read_ms);
         group.share_group = share_group;
@@ -446,7 +431,7 @@ proptest! {
         steps in prop::collection::vec((0_u8..11, 0_u8..3), 1..50),
         dropped in any::<u64>(),
     ) {
-        let mut bench = bench_with(config());
+        let mut bench = bench_with(GroupConfig::default());
         let (mut newest_epoch, mut holder, mut start) = (0, None, None);
         for ((step, n), offset) in steps.into_iter().zip(1..) {
             let member = n.to_string();
@@ -477,7 +462,7 @@ proptest! {
             prop_assert_eq!(offsets(&mut bench).first().map(|offset| offset.0), start);
         }
         // Compaction may remove any subset of the superseded records.
-        let mut compacted = GroupShard::new(config());
+        let mut compacted = GroupShard::new(GroupConfig::default());
         for (at, record) in bench.log.iter().enumerate() {
             let is_superseded = bench.log[at + 1..].iter().any(|later| later.key == record.key);
             if !is_superseded || dropped >> (at % 64) & 1 == 0 {

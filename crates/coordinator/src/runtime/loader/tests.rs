@@ -104,6 +104,28 @@ async fn load_now(partition: &Arc<Partition>) -> Result<LoadedShard<GroupShard>,
     .await
 }
 
+/// Loads while an operator skips each damaged range that the load finds.
+async fn load_with_skips(partition: &Arc<Partition>) -> LoadedShard<GroupShard> {
+    let skip = async {
+        loop {
+            eventually("damage", || {
+                partition
+                    .integrity()
+                    .damaged
+                    .iter()
+                    .any(|damage| damage.state != replication::RepairState::Skipped)
+            })
+            .await;
+            let skipped = partition.skip_damaged(Offset::ZERO, Offset(i64::MAX), true, [].into());
+            skipped.await.expect("skips");
+        }
+    };
+    tokio::select! {
+    loaded = load_now(partition) => loaded.expect("loads"),
+    never = skip => never,
+    }
+}
+
 /// The groups that a shard has.
 fn groups(loaded: &LoadedShard<GroupShard>) -> Vec<String> {
     let snapshot = loaded.shard.snapshot();
@@ -140,7 +162,7 @@ fn overwrite(path: &PathBuf, at: usize, with: u8) {
 }
 
 #[tokio::test]
-async fn a_damaged_batch_is_skipped_and_all_others_load() {
+async fn all_other_batches_load_once_a_damaged_one_is_skipped() {
     const GROUPS: usize = 60;
     // Damage a record, leaving the header valid; the batch length; the magic byte; and the base offset, moving it past
     // the log end.
@@ -149,9 +171,8 @@ async fn a_damaged_batch_is_skipped_and_all_others_load() {
             let (broker, partition) = sole_leader(GROUPS).await;
             let (path, positions) = file_of(&broker, &partition);
             overwrite(&path, positions[damaged] + at, with);
-            let loaded = load_now(&partition).await.expect("loads");
-            assert_eq!(loaded.skipped, 1, "byte {at} of batch {damaged}");
-            assert_eq!(groups(&loaded), all_but(GROUPS, &[damaged]));
+            let loaded = load_with_skips(&partition).await;
+            assert_eq!(groups(&loaded), all_but(GROUPS, &[damaged]), "byte {at}");
             broker.stop().await;
         }
     }
@@ -165,7 +186,7 @@ async fn a_corrupt_base_offset_skips_only_its_own_batch() {
         let (broker, partition) = sole_leader(GROUPS).await;
         let (path, positions) = file_of(&broker, &partition);
         overwrite(&path, positions[damaged] + 7, GROUPS as u8 - 1);
-        let loaded = load_now(&partition).await.expect("loads");
+        let loaded = load_with_skips(&partition).await;
         assert_eq!(groups(&loaded), all_but(GROUPS, &[damaged]));
         broker.stop().await;
     }
@@ -182,7 +203,7 @@ async fn overlapping_multi_record_batches_do_not_block_loading() {
     let (path, positions) = file_of(&broker, &partition);
     // The fourth batch claims to start at offset 3.
     overwrite(&path, positions[3] + 7, 3);
-    let loaded = load_now(&partition).await.expect("loads");
+    let loaded = load_with_skips(&partition).await;
     let gone: Vec<_> = (15..20).collect();
     assert_eq!(groups(&loaded), all_but(25, &gone));
     broker.stop().await;

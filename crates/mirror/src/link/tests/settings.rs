@@ -4,7 +4,6 @@ use kafka_client::{BrokerError, ClientError, ScramUser};
 use kafka_protocol::messages::ApiKey;
 use metadata::configs::{DEAD_LETTER_TOPIC_KEY, NodeDefaults, PINNED_DEFAULTS_KEY};
 use protocol::ErrorCode;
-use protocol::features::{METADATA_VERSION, SITE_SWITCHOVER};
 use protocol::grpc::v1::{MirrorDifferenceKind, MirrorDifferences};
 use security::scram::ScramMechanism;
 
@@ -128,10 +127,7 @@ fn the_defaults_of_the_sources_policy_stay_defaults_also_if_they_are_overridden(
         ("retention.ms", "6", ConfigSource::Topic),
         (PINNED_DEFAULTS_KEY, list, ConfigSource::Default),
     ]);
-    let mut image = image(None);
-    image
-        .features
-        .insert(METADATA_VERSION.to_owned(), SITE_SWITCHOVER);
+    let image = image(None);
     let planned = |image: &ClusterImage, topic: &str, key: &str| {
         let change =
             TopicPlanner::new(image, false).plan(&name(topic), &source_topic(topic_id(), 1), &source);
@@ -162,20 +158,17 @@ fn the_sources_defaults_are_marked_as_pinned_from_level_17() {
         ("retention.ms", "5", ConfigSource::Topic),
         (PINNED_DEFAULTS_KEY, "retention.ms=5", ConfigSource::Default),
     ]);
-    let marks = [SITE_SWITCHOVER - 1, SITE_SWITCHOVER].map(|level| {
-        let mut image = image(None);
-        image.features.insert(METADATA_VERSION.to_owned(), level);
-        let change =
-            TopicPlanner::new(&image, false).plan(&name("orders"), &source_topic(topic_id(), 1), &source);
-        change?
-            .configs
-            .into_iter()
-            .find(|it| it.key == PINNED_DEFAULTS_KEY)?
-            .value
-    });
+    let image = image(None);
+    let change =
+        TopicPlanner::new(&image, false).plan(&name("orders"), &source_topic(topic_id(), 1), &source);
+    let marks = change
+        .unwrap()
+        .configs
+        .into_iter()
+        .find(|it| it.key == PINNED_DEFAULTS_KEY);
     assert_eq!(
-        marks,
-        [None, Some("cleanup.policy=delete;retention.ms=5".to_owned())]
+        marks.unwrap().value.as_deref(),
+        Some("cleanup.policy=delete;retention.ms=5")
     );
 }
 

@@ -11,7 +11,6 @@ use protocol::{Offset, TopicPartition};
 use storage::StrayReason;
 
 use super::super::ReplicaManager;
-use crate::repair::PeerError;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -56,7 +55,7 @@ impl ReplicaManager {
         let reply = peers
             .scrub(&image, leader, tp, Offset::ZERO, Some(Offset::ZERO))
             .await;
-        if !matches!(reply, Ok(_) | Err(PeerError::OlderRelease)) {
+        if reply.is_err() {
             return false;
         }
         let applying = self.applying.lock().await;

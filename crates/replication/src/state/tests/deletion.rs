@@ -4,7 +4,7 @@ use protocol::{LeaderEpoch, Offset};
 
 use super::{Replica, THREE, TWO, epoch_of};
 use crate::state::PartitionEventInputs;
-use crate::{FollowerFetch, FollowerStatus, LogPosition, RoleError};
+use crate::{FollowerFetch, LogPosition, RoleError};
 
 impl Replica {
     /// A follower at the log's end has deleted everything below `start`.
@@ -64,26 +64,4 @@ fn deletion_completes_once_every_live_replica_has_deleted() {
     );
     replica.state.resign();
     assert_eq!(replica.low_watermark(), Err(RoleError::NotLeader));
-}
-
-/// Such a follower may not fetch again until the next record is produced.
-#[test]
-fn a_follower_that_does_not_report_its_log_start_is_not_awaited() {
-    let mut replica = Replica::leading(10, &[1, 2]);
-    replica.log.start = Offset(6);
-    replica.deleted(THREE, 6);
-    replica.deleted(TWO, 0);
-    let silent = FollowerStatus {
-        lacks_room: false,
-        tells_log_start: false,
-    };
-    let facts = PartitionEventInputs {
-        log: replica.log,
-        brokers: &replica.cluster,
-        now: replica.now,
-    };
-    replica
-        .state
-        .on_follower_condition(TWO, LeaderEpoch(5), silent, &facts);
-    assert_eq!(replica.low_watermark(), Ok(Offset(6)));
 }

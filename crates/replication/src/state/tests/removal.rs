@@ -51,7 +51,11 @@ fn a_replica_outside_the_isr_blocks_tombstone_removal_until_it_compacts() {
     assert_eq!(replica.removable_below(), 0, "nothing is known of the third");
     assert_eq!(replica.state.removal_bounds().wanted, Offset(9));
     replica.ack(THREE, 10);
-    assert_eq!(replica.removable_below(), 0, "an older release reports nothing");
+    assert_eq!(
+        replica.removable_below(),
+        0,
+        "the third has reported no compaction"
+    );
     assert!(replica.compacted(THREE, 7).removal_bounds_changed);
     assert_eq!(replica.removable_below(), 7);
 }

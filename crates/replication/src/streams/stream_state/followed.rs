@@ -116,8 +116,8 @@ impl FollowedPartition {
     }
 
     /// Whether the follower's log is empty, starts above the leader's log start offset, and is provably out of sync.
-    /// The follower must detect this itself, because a leader of an older release does not reset it: that leader
-    /// rejects its fetches until the leader's log has grown past the follower's offset, and then accepts them.
+    /// The follower must detect this itself, because the leader resets no electable replica: it rejects the fetches until
+    /// its log has grown past the follower's offset, and then accepts them.
     fn is_empty_above_leader_start(&self, update: &PartitionUpdate) -> bool {
         let is_out_of_sync = match update.content {
             PartitionUpdateBody::Closed(code) => code == ErrorCode::OffsetOutOfRange,
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_follower_resets_itself_if_an_older_leader_does_not() {
+    fn an_empty_follower_resets_itself_if_the_leader_does_not() {
         let reset = Err(ActionAfterPendingAppends::Repair(FollowerTruncation::Truncate {
             epoch: None,
             end_offset: Offset::ZERO,

@@ -10,14 +10,6 @@ fn as_static(body: StreamsGroupHeartbeatRequest) -> StreamsGroupHeartbeatRequest
 }
 
 #[test]
-fn streams_groups_need_their_feature() {
-    assert_eq!(
-        ready(GroupConfig::default()).streams_error(join("a")),
-        ErrorCode::UnsupportedVersion
-    );
-}
-
-#[test]
 fn malformed_heartbeats_change_nothing() {
     let mut config = config();
     config.streams.max_size = 1;

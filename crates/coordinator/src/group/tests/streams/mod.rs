@@ -23,12 +23,9 @@ use crate::group::{GroupConfig, GroupReply, GroupRequest, StreamsHeartbeatReply}
 /// Tasks as (subtopology, partition).
 type Tasks = BTreeSet<(String, i32)>;
 
-/// Enables streams groups, and makes them assign without delay.
+/// Makes streams groups assign without delay.
 fn config() -> GroupConfig {
-    let mut config = GroupConfig {
-        streams_version: 1,
-        ..GroupConfig::default()
-    };
+    let mut config = GroupConfig::default();
     config.streams_groups.default.initial_rebalance_delay_ms = 0;
     config.streams_groups.default.assignment_interval_ms = 0;
     config
