@@ -139,12 +139,9 @@ pub(super) async fn describe(client: &mut AuthenticatedAdminClient) -> Option<De
     response.ok()?.balance
 }
 
-/// Formats why a replica's automatic reassignment is blocked and what the operator should do next. An older controller
-/// sends no next step.
+/// Formats why a replica's automatic reassignment is blocked and what the operator should do next.
 pub(super) fn explanation(stuck: &StuckReplica) -> String {
     format!("{}. {}", stuck.why, stuck.next_step)
-        .trim_end()
-        .to_owned()
 }
 
 /// Groups the replicas whose reassignment is blocked by the reason. Returns one representative replica of each group,

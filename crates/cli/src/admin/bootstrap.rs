@@ -108,7 +108,7 @@ pub(super) async fn should_try_another(client: &mut AuthenticatedAdminClient) ->
     }
 }
 
-/// The cluster's health, with one problem for each cause. A broker of an older release reports one for each topic.
+/// The cluster's health, with one problem for each cause.
 pub(super) async fn health_by_cause(
     mut client: AuthenticatedAdminClient,
 ) -> Result<DescribeHealthResponse, CallError> {
@@ -122,7 +122,7 @@ pub(super) async fn health_by_cause(
 /// Why a gRPC call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum CallError {
-    #[error("the node runs an older release or is not a broker")]
+    #[error("the node is not a broker, or does not know the call")]
     Unimplemented,
     #[error("the credentials are missing or wrong")]
     Unauthenticated,

@@ -9,7 +9,7 @@ use security::sasl::SaslMechanism;
 use transport::{ClientTls, Dialer};
 
 use super::StoredLogin;
-use super::login::{ALLOW_CLEARTEXT, BasicAuthFallback, LoginCredentials, ScramLogin, basic, bearer};
+use super::login::{LoginCredentials, ScramLogin, basic, bearer};
 
 /// The TLS and login settings of a CLI connection.
 #[derive(Clone, Debug, Default)]
@@ -60,21 +60,6 @@ impl ClientConfig {
     }
 }
 
-fn fallback(
-    properties: &HashMap<String, String>,
-    protocol: SecurityProtocol,
-) -> anyhow::Result<BasicAuthFallback> {
-    let allowed = properties
-        .get(ALLOW_CLEARTEXT)
-        .map(|text| text.trim().to_ascii_lowercase());
-    Ok(match allowed.as_deref() {
-        None | Some("true" | "false") if protocol.has_tls() => BasicAuthFallback::Always,
-        None | Some("false") => BasicAuthFallback::Never,
-        Some("true") => BasicAuthFallback::ToOldBrokers,
-        Some(other) => bail!("{ALLOW_CLEARTEXT}={other} is neither true nor false"),
-    })
-}
-
 fn login(
     properties: &HashMap<String, String>,
     protocol: SecurityProtocol,
@@ -90,7 +75,7 @@ fn login(
                 mechanism,
                 user,
                 password,
-                fallback: fallback(properties, protocol)?,
+                has_tls: protocol.has_tls(),
             })))
         }
         Some(SaslMechanism::OAuthBearer) => {
@@ -139,28 +124,17 @@ mod tests {
 
     #[test]
     fn only_plain_sends_the_password_and_debug_hides_it() {
-        let login = |mechanism, allowed| {
+        let login = |mechanism| {
             let protocol = ("security.protocol", "SASL_PLAINTEXT");
-            let config = of(&[
-                protocol,
-                ("sasl.mechanism", mechanism),
-                (ALLOW_CLEARTEXT, allowed),
-                LOGIN,
-            ]);
+            let config = of(&[protocol, ("sasl.mechanism", mechanism), LOGIN]);
             config.map(|config| config.login)
         };
-        let plain = login("PLAIN", "false").expect("a login");
+        let plain = login("PLAIN").expect("a login");
         assert!(matches!(&plain, LoginCredentials::Header(value, _) if value == "Basic YWxpY2U6R2VoZWlt"));
         assert!(!format!("{plain:?}").contains("YWxp"));
-        for (allowed, expected) in [
-            ("false", BasicAuthFallback::Never),
-            ("true", BasicAuthFallback::ToOldBrokers),
-        ] {
-            let scram = login("SCRAM-SHA-256", allowed).expect("a login");
-            assert!(matches!(&scram, LoginCredentials::Scram(login) if login.fallback == expected));
-            assert!(!format!("{scram:?}").contains("Geheim"));
-        }
-        login("SCRAM-SHA-256", "yes").expect_err("not a boolean");
+        let scram = login("SCRAM-SHA-256").expect("a login");
+        assert!(matches!(&scram, LoginCredentials::Scram(login) if !login.has_tls));
+        assert!(!format!("{scram:?}").contains("Geheim"));
         assert!(matches!(
             of(&[("client.id", "me")]).expect("valid").login,
             LoginCredentials::None

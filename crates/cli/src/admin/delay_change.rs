@@ -2,10 +2,7 @@
 
 use human_units::setting;
 use protocol::PreviousDelay;
-use protocol::features::{METADATA_VERSION, PREVIOUS_DELIVERY_DELAY};
-use protocol::grpc::v1::{
-    AdminAlterConfigsRequest, ConfigDescription, DescribeFeaturesRequest, FeatureLevel,
-};
+use protocol::grpc::v1::{AdminAlterConfigsRequest, ConfigDescription};
 
 use super::{AuthenticatedAdminClient, topic_summary};
 use crate::printable::eprint_line;
@@ -39,18 +36,9 @@ pub(super) fn previous_delay(configs: &[ConfigDescription]) -> Option<String> {
         .then(|| setting::with_unit(PREVIOUS_KEY, &value).unwrap_or_else(|| format!("{value} ms")))
 }
 
-/// Says that a shorter delay frees no disk space yet, or that the cluster cannot keep the released records.
-pub(super) async fn explain(mut client: AuthenticatedAdminClient, topic: &str) {
-    let is_too_low = |it: &FeatureLevel| {
-        it.name == METADATA_VERSION && it.finalized_level < i32::from(PREVIOUS_DELIVERY_DELAY)
-    };
-    let features = client.describe_features(DescribeFeaturesRequest {}).await;
-    if features.is_ok_and(|found| found.get_ref().features.iter().any(is_too_low)) {
-        eprint_line!(
-            "ottla: warning: below {METADATA_VERSION} {PREVIOUS_DELIVERY_DELAY}, retention can delete the records that a shorter \
-             delay releases; raise the topic's retention until they are read, and run `ottla features upgrade`"
-        );
-    } else if let Ok(configs) = topic_summary::configs(client, topic).await
+/// Says that a shorter delay frees no disk space yet.
+pub(super) async fn explain(client: AuthenticatedAdminClient, topic: &str) {
+    if let Ok(configs) = topic_summary::configs(client, topic).await
         && let Some(delay) = previous_delay(&configs)
     {
         eprint_line!(

@@ -3,10 +3,9 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
-use protocol::features::{METADATA_VERSION, TOPIC_UNDELETE};
 use protocol::grpc::v1::{
-    AdminDeleteTopicsResponse, DeletedTopicSummary, DescribeFeaturesRequest, ListDeletedTopicsRequest,
-    ListDeletedTopicsResponse, PurgeDeletedTopicRequest, UndeleteTopicRequest,
+    AdminDeleteTopicsResponse, DeletedTopicSummary, ListDeletedTopicsRequest, ListDeletedTopicsResponse,
+    PurgeDeletedTopicRequest, UndeleteTopicRequest,
 };
 use protocol::wall_ms;
 
@@ -45,22 +44,7 @@ async fn fetch(client: &mut AuthenticatedAdminClient) -> anyhow::Result<ListDele
     response_of(client.list_deleted_topics(ListDeletedTopicsRequest {}).await)
 }
 
-/// The commands that make later deletions restorable.
-async fn how_to_enable(client: &mut AuthenticatedAdminClient) -> String {
-    let described = client.describe_features(DescribeFeaturesRequest {}).await;
-    let mut features = described.iter().flat_map(|response| &response.get_ref().features);
-    let is_too_low = features.any(|feature| {
-        feature.name == METADATA_VERSION && feature.finalized_level < i32::from(TOPIC_UNDELETE)
-    });
-    let upgrade = if is_too_low {
-        "`ottla features upgrade` and "
-    } else {
-        ""
-    };
-    format!(
-        "To keep deleted topics for an hour, run {upgrade}`ottla configs alter --cluster --set ottla.topic.undelete.ms=3600000`"
-    )
-}
+const HOW_TO_ENABLE: &str = "To keep deleted topics for an hour, run `ottla configs alter --cluster --set ottla.topic.undelete.ms=3600000`";
 
 fn period(millis: i64) -> String {
     units::duration(millis as f64 / 1000.0)
@@ -75,8 +59,7 @@ impl DeletedTopicArgs {
         match listed.topics.as_slice() {
             [only] => Ok(only.clone()),
             [] if listed.undelete_period_ms == 0 => {
-                let advice = how_to_enable(client).await;
-                bail!("this cluster deletes topics permanently. {advice}")
+                bail!("this cluster deletes topics permanently. {HOW_TO_ENABLE}")
             }
             [] => bail!(
                 "{name}{} is not among the deleted topics, which `ottla topics list --deleted` shows. A topic leaves that \
@@ -186,7 +169,7 @@ pub(super) async fn purge_all(
 }
 
 /// Says on standard error how each deletion can be undone.
-pub(super) async fn print_undo(client: &mut AuthenticatedAdminClient, deleted: &AdminDeleteTopicsResponse) {
+pub(super) fn print_undo(deleted: &AdminDeleteTopicsResponse) {
     for topic in deleted
         .topics
         .iter()
@@ -198,8 +181,7 @@ pub(super) async fn print_undo(client: &mut AuthenticatedAdminClient, deleted: &
             let period = period(deleted.undelete_period_ms);
             eprint_line!("To undo this within {period}: ottla topics undelete --id {id} {separator}{name}");
         } else if deleted.undelete_period_ms == 0 {
-            let advice = how_to_enable(client).await;
-            eprint_line!("{name} is deleted permanently. {advice}.");
+            eprint_line!("{name} is deleted permanently. {HOW_TO_ENABLE}.");
         }
     }
 }

@@ -27,7 +27,7 @@ enum FeaturesCommand {
     /// downgraded afterwards.
     #[command(after_help = "Example:\n  ottla features upgrade --dry-run")]
     Upgrade {
-        /// Upgrade only this feature, such as metadata.version=2. May be repeated.
+        /// Upgrade only this feature, such as transaction.version=2. May be repeated.
         #[arg(long = "feature", value_name = "NAME=LEVEL")]
         features: Vec<String>,
         /// Validate the upgrade without applying it.

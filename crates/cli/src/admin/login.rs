@@ -21,8 +21,6 @@ use tonic::{Code, Status};
 
 use super::StoredLogin;
 
-/// The client property that allows a SCRAM password in clear text, for brokers that have no SCRAM over HTTP.
-pub(super) const ALLOW_CLEARTEXT: &str = "ottla.sasl.allow.cleartext.password";
 /// The request path for the first SCRAM message. No such gRPC method exists, so a listener without SASL ignores it.
 const CHALLENGE_PATH: &str = "/ottla.v1.Login/Challenge";
 /// The text that identifies the gRPC status of a call that was not sent because the broker does not offer the client's
@@ -92,18 +90,8 @@ pub(super) struct ScramLogin {
     pub(super) mechanism: ScramMechanism,
     pub(super) user: String,
     pub(super) password: Secret,
-    pub(super) fallback: BasicAuthFallback,
-}
-
-/// When the client may send the password itself (basic authentication) to a broker that does not offer the client's
-/// SASL mechanism.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum BasicAuthFallback {
-    Never,
-    /// The user has set [`ALLOW_CLEARTEXT`], so the password may be sent to older brokers without TLS.
-    ToOldBrokers,
-    /// The connection uses TLS, so the password may always be sent.
-    Always,
+    /// With TLS, the password itself (basic authentication) may be sent to a broker that does not offer the mechanism.
+    pub(super) has_tls: bool,
 }
 
 /// Builds an `authorization` header value that is marked as sensitive, so that `Debug` does not show it.
@@ -252,7 +240,7 @@ impl AuthenticatedChannel {
     }
 
     /// Continues a gRPC call if the broker did not respond to the first SCRAM message with a challenge, for example
-    /// because it has no SASL or does not support SCRAM over HTTP.
+    /// because it has no SASL or does not offer the mechanism.
     async fn send_without_challenge(
         &self,
         request: Request<Body>,
@@ -265,17 +253,14 @@ impl AuthenticatedChannel {
             _ => return Ok(response),
         }
         let wanted = login.mechanism.name();
-        let why = match (text(response.headers(), MECHANISMS), login.fallback) {
+        let why = match (text(response.headers(), MECHANISMS), login.has_tls) {
             (Some(offered), _) if offered.contains(wanted) => return Ok(response),
-            (_, BasicAuthFallback::Always) | (None, BasicAuthFallback::ToOldBrokers) => {
+            (Some(_), true) => {
                 self.has_fallen_back.store(true, Ordering::Relaxed);
                 return self.send_with_password(request, login).await;
             }
-            (Some(offered), _) => format!("the port accepts {offered}; you asked for {wanted}"),
-            (None, BasicAuthFallback::Never) => format!(
-                "the broker runs an older release and needs the password itself, which SASL_PLAINTEXT would send in clear \
-                 text: upgrade the broker, use SASL_SSL, or add {ALLOW_CLEARTEXT}=true to the --command-config file"
-            ),
+            (Some(offered), false) => format!("the port accepts {offered}; you asked for {wanted}"),
+            (None, _) => return Ok(response),
         };
         let mut status = Status::failed_precondition(why);
         status.metadata_mut().insert(UNSUPPORTED, 1.into());
@@ -313,7 +298,7 @@ mod tests {
     use super::*;
 
     /// Calls a broker that rejects every login. Returns the status, and whether the broker received the password.
-    async fn call(offered: Option<&'static str>, fallback: BasicAuthFallback) -> (Status, bool) {
+    async fn call(offered: Option<&'static str>, has_tls: bool) -> (Status, bool) {
         let received = Arc::new(Mutex::new(Vec::new()));
         let log = Arc::clone(&received);
         let reject = move |headers: HeaderMap| {
@@ -339,7 +324,7 @@ mod tests {
             mechanism: ScramMechanism::Sha512,
             user: "alice".to_owned(),
             password,
-            fallback,
+            has_tls,
         }));
         let channel = AuthenticatedChannel::new(endpoint.expect("an address").connect_lazy(), login);
         let result = AdminClient::new(channel)
@@ -350,29 +335,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_scram_password_is_sent_only_over_tls_or_on_request() {
-        for (offered, fallback, says, sends_password) in [
-            (None, BasicAuthFallback::Never, ALLOW_CLEARTEXT, false),
-            (Some("PLAIN"), BasicAuthFallback::Never, "accepts PLAIN", false),
-            (
-                Some("PLAIN"),
-                BasicAuthFallback::ToOldBrokers,
-                "accepts PLAIN",
-                false,
-            ),
-            (
-                Some("SCRAM-SHA-512"),
-                BasicAuthFallback::Always,
-                "was refused",
-                false,
-            ),
-            (None, BasicAuthFallback::ToOldBrokers, "no", true),
-            (None, BasicAuthFallback::Always, "no", true),
+    async fn a_scram_password_is_sent_only_over_tls() {
+        for (offered, has_tls, says, sends_password) in [
+            (Some("PLAIN"), false, "accepts PLAIN", false),
+            (Some("PLAIN"), true, "was refused", true),
+            (Some("SCRAM-SHA-512"), true, "was refused", false),
+            (None, true, "was refused", false),
         ] {
-            let (status, has_password) = call(offered, fallback).await;
+            let (status, has_password) = call(offered, has_tls).await;
             assert!(status.message().contains(says), "{status}");
-            assert_eq!(is_unsupported(&status), !["no", "was refused"].contains(&says));
-            assert_eq!(has_password, sends_password, "{offered:?} {fallback:?}");
+            assert_eq!(is_unsupported(&status), !has_tls);
+            assert_eq!(has_password, sends_password, "{offered:?} {has_tls}");
         }
     }
 }

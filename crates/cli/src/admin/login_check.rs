@@ -5,10 +5,7 @@ use protocol::grpc::v1::{DescribeListenerRequest, ListTopicsRequest};
 use tonic::Code;
 use transport::{ConnectFailure, TlsFailure};
 
-use super::{
-    CONNECT_TIMEOUT, ClientConfig, ConnectionArgs, bootstrap, login::ALLOW_CLEARTEXT, login::is_unsupported,
-    response_of,
-};
+use super::{CONNECT_TIMEOUT, ClientConfig, ConnectionArgs, bootstrap, login::is_unsupported, response_of};
 
 impl ConnectionArgs {
     /// Fails if a broker rejects the credentials. Other errors may be transient and are left to the caller's client.
@@ -53,8 +50,6 @@ pub(crate) async fn diagnose(config: Option<&ClientConfig>, address: &str) -> Op
                     format!("the port accepts {}; you asked for {wanted}", offered.join(", "))
                 }
             }
-            // An older broker lacks SCRAM only over gRPC.
-            Err(status) if status.message().contains(ALLOW_CLEARTEXT) => return None,
             Err(status) if status.code() == Code::Unauthenticated || is_unsupported(&status) => {
                 status.message().to_owned()
             }

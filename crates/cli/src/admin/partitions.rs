@@ -178,7 +178,7 @@ async fn unpin(
         topic: topic.clone(),
         partition,
         replicas: Vec::new(),
-        // An older broker rejects this; without it, it would cancel the partition's reassignment.
+        // A target without replicas and without a factor would cancel the partition's reassignment.
         replication_factor: Some(-1),
         unpin: true,
     };
@@ -312,7 +312,7 @@ impl ReassignmentStatus {
             .copied_bytes
             .zip(earlier.and_then(|earlier| earlier.copied_bytes));
         let rate = copied.map(|(now, earlier)| now.saturating_sub(earlier) / SAMPLE_INTERVAL.as_secs());
-        // The leader has watched the backlog for longer, unless it runs an earlier release.
+        // The leader has watched the backlog for longer, unless the copy has only just begun.
         let seconds_left = match moved.gain_bytes_per_second {
             Some(_) => moved.seconds_left,
             None => earlier.and_then(|earlier| seconds_left_between(earlier, moved)),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use anyhow::{bail, ensure};
+use anyhow::ensure;
 use metadata::configs::policies::TOTAL_PARTITIONS_KEY;
 use protocol::grpc::v1::{
     CheckTopicPoliciesRequest, ListTopicPoliciesRequest, PlannedTopicChange, TopicPolicyStatus,
@@ -46,15 +46,9 @@ impl PoliciesArgs {
             prefix: prefix.unwrap_or_default(),
             include_usage: true,
         };
-        let policies =
-            self.target.run(
-                async |mut client| match client.list_topic_policies(request).await {
-                    Err(status) if status.code() == tonic::Code::Unimplemented => {
-                        bail!("topic policies need a broker of version 0.6.0 or later")
-                    }
-                    result => Ok(response_of(result)?.policies),
-                },
-            )?;
+        let policies = self
+            .target
+            .run(async |mut client| Ok(response_of(client.list_topic_policies(request).await)?.policies))?;
         if violations {
             print_violations(policies, self.target.output)?;
         } else {

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::{Context, ensure};
 use protocol::grpc::v1::{
     CountTableLossRequest, DeleteTableRequest, DescribeListenerRequest, DescribeTablesRequest,
-    DescribeTablesResponse, TableContents, TableDifference, TableDifferenceKind, TableNotice, TableStatus,
+    DescribeTablesResponse, TableDifference, TableDifferenceKind, TableNotice, TableStatus,
 };
 use serde_json::{Value, json};
 
@@ -236,13 +236,6 @@ fn notice(found: &TableNotice) -> String {
     column.unwrap_or_default() + &found.reason + &time.unwrap_or_default()
 }
 
-fn layout(contents: &TableContents) -> &str {
-    match contents.layout.as_str() {
-        "" => "unpartitioned",
-        layout => layout,
-    }
-}
-
 /// The labelled lines of `ottla tables describe`.
 fn lines(table: &TableStatus, catalog: Option<&str>) -> Vec<(&'static str, String)> {
     let writer = table.writer.map(|id| format!("broker {id}"));
@@ -291,8 +284,8 @@ fn lines(table: &TableStatus, catalog: Option<&str>) -> Vec<(&'static str, Strin
             ),
         };
         lines.extend([
-            ("Layout", layout(contents).to_owned()),
-            ("Mapping", contents.mapping.max(1).to_string()),
+            ("Layout", contents.layout.clone()),
+            ("Mapping", contents.mapping.to_string()),
             ("Rows", units::count(contents.rows)),
             ("Size", files),
             ("Error rows", errors),
@@ -364,8 +357,8 @@ fn to_json(table: &TableStatus, catalog: Option<&str>) -> Value {
         "last_row_error": errors.map(|known| &known.last_row_error),
         "last_row_error_ms": errors.map(|known| known.last_row_error_ms),
         "differences": differences.collect::<Value>(),
-        "layout": contents.map(layout),
-        "mapping": contents.map(|known| known.mapping.max(1)),
+        "layout": contents.map(|known| &known.layout),
+        "mapping": contents.map(|known| known.mapping),
         "notices": notices.collect::<Value>(),
         "publication": publication,
         "location": or_none(table.location.clone()),
@@ -441,10 +434,8 @@ async fn delete(
         "This deletes the table of topic {topic}{}. {loss} {afterwards}",
         rows.unwrap_or_default()
     ));
-    if table.mode != DISABLED && table.contents.as_ref().is_some_and(|known| known.mapping <= 1) {
-        format.print_progress(
-            "From metadata.version 15, some columns may get other types, unless ottla.iceberg.mapping is 1.",
-        );
+    if table.mode != DISABLED && table.contents.as_ref().is_some_and(|known| known.mapping == 1) {
+        format.print_progress("Some columns may get other types, unless ottla.iceberg.mapping is 1.");
     }
     let mut notices = table.contents.iter().flat_map(|known| &known.notices);
     if notices.any(|found| found.reason.starts_with("ottla.iceberg.rows=latest ")) {

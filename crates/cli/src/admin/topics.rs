@@ -274,7 +274,7 @@ impl TopicsArgs {
                 if purge {
                     deleted_topics::purge_all(client, reply).await?;
                 } else {
-                    deleted_topics::print_undo(&mut client, &reply).await;
+                    deleted_topics::print_undo(&reply);
                 }
                 Ok(code)
             }),

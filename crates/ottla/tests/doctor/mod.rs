@@ -1,10 +1,8 @@
-//! Tests `ottla doctor` against real processes. Each test causes a problem and checks the reported text. Only nodes of
-//! an earlier release are mocks.
+//! Tests `ottla doctor` against real processes. Each test causes a problem and checks the reported text.
 
 mod addresses;
 mod cluster;
 mod command_line;
-mod earlier_release;
 mod nodes;
 mod restart;
 mod run;

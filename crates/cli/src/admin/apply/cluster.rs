@@ -82,13 +82,10 @@ pub(super) async fn describe(
     }
     let mut groups: BTreeSet<String> = desired.groups.keys().cloned().collect();
     if prune.contains(&ResourceKind::Groups) {
-        match client
+        let listed = client
             .list_configured_groups(ListConfiguredGroupsRequest {})
-            .await
-        {
-            Err(status) if status.code() == tonic::Code::Unimplemented => state.cannot_list_groups = true,
-            result => groups.extend(response_of(result).context("cannot list the groups")?.group_ids),
-        }
+            .await;
+        groups.extend(response_of(listed).context("cannot list the groups")?.group_ids);
     }
     for name in groups {
         let own = own_configs(client, AdminConfigScope::Group, &name)
@@ -242,14 +239,7 @@ pub(super) async fn mirror_topics(client: &mut AuthenticatedAdminClient) -> anyh
         ..DescribeMirrorLinksRequest::default()
     };
     let links = match client.describe_mirror_links(request).await {
-        Err(status)
-            if matches!(
-                status.code(),
-                tonic::Code::PermissionDenied | tonic::Code::Unimplemented
-            ) =>
-        {
-            Vec::new()
-        }
+        Err(status) if status.code() == tonic::Code::PermissionDenied => Vec::new(),
         result => response_of(result).context("cannot list the mirror links")?.links,
     };
     let topics = links.into_iter().flat_map(|link| link.topics);
@@ -463,7 +453,7 @@ async fn send(
                     })
                     .await,
             )?;
-            deleted_topics::print_undo(client, &response).await;
+            deleted_topics::print_undo(&response);
             response
                 .topics
                 .iter()

@@ -37,15 +37,12 @@ pub(super) fn lists(state: &CurrentState) -> [(&'static str, String); 6] {
 /// Writes to standard output for `-`, to one file if `path` has a YAML extension, and otherwise to one file for each list.
 pub(super) fn write(state: &CurrentState, path: &Path, overwrites: bool) -> anyhow::Result<()> {
     let mut lists = Vec::from(lists(state));
-    // Earlier releases reject these lists, so an empty one is written only to replace an outdated file.
-    if state.cannot_list_groups || (state.groups.is_empty() && !path.join("groups.yaml").exists()) {
+    // Few clusters have these lists, so an empty one is written only to replace an outdated file.
+    if state.groups.is_empty() && !path.join("groups.yaml").exists() {
         lists.retain(|&(name, _)| name != "groups");
     }
     if state.policies.is_empty() && !path.join("policies.yaml").exists() {
         lists.retain(|&(name, _)| name != "policies");
-    }
-    if state.cannot_list_groups {
-        eprint_line!("# Not exported: group settings, which need a broker of version 0.5.0 or later.");
     }
     let whole = || lists.iter().map(|(_, text)| text.as_str()).collect::<String>();
     if path == Path::new("-") {

@@ -101,10 +101,6 @@ impl ApplyArgs {
                 prune.clone()
             };
             let mut current = cluster::describe(&mut client, &desired, &read, caller).await?;
-            ensure!(
-                !(current.cannot_list_groups && prune.contains(&ResourceKind::Groups)),
-                "--prune groups needs a broker of version 0.5.0 or later"
-            );
             // Only a check that has found drift asks for the links, because that needs a right on the cluster.
             if self.check && !plan::changes(&desired, &current, &prune, &mut Vec::new()).is_empty() {
                 let mirrors = cluster::mirror_topics(&mut client).await?;

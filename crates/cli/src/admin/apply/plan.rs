@@ -40,8 +40,6 @@ pub(super) struct CurrentState {
     pub(super) topics: BTreeMap<String, CurrentTopic>,
     /// Each group's own settings.
     pub(super) groups: BTreeMap<String, BTreeMap<String, String>>,
-    /// Whether the broker is too old to list the groups that have settings.
-    pub(super) cannot_list_groups: bool,
     pub(super) users: BTreeMap<String, Vec<(ScramMechanism, u32)>>,
     /// The same users' logins with their salts.
     pub(super) stored_logins: BTreeMap<String, Vec<ScramLogin>>,

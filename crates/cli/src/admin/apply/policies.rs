@@ -13,22 +13,17 @@ use super::desired::DesiredState;
 use super::plan::{Action, Change};
 use crate::admin::{AuthenticatedAdminClient, response_of};
 
-/// The keys of each policy. A broker from before version 0.6.0 has none.
+/// The keys of each policy.
 pub(super) async fn describe(
     client: &mut AuthenticatedAdminClient,
 ) -> anyhow::Result<BTreeMap<String, BTreeMap<String, String>>> {
-    let policies = match client
+    let listed = client
         .list_topic_policies(ListTopicPoliciesRequest::default())
-        .await
-    {
-        Err(status) if status.code() == Code::Unimplemented => Vec::new(),
-        result => {
-            response_of(result)
-                .context("cannot list the topic policies")?
-                .policies
-        }
-    };
-    let policies = policies.into_iter();
+        .await;
+    let policies = response_of(listed)
+        .context("cannot list the topic policies")?
+        .policies
+        .into_iter();
     Ok(policies
         .map(|policy| (policy.prefix, policy.config.into_iter().collect()))
         .collect())
@@ -73,13 +68,8 @@ pub(super) async fn rejections(
     if indexes.is_empty() {
         return Ok(None);
     }
-    // The broker is too old, the plan is too large for one request, or the caller may not change policies.
-    let unable = [
-        Code::Unimplemented,
-        Code::OutOfRange,
-        Code::ResourceExhausted,
-        Code::PermissionDenied,
-    ];
+    // The plan is too large for one request, or the caller may not change policies.
+    let unable = [Code::OutOfRange, Code::ResourceExhausted, Code::PermissionDenied];
     let reasons = match client.check_topic_policies(request).await {
         Err(status) if unable.contains(&status.code()) => return Ok(None),
         result => {

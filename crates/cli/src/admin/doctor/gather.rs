@@ -9,9 +9,9 @@ use metadata::configs::node_keys::{
     ALLOW_EVERYONE_IF_NO_ACL_FOUND, AUTHORIZER_CLASS_NAME, SASL_ENABLED_MECHANISMS, SUPER_USERS,
 };
 use protocol::grpc::v1::{
-    AdminConfigScope, AdminDescribeBalanceRequest, AdminDescribeQuorumRequest, BrokerNode,
-    DescribeConfigsRequest, DescribeHealthRequest, DescribeListenerRequest, DiagnoseBrokerRequest,
-    ListBrokersRequest, ListGroupLagRequest, ListReassignmentsRequest,
+    AdminConfigScope, AdminDescribeBalanceRequest, AdminDescribeQuorumRequest, DescribeConfigsRequest,
+    DescribeHealthRequest, DescribeListenerRequest, DiagnoseBrokerRequest, ListBrokersRequest,
+    ListGroupLagRequest, ListReassignmentsRequest,
 };
 use protocol::{BrokerId, wall_ms};
 use security::acl::NoAclPolicy;
@@ -63,7 +63,6 @@ fn rank(contact: &ProbedAddress) -> Option<u8> {
             Some(u8::from(listener.stale_metadata))
         }
         ProbeOutcome::Responded(..) => Some(2),
-        ProbeOutcome::Failed(CallError::Unimplemented) => Some(3),
         ProbeOutcome::Failed(_) | ProbeOutcome::Unreachable(_) => None,
     }
 }
@@ -106,7 +105,7 @@ async fn cluster(
         .map(|listed| listed.brokers);
     // The version check reports a failure of this call.
     let registered = brokers.as_deref().unwrap_or_default();
-    let advertised = advertised_addresses(entry, registered)
+    let advertised = advertised_addresses(entry)
         .into_iter()
         .map(async |(id, address)| {
             let tried = address.as_deref().map(|address| attempt(config, address));
@@ -226,22 +225,12 @@ async fn authorizer(
     Ok((!value(AUTHORIZER_CLASS_NAME.name).is_empty()).then_some(authorizer))
 }
 
-fn advertised_addresses(entry: &ProbedAddress, registered: &[BrokerNode]) -> Vec<(BrokerId, Option<String>)> {
-    if let Some(listener) = entry.listener() {
-        let brokers = listener.brokers.iter();
-        return brokers
-            .map(|broker| (BrokerId(broker.broker_id), broker.address.clone()))
-            .collect();
-    }
-    // An older release does not report the listener's name, so it is known only if there is a single candidate.
-    registered
-        .iter()
-        .filter(|broker| !broker.fenced && broker.listeners.len() == 1)
-        .map(|broker| {
-            (
-                BrokerId(broker.broker_id),
-                broker.listeners.values().next().cloned(),
-            )
-        })
+fn advertised_addresses(entry: &ProbedAddress) -> Vec<(BrokerId, Option<String>)> {
+    let brokers = entry
+        .listener()
+        .into_iter()
+        .flat_map(|listener| &listener.brokers);
+    brokers
+        .map(|broker| (BrokerId(broker.broker_id), broker.address.clone()))
         .collect()
 }

@@ -136,26 +136,7 @@ impl RedriveArgs {
                 to_topic: self.to.clone().unwrap_or_default(),
                 overwrite: self.overwrite,
             };
-            let response = match client.redrive_with_options(options).await {
-                Err(status) if status.code() == tonic::Code::Unimplemented => {
-                    ensure!(
-                        self.filter.is_none() && self.to.is_none(),
-                        "--filter and --to need a broker of version 0.5.0 or later"
-                    );
-                    // Such a broker would count an application's letters as handled without sending them.
-                    let dry_run = RedriveRequest {
-                        execute: false,
-                        ..request.clone()
-                    };
-                    let planned = response_of(client.redrive(dry_run).await)?.records;
-                    ensure!(
-                        planned.iter().all(|record| !record.to_topic.is_empty()),
-                        "dead letters that no share group has written need a broker of version 0.5.0 or later"
-                    );
-                    response_of(client.redrive(request.clone()).await)?
-                }
-                result => response_of(result)?,
-            };
+            let response = response_of(client.redrive_with_options(options).await)?;
             summary.add(&self.topic, &response);
             ensure!(
                 response.error.is_empty(),

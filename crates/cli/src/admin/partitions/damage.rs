@@ -95,7 +95,7 @@ pub(super) async fn list(
             ..DescribeBrokerRequest::default()
         };
         let listed = response_of(client.describe_broker(request).await).and_then(|described| {
-            let integrity = described.integrity.context("it runs an older release")?;
+            let integrity = described.integrity.context("it reports nothing about them")?;
             let (shown, total) = (integrity.damaged.len(), integrity.damaged_ranges);
             ranges.extend(integrity.damaged.into_iter().map(|range| (broker_id, range)));
             ensure!(

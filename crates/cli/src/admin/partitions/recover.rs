@@ -183,7 +183,7 @@ impl RecoverPartitionArgs {
                     .admin_describe_balance(AdminDescribeBalanceRequest {})
                     .await,
             );
-            // Only a preference: an older controller does not report drained brokers.
+            // Avoiding drained brokers is only a preference, so a failed call is no obstacle.
             let balance = balance.ok().and_then(|response| response.balance);
             choose_substitutes(&mut cases, brokers, &balance.unwrap_or_default().drained);
         }
@@ -285,9 +285,7 @@ fn found(reported: &Result<Vec<ReplicaSize>, String>, topic: &str, partition: i3
             start,
             end,
         },
-        Some(None) => ReplicaState::NoResponse(
-            "the broker runs an older release that does not report its log end offset".to_owned(),
-        ),
+        Some(None) => ReplicaState::NoResponse("the broker does not report its log end offset".to_owned()),
         None => ReplicaState::Nothing,
     }
 }

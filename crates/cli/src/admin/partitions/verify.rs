@@ -88,9 +88,7 @@ impl RecordCursor {
     async fn next_offset(&mut self) -> anyhow::Result<Option<i64>> {
         while self.records.is_empty() && self.request.start_offset < self.request.end_offset {
             let response = response_of(self.client.verify_replica(self.request.clone()).await)?;
-            let listed = response
-                .records
-                .context("a broker cannot list its records; upgrade it")?;
+            let listed = response.records.context("a broker has not listed its records")?;
             self.records.extend(listed.offsets.into_iter().zip(listed.hashes));
             let next = response.next_offset.unwrap_or(self.request.end_offset);
             ensure!(

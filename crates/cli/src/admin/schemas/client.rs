@@ -85,7 +85,7 @@ impl RegistryClient {
         match serde_json::from_slice::<RegistryError>(&body) {
             Ok(error) => Err(error.into()),
             Err(_) if status == StatusCode::NOT_FOUND => {
-                bail!("the server has no schema registry; use a broker's client port, or upgrade the broker")
+                bail!("the server has no schema registry; use a broker's client port")
             }
             Err(_) => bail!("{status}: {:.500}", String::from_utf8_lossy(&body).trim()),
         }

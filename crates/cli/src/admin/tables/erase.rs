@@ -126,9 +126,6 @@ async fn erase(
                 failures += 1;
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }
-            Err(status) if status.code() == Code::Unimplemented => {
-                bail!("this broker or the table's writer cannot erase rows; upgrade all brokers")
-            }
             failed => return response_of(failed).context("the erasure is not complete"),
         }
     }

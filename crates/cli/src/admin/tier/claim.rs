@@ -133,11 +133,7 @@ async fn of_replacement(client: &mut AuthenticatedAdminClient) -> anyhow::Result
             }));
         }
     }
-    // A broker of an earlier release has no tables, and does not know the call.
-    let tables = match client.describe_tables(DescribeTablesRequest::default()).await {
-        Err(status) if status.code() == tonic::Code::Unimplemented => Vec::new(),
-        described => response_of(described)?.tables,
-    };
+    let tables = response_of(client.describe_tables(DescribeTablesRequest::default()).await)?.tables;
     found.losses.extend(tables.iter().filter(|table| !table.metadata_location.is_empty()).map(|table| {
         format!("the Iceberg table of topic {}, which `ottla tables delete` can then build again from the topic", table.topic)
     }));

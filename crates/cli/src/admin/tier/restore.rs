@@ -87,7 +87,7 @@ pub(super) async fn list_backups(
         if with_topics && !backup.error.is_empty() {
             unreadable.push(format!("backup {}: {}", backup.source, backup.error));
         }
-        // The time is 0 if the backup is unreadable, or if an older broker does not report it.
+        // The time is 0 if the backup is unreadable.
         let age_of = |time_ms: i64| match time_ms {
             0 => Value::Null,
             _ => age(
@@ -245,12 +245,7 @@ impl RestoreArgs {
             source: source.clone(),
             ..VerifyTierBackupRequest::default()
         };
-        let (checked, is_older_broker) = match client.verify_tier_backup(request).await {
-            Err(status) if status.code() == tonic::Code::Unimplemented && !self.with_users => {
-                (VerifyTierBackupResponse::default(), true)
-            }
-            checked => (response_of(checked)?, false),
-        };
+        let checked = response_of(client.verify_tier_backup(request).await)?;
         if !self.ignore_newer_uploads {
             check_newest(&backups, backup, &topics, self.topic.is_none())?;
             if !backup.restored_from.is_empty() && !self.dry_run {
@@ -289,7 +284,7 @@ impl RestoreArgs {
                 is_whole && self.with_users,
             ),
         ] {
-            if is_wanted && !is_older_broker {
+            if is_wanted {
                 has_failed |= !self.restore_part(client, source, part, what).await;
             }
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use futures::future::select_ok;
 use protocol::grpc::v1::{DescribeListenerRequest, DescribeListenerResponse};
 
-use crate::admin::bootstrap::{CallError, call, connect};
+use crate::admin::bootstrap::{call, connect};
 use crate::admin::{AuthenticatedAdminClient, ClientConfig};
 
 #[derive(Clone)]
@@ -24,14 +24,14 @@ pub(super) struct BrokerAddressesToTry {
     current: Option<BrokerConnection>,
 }
 
-/// A working connection, with its listener's description unless the broker runs an older release.
-type ConnectionWithListenerInfo = (BrokerConnection, Option<DescribeListenerResponse>);
+/// A working connection, with its listener's description.
+type ConnectionWithListenerInfo = (BrokerConnection, DescribeListenerResponse);
 
 /// The delay before using a broker that has lost contact with the controllers, so that other brokers can respond first.
 const STALE_BROKER_DELAY: std::time::Duration = std::time::Duration::from_millis(500);
 
 fn is_stale((_, listener): &ConnectionWithListenerInfo) -> bool {
-    listener.as_ref().is_some_and(|listener| listener.stale_metadata)
+    listener.stale_metadata
 }
 
 impl BrokerAddressesToTry {
@@ -54,9 +54,7 @@ impl BrokerAddressesToTry {
             Some(kept) => kept,
             None => self.connect_to_any().await?,
         };
-        if listener.is_some() {
-            self.listener = listener;
-        }
+        self.listener = Some(listener);
         Ok(self.current.insert(connection).clone())
     }
 
@@ -88,12 +86,8 @@ impl BrokerAddressesToTry {
     }
 
     async fn verify(&self, mut connection: BrokerConnection) -> Result<ConnectionWithListenerInfo, String> {
-        let listener = match call(connection.client.describe_listener(DescribeListenerRequest {})).await {
-            Ok(listener) => listener,
-            // If another broker has served this call before, skip one that cannot: it may still be starting.
-            Err(CallError::Unimplemented) if self.listener.is_none() => return Ok((connection, None)),
-            Err(error) => return Err(error.to_string()),
-        };
+        let described = call(connection.client.describe_listener(DescribeListenerRequest {})).await;
+        let listener = described.map_err(|error| error.to_string())?;
         match &self.listener {
             _ if listener.cluster_id.is_empty() => {
                 Err("the broker has not reached a controller yet".to_owned())
@@ -101,7 +95,7 @@ impl BrokerAddressesToTry {
             Some(known) if known.cluster_id != listener.cluster_id => {
                 Err("the broker belongs to another cluster".to_owned())
             }
-            _ => Ok((connection, Some(listener))),
+            _ => Ok((connection, listener)),
         }
     }
 }

@@ -11,7 +11,7 @@ pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
     let stuck = match &cluster.stuck {
         Ok(stuck) => stuck,
         Err(error) => {
-            // Missing rights, an older release or a missing controller are reported once, by the other checks.
+            // Missing rights or a missing controller are reported once, by the other checks.
             let lacks_controller = report.findings.iter().any(|found| found.subject == QUORUM);
             if cluster.health.is_ok() && !lacks_controller {
                 report.skip("replica moves", error);

@@ -100,8 +100,6 @@ fn quorum(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) -> B
         let node = NodeRole::Controller(id);
         if let Some(failure) = connection_failure(voter) {
             absent.insert(id, format!("{node} ({}: {})", voter.address, failure.reason));
-        } else if voter.process.is_none() && voter.failure.is_none() {
-            report.skip(node, "the node runs an older release");
         }
     }
     if !absent.is_empty() {

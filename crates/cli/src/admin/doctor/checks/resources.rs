@@ -209,9 +209,7 @@ fn unused_volume_note(node: NodeRole, disk: &DiskDiagnosis) -> Option<Finding> {
         problem: format!(
             "Log directory {path} of {node} does not use ottla.journal.dir, so it may write more slowly."
         ),
-        next_step:
-            "The broker's log says why. Repair the volume or finalize the upgrade, then restart the broker."
-                .to_owned(),
+        next_step: "The broker's log says why. Repair the volume, then restart the broker.".to_owned(),
     })
 }
 

@@ -55,7 +55,7 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
 }
 
 /// The release number without its build metadata. A broker's registration lists capabilities in that suffix, as in
-/// `0.2.0+dir-epochs`.
+/// `0.6.0+dir-epochs`.
 fn release(version: &str) -> &str {
     version.split_once('+').map_or(version, |(release, _)| release)
 }

@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use metadata::configs::{TURNED_AWAY_KEY, TurnedAway};
 use mirror::link::reversal::reverse_settings;
-use protocol::features::SITE_SWITCHOVER;
 use protocol::grpc::v1::{
     AccessAdoption, AlterMirrorLinkRequest, CreateMirrorLinkRequest, DeleteMirrorLinkRequest,
     DemoteTopicsRequest, KafkaError, MirrorLinkDescription, MirrorLinkSettings, MirrorTopicDescription,
@@ -176,36 +175,6 @@ impl<'a> ClusterPair<'a> {
             .source_cluster_id)
     }
 
-    /// Fails if the peer could not make one of the link's topics a mirror, because it is tiered there and the peer is too old.
-    pub(super) async fn check_not_tiered(&mut self) -> anyhow::Result<()> {
-        // An older peer has no tiered topics. After any other error, the demotion still rejects them.
-        let (Some(link), Ok(described)) = (
-            &self.link,
-            self.peer
-                .describe_tiering(protocol::grpc::v1::DescribeTieringRequest::default())
-                .await,
-        ) else {
-            return Ok(());
-        };
-        if described.get_ref().allows_mirrors {
-            return Ok(());
-        }
-        let tiered: HashSet<_> = described
-            .get_ref()
-            .topics
-            .iter()
-            .map(|topic| &topic.name)
-            .collect();
-        match link.topics.iter().find(|topic| tiered.contains(&topic.name)) {
-            None => Ok(()),
-            Some(topic) => bail!(
-                "nothing was changed, because topic {} is tiered on the peer, and a tiered mirror needs metadata.version 10. \
-                 Upgrade the peer, and run `ottla features upgrade` there",
-                topic.name
-            ),
-        }
-    }
-
     /// Returns a topic to which clients can write in both clusters.
     pub(super) async fn writable_in_both(&mut self) -> anyhow::Result<Option<String>> {
         for topics in self.unfenced.chunks(TOPICS_PER_CALL) {
@@ -263,8 +232,7 @@ impl<'a> ClusterPair<'a> {
         };
         let unable = |cluster: &str| {
             format!(
-                "nothing was changed, because {cluster} cannot turn clients away, which needs metadata.version \
-                 {SITE_SWITCHOVER} and AlterConfigs on the cluster"
+                "nothing was changed, because {cluster} cannot turn clients away, which needs AlterConfigs on the cluster"
             )
         };
         turn_away::set(&mut self.peer, TurnedAway::Everybody, true)
@@ -497,8 +465,8 @@ fn print_other_topics(link: &MirrorLinkDescription) {
 fn check_adoption(name: &str, adoption: Option<AccessAdoption>) -> anyhow::Result<()> {
     let Some(AccessAdoption { problems, warnings }) = adoption else {
         eprint_line!(
-            "warning: the peer has not confirmed that its ACLs and quotas follow this cluster's, because the link has no topics \
-             or the peer runs an older release; compare `ottla acls list` on both clusters after a revocation"
+            "warning: the peer has not confirmed that its ACLs and quotas follow this cluster's, because the link has no topics; \
+             compare `ottla acls list` on both clusters after a revocation"
         );
         return Ok(());
     };

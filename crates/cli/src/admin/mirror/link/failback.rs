@@ -36,7 +36,6 @@ impl FailbackArgs {
         if self.move_clients {
             pair.check_not_too_late_to_move()?;
         }
-        pair.check_not_tiered().await?;
         if let Some(link) = &pair.link {
             if let Some(topic) = link.topics.iter().find(|topic| topic.promotion.is_none()) {
                 bail!(

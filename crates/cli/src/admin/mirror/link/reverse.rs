@@ -77,7 +77,6 @@ impl ReverseArgs {
             );
         }
         let is_promoted = link.state == "promoted";
-        pair.check_not_tiered().await?;
         if let Some(topic) = pair.writable_in_both().await? {
             bail!(
                 "topic {topic} is writable in both clusters, so the source may have records that this cluster lacks; \

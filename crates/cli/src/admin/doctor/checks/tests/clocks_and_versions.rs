@@ -51,20 +51,3 @@ fn minority_versions_are_reported() {
         ["Broker 3 runs 0.1, controller 101 runs 0.3, the others 0.2."]
     );
 }
-
-#[test]
-fn nodes_of_an_earlier_release_are_reported_as_unchecked() {
-    let report = report(|cluster| {
-        seen(cluster, &BROKERS, 101, |peer| peer.process = None);
-        cluster
-            .diagnoses
-            .insert(BrokerId(3), Err(CallError::Unimplemented));
-    });
-    assert_eq!(report.verdict(), HealthVerdict::Unknown);
-    let subjects: Vec<_> = report
-        .unchecked
-        .iter()
-        .map(|unchecked| &unchecked.subject)
-        .collect();
-    assert_eq!(subjects, ["controller 101", "broker 3"]);
-}
