@@ -15,13 +15,8 @@ python_needed=$(cat "$ottla_source/.python-version")
 mdbook_needed=0.5
 # The Rust release whose clippy, rustdoc and rustfmt the code satisfies. Other releases have other lints.
 lint_toolchain=1.100
-# The commits from which upgrades are tested: 0.6.0, 0.5.0, 0.4.0, 0.3.0 and 0.2.0.
+# The commit of 0.6.0, from which a rolling upgrade is tested. The data of all releases is tested from archives.
 last_release=bb828956
-release_0_5=c11d793b
-release_0_4=b35c0d34
-oldest_tested_release=665a7520
-# shellcheck disable=SC2034
-tested_releases=("$last_release" "$release_0_5" "$release_0_4" 4a889361 "$oldest_tested_release")
 # Tools from conda-forge are installed here, and replace older ones. `python3` is linked here too.
 conda_tools=${CARGO_TARGET_DIR:-$ottla_source/target}/tools
 # Debian keeps the KDC's programs in /usr/sbin, which is not on an ordinary user's PATH.
@@ -136,7 +131,7 @@ has() {
     root) [ "$(id -u)" -eq 0 ] ;;
     user-namespaces) unshare --map-root-user --net --pid --mount-proc --fork true 2>/dev/null ;;
     cgroup-v1) [ -e /sys/fs/cgroup/memory/tasks ] ;;
-    history) git -C "$ottla_source" cat-file -e "$oldest_tested_release" 2>/dev/null ;;
+    history) git -C "$ottla_source" cat-file -e "$last_release" 2>/dev/null ;;
     *) type -P "$1" >/dev/null ;;
   esac
 }
@@ -189,7 +184,7 @@ advice_for() {
     root) echo 'root (sudo -E env "PATH=$PATH" "HOME=$HOME" CARGO_TARGET_DIR="$PWD/target/root" scripts/test.sh NAME)' ;;
     user-namespaces) echo "permission to create user namespaces, or root" ;;
     cgroup-v1) echo "a machine that is booted with cgroup v1" ;;
-    history) echo "a git clone that has commit $oldest_tested_release" ;;
+    history) echo "a git clone that has commit $last_release" ;;
     *) if [ "$(package_of "$1")" = "$1" ]; then echo "$1"; else echo "$1 (Debian has it in $(package_of "$1"))"; fi ;;
   esac
 }

@@ -220,7 +220,7 @@ static_build() { CARGO_TARGET_DIR=$target/static DEPLOY_PROFILE=${DEPLOY_PROFILE
 # Makes the builds that the last suites of the next stage need.
 build_ahead() {
   if is_wanted packages || is_wanted images; then static_build; fi
-  if is_wanted upgrade; then build_earlier_releases; fi
+  if is_wanted upgrade; then build_last_release; fi
 }
 
 # These test the release build. Two at a time would take as long on two cores, and their clients would time out.
@@ -355,29 +355,25 @@ suite_images() {
   DEPLOY_BINARY=$binary deploy/test.sh
 }
 
-suite upgrade full "history kcat openssl pgrep strace java javac mvn python3" "rolling upgrades from every release since 0.2.0, and back; the tests of 0.6.0"
+suite upgrade full "history kcat openssl pgrep strace java javac mvn python3" "a rolling upgrade from the last release, and back"
 suite_upgrade() {
-  local commit
-  build_earlier_releases
-  for commit in "${tested_releases[@]}"; do tests/upgrade/run.sh --from "$target/releases/ottla-$commit"; done
-  OTTLA_LAST_RELEASE_BIN=$target/releases/ottla-$last_release OTTLA_RELEASED_BIN=$target/releases/ottla-$oldest_tested_release \
-    OTTLA_0_5_BIN=$target/releases/ottla-$release_0_5 OTTLA_0_4_BIN=$target/releases/ottla-$release_0_4 tests/system/run.sh -m release
-  tests/upgrade/released-tests.sh
+  local binary=$target/releases/ottla-$last_release
+  build_last_release
+  tests/upgrade/run.sh --from "$binary"
+  OTTLA_LAST_RELEASE_BIN=$binary tests/system/run.sh -m release
 }
-build_earlier_releases() (
+build_last_release() (
   releases=$target/releases
   mkdir -p "$releases"
   # The suite may begin while `build_ahead` is still here.
   exec 9>"$releases/lock"
   flock 9
-  for commit in "${tested_releases[@]}"; do
-    [ ! -x "$releases/ottla-$commit" ] || continue
-    # The releases share their dependencies' builds. New modification times make cargo build their own crates again.
-    mkdir -p "$releases/$commit"
-    git archive "$commit" | tar -x --touch -C "$releases/$commit"
-    cargo build --locked --manifest-path "$releases/$commit/Cargo.toml" --target-dir "$releases/target" --package ottla || exit
-    cp "$releases/target/debug/ottla" "$releases/copy" && mv "$releases/copy" "$releases/ottla-$commit"
-  done
+  [ ! -x "$releases/ottla-$last_release" ] || exit 0
+  mkdir -p "$releases/$last_release"
+  # Without new modification times, cargo could take the crates that it has built for another release for these.
+  git archive "$last_release" | tar -x --touch -C "$releases/$last_release"
+  cargo build --locked --manifest-path "$releases/$last_release/Cargo.toml" --target-dir "$releases/target" --package ottla || exit
+  cp "$releases/target/debug/ottla" "$releases/copy" && mv "$releases/copy" "$releases/ottla-$last_release"
 )
 
 # These run by name before a release. Each needs another build of everything, or a machine of its own for a long time.

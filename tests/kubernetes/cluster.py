@@ -83,7 +83,7 @@ def _runtime() -> None:
     until("containerd responds", lambda: run("ctr", "version"))
     import_image(["localhost/sleep:1"], "/usr/bin/sleep", "sleep", "infinity")
     import_image([f"{REPOSITORY}:1", f"{REPOSITORY}:2"], os.environ["OTTLA_BIN"], "ottla")
-    import_image([f"{REPOSITORY}:released"], os.environ["OTTLA_RELEASED_BIN"], "ottla")
+    import_image([f"{REPOSITORY}:released"], os.environ["OTTLA_LAST_RELEASE_BIN"], "ottla")
 
 
 def _worker() -> None:

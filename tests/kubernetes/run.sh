@@ -3,7 +3,7 @@
 #
 #   tests/kubernetes/run.sh [PYTEST ARGUMENT…]
 #
-# OTTLA_BIN names a binary to use instead of a development build. OTTLA_RELEASED_BIN names the binary that the last
+# OTTLA_BIN names a binary to use instead of a development build. OTTLA_LAST_RELEASE_BIN names the binary that the last
 # release's chart installs, which is the same one by default.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
@@ -31,6 +31,6 @@ fi
 
 # The empty environment keeps the caller's proxies and kubeconfig out.
 exec env -i "PATH=$tools/conda/bin:$tools/debian/usr/bin:$tools/debian/usr/sbin:/usr/bin:/usr/sbin" \
-  "PYTHONPATH=$root/tests/system" "CNI_PLUGINS=$tools/debian/usr/lib/cni" "OLDEST_TESTED_RELEASE=${oldest_tested_release:?}" \
-  "OTTLA_BIN=$(realpath "$OTTLA_BIN")" "OTTLA_RELEASED_BIN=$(realpath "${OTTLA_RELEASED_BIN:-$OTTLA_BIN}")" \
+  "PYTHONPATH=$root/tests/system" "CNI_PLUGINS=$tools/debian/usr/lib/cni" "LAST_RELEASE=${last_release:?}" \
+  "OTTLA_BIN=$(realpath "$OTTLA_BIN")" "OTTLA_LAST_RELEASE_BIN=$(realpath "${OTTLA_LAST_RELEASE_BIN:-$OTTLA_BIN}")" \
   tests/kubernetes/sandbox.sh "$(realpath "${venv:?}")/bin/python" -B -m pytest -p no:cacheprovider -v -s --tb=short tests/kubernetes "$@"

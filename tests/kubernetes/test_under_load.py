@@ -13,7 +13,7 @@ FIVE_BROKERS = readme.values("Scaling")
 
 
 def install_previous_chart(release: Release) -> None:
-    chart, tree = release.folder / "previous.tgz", f"{os.environ['OLDEST_TESTED_RELEASE']}:deploy/helm"
+    chart, tree = release.folder / "previous.tgz", f"{os.environ['LAST_RELEASE']}:deploy/helm"
     run("git", "config", "--global", "safe.directory", ROOT)
     run("git", "archive", "--output", chart, tree, cwd=ROOT)
     address = f"kafka-broker-{{id}}.{release.domain}:9094"

@@ -15,10 +15,7 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 . "$root/tests/clients/venv.sh"
 require_ottla
 OTTLA_BIN=$(realpath "$OTTLA_BIN")
-[ -z "${OTTLA_RELEASED_BIN:-}" ] || OTTLA_RELEASED_BIN=$(realpath "$OTTLA_RELEASED_BIN")
 [ -z "${OTTLA_LAST_RELEASE_BIN:-}" ] || OTTLA_LAST_RELEASE_BIN=$(realpath "$OTTLA_LAST_RELEASE_BIN")
-[ -z "${OTTLA_0_5_BIN:-}" ] || OTTLA_0_5_BIN=$(realpath "$OTTLA_0_5_BIN")
-[ -z "${OTTLA_0_4_BIN:-}" ] || OTTLA_0_4_BIN=$(realpath "$OTTLA_0_4_BIN")
 python=$(realpath "${venv:?}")/bin/python
 export PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1 no_proxy="127.0.0.1,127.0.0.2,localhost${no_proxy:+,$no_proxy}"
 cd "$root/tests/system"

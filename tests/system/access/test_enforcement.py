@@ -77,7 +77,7 @@ def test_one_brokers_file_opens_nothing_but_the_controllers_files_let_an_operato
 
 
 @pytest.mark.slow
-@pytest.mark.release("OTTLA_LAST_RELEASE_BIN")
+@pytest.mark.release
 def test_the_doctor_names_differing_files_before_an_upgrade():
     with cluster_with(ADMIN, binary=os.environ["OTTLA_LAST_RELEASE_BIN"]) as cluster:
         cluster.restart(2, ADMIN | OPEN)

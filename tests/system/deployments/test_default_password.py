@@ -75,7 +75,7 @@ class CombinedNode(unittest.TestCase):
                 self.assertEqual("default password" in report, accepted == "bitnami", report)
 
 
-@pytest.mark.release("OTTLA_LAST_RELEASE_BIN")
+@pytest.mark.release
 class DefaultPassword(unittest.TestCase):
     def test_two_rolling_restarts_replace_the_password_beginning_with_an_upgrade(self) -> None:
         for mechanism in ("PLAIN", "SCRAM-SHA-512"):

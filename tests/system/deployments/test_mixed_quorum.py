@@ -136,7 +136,7 @@ class MixedQuorum(Cluster):
         return metadata
 
 
-@pytest.mark.release("OTTLA_LAST_RELEASE_BIN")
+@pytest.mark.release
 def test_a_mixed_quorum_elects_replicates_installs_snapshots_and_rolls_back():
     old, new = os.environ["OTTLA_LAST_RELEASE_BIN"], os.environ["OTTLA_BIN"]
     with MixedQuorum(old) as cluster:

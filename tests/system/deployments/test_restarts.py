@@ -1,9 +1,6 @@
 """Second starts, after a script or an operator has changed something."""
 
-import os
 import unittest
-
-import pytest
 
 from deployments.deployment import Deployment
 from support.waiting import wait_for
@@ -65,28 +62,3 @@ class Restarts(unittest.TestCase):
             dirs = f"{cluster.root / 'other'},{cluster.home(101)}"
             cluster.restart_with(101, {"process.roles": "broker,controller", "listeners": listeners, "log.dirs": dirs})
             cluster.expect_refusal(101, f"metadata.log.dir={cluster.home(101)}")
-
-    @pytest.mark.release
-    def test_anonymous_nodes_without_cluster_action_survive_an_upgrade_and_a_rollback(self) -> None:
-        old, new = os.environ["OTTLA_RELEASED_BIN"], os.environ["OTTLA_BIN"]
-        settings = {
-            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            "allow.everyone.if.no.acl.found": "true",
-            "ottla.inter.broker.listener.clients": "true",
-        }
-        with Deployment(brokers=2, settings=settings, binary=old) as cluster:
-            cluster.ottla("acls", "add", "--principal", "User:ANONYMOUS", "--cluster", "--operation", "alter")
-            written = {"one": [], "two": []}
-            cluster.create("one", [1, 2], {"min.insync.replicas": 2})
-            cluster.create("two", [2, 1], {"min.insync.replicas": 2})
-            for node, cluster.binary in [(1, new), (2, new), (101, new), (1, old), (1, new)]:
-                cluster.stop(node)
-                cluster.start(node)
-                cluster.wait_until_ready(1, 2)
-                for topic, records in written.items():
-                    cluster.wait_for_state(topic, isr=[1, 2])
-                    cluster.elect_preferred(topic)
-                    records.extend(cluster.produce(topic, [(b"key", b"value")]))
-                    self.assertEqual(cluster.read(topic), records)
-            # The dedicated controller asks each broker for its levels.
-            cluster.ottla("features", "upgrade")

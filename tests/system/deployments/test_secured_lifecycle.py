@@ -196,7 +196,7 @@ def remove_user(cluster: SecuredCluster, stack: contextlib.ExitStack, applicatio
 
 @pytest.mark.slow
 @pytest.mark.kafka
-@pytest.mark.release("OTTLA_LAST_RELEASE_BIN")
+@pytest.mark.release
 def test_routine_changes_fail_no_record_and_a_removal_stops_every_client(monkeypatch: pytest.MonkeyPatch) -> None:
     with SecuredCluster(os.environ["OTTLA_LAST_RELEASE_BIN"]) as cluster, contextlib.ExitStack() as stack:
         monkeypatch.setenv("OTTLA_COMMAND_CONFIG", str(cluster.client_file("admin", "secret")))

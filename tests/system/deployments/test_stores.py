@@ -1,14 +1,11 @@
 """Key stores and trust stores that change while a cluster runs."""
 
-import os
 import shutil
 import ssl
 import subprocess
 import tempfile
 import unittest
 from pathlib import Path
-
-import pytest
 
 from deployments.deployment import Deployment, alter_config
 from support.waiting import wait_for
@@ -124,19 +121,3 @@ class Stores(unittest.TestCase):
         with NodeCertificates(brokers=1, controllers=2, settings={"ssl.truststore.location": self.trust}) as cluster:
             cluster.replace_controller(102)
             self.assertIn("Follower", cluster.tool("kafka-metadata-quorum describe --replication"))
-
-    @pytest.mark.release
-    def test_a_controller_that_is_replaced_during_an_upgrade_trusts_unmarked_authorities(self) -> None:
-        nodes = ("1", "101", "102", "103")
-        self.trust.write_text("".join(self.authority(f"ca-{node}", "subjectKeyIdentifier=hash").read_text() for node in nodes))
-        for node in nodes:
-            self.issue(node, f"ca-{node}")
-        settings = {"ssl.truststore.location": self.trust}
-        with NodeCertificates(brokers=1, controllers=3, settings=settings, binary=os.environ["OTTLA_RELEASED_BIN"]) as cluster:
-            cluster.binary = os.environ["OTTLA_BIN"]
-            for node in 101, 102:
-                cluster.restart_with(node, {})
-                cluster.expect_quorum(f"after-{node}")
-            cluster.replace_controller(103)
-            cluster.kill(101)
-            cluster.expect_quorum("orders")

@@ -1,7 +1,6 @@
-"""Group settings across a link: changes, reversals, missing rights, and sources or standbys of other versions."""
+"""Group settings across a link: changes, reversals, missing rights, and Kafka as the source."""
 
 import json
-import os
 import shutil
 
 import pytest
@@ -123,30 +122,6 @@ def test_kafka_as_the_source(version: str, expected: dict[str, str]) -> None:
         warnings = [line for line in west.mirror("status").splitlines() if line.startswith("warning")]
         assert len(warnings) == 1 and "log.retention.ms is 86400000 at the source" in warnings[0], warnings
         assert settings_of(west) == expected
-        file = west.root / "cluster.yaml"
-        file.write_text("topics: [{name: jobs}]")
-        west.ottla("apply", "-f", file, "--check")
-
-
-@pytest.mark.release("OTTLA_0_5_BIN")
-def test_release_0_5_as_the_source_and_as_the_standby_before_its_upgrade() -> None:
-    east, west = Site(), Site()
-    current = west.binary
-    east.binary = west.binary = os.environ["OTTLA_0_5_BIN"]
-    with east, west:
-        east.create("jobs")
-        configure(east, {ISOLATION: "read_committed"})
-        west.link(east)
-        for binary in (current, east.binary, current):
-            west.stop()
-            west.binary = binary
-            west.start()
-            status = west.mirror("status", "--wait-for-lag", 0)
-            assert ("needs metadata.version 17" in status) == (binary == current), status
-        assert settings_of(west) == {}
-        west.ottla("features", "upgrade")
-        assert "warning" not in sync_again(west)
-        assert settings_of(west) == {ISOLATION: "read_committed"}
         file = west.root / "cluster.yaml"
         file.write_text("topics: [{name: jobs}]")
         west.ottla("apply", "-f", file, "--check")

@@ -63,7 +63,7 @@ def test_a_policys_defaults_are_defaults_on_the_primary_and_on_its_promoted_stan
             check_defaults_stay_until_they_are_released(site)
 
 
-@pytest.mark.release("OTTLA_LAST_RELEASE_BIN")
+@pytest.mark.release
 def test_a_link_of_the_last_release_copies_a_policys_defaults_also_with_its_own_client_id() -> None:
     east, west = Site(), Site()
     west.binary = os.environ["OTTLA_LAST_RELEASE_BIN"]

@@ -180,7 +180,7 @@ class RoundRunner:
         if not self.cluster.is_running(self.node):
             self.record(dict.fromkeys(self.workload.topics, self.outcome_of_stop()))
             return
-        # This does the scrubber's work at once. An older binary does not have the command.
+        # This does the scrubber's work at once.
         self.cluster.ottla("partitions", "verify", check=False)
         if not poll(lambda: not self.unrepaired_topics(), timeout):
             doctor = self.cluster.ottla("doctor", check=False)

@@ -93,7 +93,7 @@ def test_a_rolling_change_takes_effect_with_the_last_node():
         wait_for("the deletion", lambda: cluster.ottla("topics", "delete", "orders", check=False).returncode == 0)
 
 
-@pytest.mark.release("OTTLA_LAST_RELEASE_BIN")
+@pytest.mark.release
 def test_an_upgrade_deletes_nothing_that_one_brokers_file_has_kept():
     with VariedCluster({2: FOREVER}, brokers=2, binary=os.environ["OTTLA_LAST_RELEASE_BIN"]) as cluster:
         records = cluster.write_old_records("kept", [2, 1])
