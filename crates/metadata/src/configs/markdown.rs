@@ -58,8 +58,8 @@ pub fn to_markdown() -> String {
     }
     page.push_str(
         "\nShare groups keep their state in `__consumer_offsets`, so most `share.coordinator.…` keys have no effect. Share \
-         and streams groups have one assignor each, and are enabled by the features `share.version` and \
-         `streams.version` instead of `group.coordinator.rebalance.protocols`.\n\n\
+         and streams groups have one assignor each, and are always enabled, whatever \
+         `group.coordinator.rebalance.protocols` lists.\n\n\
          [Topic policies](teams.md) replace the Java plugins in `alter.config.policy.class.name` and \
          `create.topic.policy.class.name`. A controller with either key does not start a new cluster. Any other node warns.\n\n",
     );

@@ -142,7 +142,8 @@ config_keys! {
     /// Whether the files of the topic's Iceberg table are deleted when the topic is purged.
     OTTLA_ICEBERG_DELETE: bool = boolean("ottla.iceberg.delete").default("true");
 
-    /// The version of the mapping from fields to columns that a new or rebuilt Iceberg table gets. 1 is that of Ottla 0.4.0.
+    /// The version of the mapping from fields to columns that a new or rebuilt Iceberg table gets. Set it to 1 to keep
+    /// the columns of a table with that mapping through a rebuild.
     OTTLA_ICEBERG_MAPPING: i64 = int("ottla.iceberg.mapping").default("2").valid(Between(1, 2));
 
     /// Whether the topic's records are also written to an Iceberg table in `ottla.tier.url`. `key_value` keeps the values

@@ -42,7 +42,7 @@ config_keys! {
     DELEGATION_TOKEN_SECRET_KEY: NoDefault = password("delegation.token.secret.key");
 
     /// The claim of OAuth tokens that lists the groups for `Group:NAME` ACLs, such as `groups`, or `realm_access.roles`
-    /// for a nested one. It can be set only at runtime, which needs Alter on the cluster and `metadata.version` 16.
+    /// for a nested one. It can be set only at runtime, which needs Alter on the cluster.
     OTTLA_ACL_GROUPS_CLAIM: NoDefault = string("ottla.acl.groups.claim").valid(NonEmpty).update(ClusterWide);
 
     /// How long a connection or stream stays open after its user's password has changed. A new value also applies to earlier

@@ -55,13 +55,11 @@ config_keys! {
     /// durable with one fsync. The journal grows with the load, needs at least 2 MiB, and takes at most 5% of the disk.
     /// On a volume without logs, the journals together take at most half. Unless this is set, the maximum rises to five
     /// seconds of the highest rate that the journal has sustained, up to 2 GiB. 0 disables it.
-    /// It is used from `metadata.version` 5 on.
     OTTLA_JOURNAL_BYTES: i64 =
         long("ottla.journal.bytes").default("268435456").valid(AtLeast(0)).update(PerBroker);
 
     /// A directory on a separate, persistent volume for the write-ahead journals of all log directories. After a crash,
-    /// a log directory stays offline while its journal is missing. It is used by a broker that starts at
-    /// `metadata.version` 14 or later. By default, each journal is in its log directory.
+    /// a log directory stays offline while its journal is missing. By default, each journal is in its log directory.
     OTTLA_JOURNAL_DIR: NoDefault = string("ottla.journal.dir").valid(NonEmpty);
 
     /// The rate at which a broker reads its replicas in the background to find damage. 0 disables the scrubber. Unless this

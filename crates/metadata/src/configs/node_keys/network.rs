@@ -48,7 +48,7 @@ config_keys! {
         int("max.connections.per.ip").default("2147483647").valid(AtLeast(0)).update(PerBroker);
 
     /// Other limits for some addresses, as `10.0.0.7:500,[::1]:20`. Host names are not supported. A node's own configuration can only raise
-    /// `max.connections.per.ip`. A value that is set at runtime needs `metadata.version` 17, and can also lower it.
+    /// `max.connections.per.ip`. A value that is set at runtime can also lower it.
     MAX_CONNECTIONS_PER_IP_OVERRIDES: String =
         string("max.connections.per.ip.overrides").default("").update(PerBroker);
 
@@ -69,7 +69,7 @@ config_keys! {
 
     /// Whether brokers close the connections of Kafka clients, so that they [move to another
     /// cluster](migration-reference.md#move-running-clients). `ottla mirror reverse --move-clients` sets it, and uses the other
-    /// values while it runs. A promotion or failover removes it. It can be set only at runtime, with `metadata.version` 17.
+    /// values while it runs. A promotion or failover removes it. It can be set only at runtime.
     OTTLA_CLIENTS_TURNED_AWAY: String = string("ottla.clients.turned.away")
         .default("false")
         .valid(OneOfAnyCase(&["false", "true", "new-transactions", "until-promoted"]))

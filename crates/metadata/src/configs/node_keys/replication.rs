@@ -37,8 +37,7 @@ config_keys! {
     /// have few. Read by the active controller.
     OTTLA_BALANCE_ENABLE: bool = boolean("ottla.balance.enable").default("true").update(ClusterWide);
 
-    /// Default of the topic key `ottla.leader.racks`, also for internal topics. It can be set only at runtime, and needs
-    /// `metadata.version` 17.
+    /// Default of the topic key `ottla.leader.racks`, also for internal topics. It can be set only at runtime.
     OTTLA_LEADER_RACKS: String = list("ottla.leader.racks").default("").valid(DistinctNames).update(ClusterWide);
 
     /// How long a broker must be down before its replicas are rebuilt on other brokers. -1 disables automatic

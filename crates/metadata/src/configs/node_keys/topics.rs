@@ -24,8 +24,7 @@ config_keys! {
     /// own value for the topics that it creates automatically.
     NUM_PARTITIONS: usize = int("num.partitions").default("1").valid(AtLeast(1));
 
-    /// Whether audit events also go to the topic `__ottla_audit`. It can be enabled only at runtime, and needs
-    /// `metadata.version` 16.
+    /// Whether audit events also go to the topic `__ottla_audit`. It can be enabled only at runtime.
     OTTLA_AUDIT_TOPIC_ENABLE: bool = boolean("ottla.audit.topic.enable").default("false").update(ClusterWide);
 
     /// Whether `__consumer_offsets` and `__transaction_state` may be deleted, which loses all committed offsets or all

@@ -2,7 +2,7 @@
 {{- include "ottla.prepare" . -}}
 {{- $isDown := and (hasKey .running "brokerSize") (not .running.brokerIsReady) -}}
 {{- if and .Values.doctor.enabled (not $isDown) -}}
-{{- /* The retries outlast a stale DNS entry. An older image ignores the variable, and would reject the flag. */ -}}
+{{- /* The retries outlast a stale DNS entry. */ -}}
 {{ include "ottla.job" (dict
   "root" . "name" "doctor" "events" "pre-upgrade" "weight" 10 "retries" 2 "access" "running"
   "env" (list (dict "name" "OTTLA_DOCTOR_BEFORE_RESTART" "value" "true"))
