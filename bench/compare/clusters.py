@@ -133,9 +133,8 @@ class Ottla(Cluster):
     def __init__(self, folder, base_port, properties, program, brokers=BROKERS, **layout):
         super().__init__(folder, base_port, properties, brokers, **layout)
         self.program = program
-        # A restorable topic would keep its disk space and memory during later rows. Older builds do not know the key.
-        if "undelete" in run([program, "topics", "--help"], timeout=30):
-            self.properties = {"ottla.topic.undelete.ms": 0} | properties
+        # A restorable topic would keep its disk space and memory during later rows.
+        self.properties = {"ottla.topic.undelete.ms": 0} | properties
 
     def format(self, files):
         for role, _, path in files:

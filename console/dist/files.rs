@@ -1,10 +1,10 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-Q6XEV2CG.js",
+        path: "console/app-ZBAGBS2F.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-Q6XEV2CG.js"),
+        content: include_bytes!("app-ZBAGBS2F.js"),
     },
     ConsoleFile {
         path: "console/chunk-B2AFQLRB.js",

@@ -742,6 +742,7 @@ export interface DiskDiagnosis {
   journalLongSyncShare?: number;
   journalVolumeUnused: boolean;
   stalledMoves: StalledMove[];
+  readShare?: number;
 }
 
 export interface StalledMove {

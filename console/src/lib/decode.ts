@@ -13,7 +13,7 @@ export interface Decoded {
 /** The dates and times in JSON text, by their index among its numbers. */
 export type Times = Record<string, string>;
 
-/** `isCut` means that the bytes are truncated. A broker of an earlier release sends no format. */
+/** `isCut` means that the bytes are truncated. */
 export function decode(bytes: Uint8Array | null, format: DisplayFormat | undefined, isCut = false): Decoded {
   if (bytes === null) return { reading: "null", text: "null" };
   if (bytes.length === 0) return { reading: "empty", text: "" };

@@ -68,7 +68,7 @@ export function IcebergTable({ topic }: { topic: string }) {
         {contents && (
           <span class="soft">
             · {counted(contents.rows, "row")}, {bytes(contents.dataBytes)}
-            {` · ${LAYOUTS[contents.layout] ?? "unpartitioned"}, mapping ${contents.mapping || 1}`}
+            {` · ${LAYOUTS[contents.layout] ?? "unpartitioned"}, mapping ${contents.mapping}`}
             {publication && ` · ${publication.isCurrent ? "published" : "to be published"} as ${publication.name}`}
           </span>
         )}
