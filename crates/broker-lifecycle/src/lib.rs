@@ -22,6 +22,7 @@ mod directory_runs;
 mod directory_state;
 mod disk_load;
 mod disks;
+mod floor;
 mod halted;
 mod min_isr_wait;
 mod monitors;

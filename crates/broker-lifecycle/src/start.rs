@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 
 use metadata::InternalTopicFactors;
 use metadata::configs::node_keys;
+use protocol::floor::ReleaseBelowFloor;
 use protocol::{BrokerEpoch, DirectoryId, IncarnationId};
 use storage::OpenError;
 use storage::format::meta_properties::MetaPropertiesError;
@@ -17,6 +18,7 @@ use transport::TlsError;
 
 use super::Broker;
 use super::disks::{OpenedLogDirs, known_cluster, record_registration};
+use super::floor;
 use super::monitors::{measure_lag, sample_activity, sample_disks};
 use super::ports::BoundPorts;
 use super::readiness::{StartupReplicaCatchUpState, follow_initial_sync};
@@ -24,7 +26,7 @@ use super::reconciler::ReplicaReconciler;
 use super::recovered::FailedReplicas;
 use super::replicas::ReplicationComponents;
 use super::serving::ListenerContext;
-use super::startup_ports::StartupHealthServer;
+use super::startup_ports::{OPENING, StartupHealthServer};
 use broker::audit::topic::AuditTopicWriter;
 use broker::clients::connections::OpenConnections;
 use broker::clients::memory::ClientMemoryPool;
@@ -114,6 +116,12 @@ pub enum StartError {
     /// A thread could not be spawned, or a socket's address could not be read.
     #[error("operating system error: {0}")]
     System(#[from] std::io::Error),
+    /// The log directories are from below the floor, and a controller still runs an old release.
+    #[error("{0}. This broker has changed nothing, so its earlier release can still start")]
+    OldRelease(ReleaseBelowFloor),
+    /// The node was asked to stop while it waited for the migration.
+    #[error("the broker was stopped before it had opened its log directories")]
+    Stopped,
     /// Opening the logs ended in a panic.
     #[error("opening the log directories failed: {0}")]
     Panicked(#[from] tokio::task::JoinError),
@@ -137,11 +145,12 @@ pub(super) struct CoreBrokerComponents {
 impl Broker {
     /// Starts a broker. Returns once its ports are bound, its logs are open and it has begun to connect to the
     /// controller. `incarnation` identifies the process, and is shared with any controller in it. `metrics` renders the
-    /// process's metrics.
+    /// process's metrics. Log directories from below the floor first wait for the migration, or for `stop`.
     pub async fn start(
         config: BrokerConfig,
         incarnation: IncarnationId,
         metrics: MetricsPage,
+        stop: &CancellationToken,
     ) -> Result<Self, StartError> {
         let started = Instant::now();
         metric_names::describe();
@@ -154,6 +163,15 @@ impl Broker {
         };
         let early = StartupHealthServer::new(metrics.clone(), identity_with(DirectoryId::ZERO));
         ports.serve_early(&early, &config)?;
+        let directories = config.log_dirs.clone();
+        if tokio::task::spawn_blocking(move || floor::are_below_floor(&directories)).await? {
+            early.report(floor::WAITING);
+            let waited = stop
+                .run_until_cancelled(floor::wait(&config, early.identity()))
+                .await;
+            waited.ok_or(StartError::Stopped)??;
+            early.report(OPENING);
+        }
 
         let clock = ClusterClock::new();
         let disks = OpenedLogDirs::open(&config, cluster_id.clone(), clock.clone(), incarnation).await?;

@@ -9,6 +9,7 @@ use axum::Router;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
@@ -27,6 +28,9 @@ use server::listener::{
     ListenerServices, Peer, SniffedStream,
 };
 
+/// What the readiness check says while the logs are being opened.
+pub(super) const OPENING: &str = "opening the log directories";
+
 /// A temporary server that responds to health checks while the broker opens its logs. It stops when dropped, and the
 /// ports stay bound for the real servers.
 #[derive(Debug)]
@@ -37,6 +41,8 @@ pub(super) struct StartupHealthServer {
     _ends: DropGuard,
     /// Set if the broker will never open its logs.
     halt: Option<HaltNotice>,
+    /// Why the broker is not ready.
+    detail: watch::Sender<&'static str>,
 }
 
 impl StartupHealthServer {
@@ -48,6 +54,7 @@ impl StartupHealthServer {
             identity: Arc::new(identity),
             _ends: stop.clone().drop_guard(),
             halt: None,
+            detail: watch::Sender::new(OPENING),
             stop,
         }
     }
@@ -56,6 +63,11 @@ impl StartupHealthServer {
     pub(super) fn halted(mut self, notice: HaltNotice) -> Self {
         self.halt = Some(notice);
         self
+    }
+
+    /// Changes the reason that the readiness check gives.
+    pub(super) fn report(&self, detail: &'static str) {
+        self.detail.send_replace(detail);
     }
 
     fn reject_if_halted(&self, web: Router) -> Router {
@@ -96,12 +108,17 @@ impl StartupHealthServer {
     }
 
     fn pages(&self, grpc: Routes) -> Router {
-        let opening = || Readiness {
-            ready: false,
-            detail: String::from("opening the log directories"),
+        let (halted, detail) = (
+            self.halt.as_ref().map(HaltNotice::readiness),
+            self.detail.subscribe(),
+        );
+        let readiness = move || {
+            halted.clone().unwrap_or_else(|| Readiness {
+                ready: false,
+                detail: detail.borrow().to_string(),
+            })
         };
-        let readiness = self.halt.as_ref().map_or_else(opening, HaltNotice::readiness);
-        http::router(self.metrics.clone(), Arc::new(move || readiness.clone()), grpc)
+        http::router(self.metrics.clone(), Arc::new(readiness), grpc)
     }
 
     /// Accepts on a duplicate of the socket, so that the port stays bound when this server stops.

@@ -54,6 +54,7 @@ async fn a_broker_starts_serves_and_shuts_down_cleanly() {
         config(&controller, dir.path()),
         IncarnationId::random(),
         recorder().handle().into(),
+        &CancellationToken::new(),
     )
     .await
     .unwrap();
@@ -128,6 +129,7 @@ async fn a_broker_starts_serves_and_shuts_down_cleanly() {
         config(&controller, dir.path()),
         IncarnationId::random(),
         recorder().handle().into(),
+        &CancellationToken::new(),
     )
     .await
     .unwrap();
@@ -144,9 +146,14 @@ async fn a_port_in_use_is_reported_before_anything_else() {
     let taken = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut config = config(&controller, dir.path());
     config.listeners[0].bind.port = taken.local_addr().unwrap().port();
-    let error = Broker::start(config, IncarnationId::random(), recorder().handle().into())
-        .await
-        .unwrap_err();
+    let error = Broker::start(
+        config,
+        IncarnationId::random(),
+        recorder().handle().into(),
+        &CancellationToken::new(),
+    )
+    .await
+    .unwrap_err();
     assert!(error.to_string().contains("cannot listen"), "{error}");
     assert!(
         dir.path().read_dir().unwrap().next().is_none(),

@@ -11,7 +11,6 @@ use protocol::BrokerId;
 use replication::LargeCopyQueue;
 use security::acl::Authorizer;
 use security::delegation::DelegationTokenKey;
-use security::tls::ClientAuth;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use transport::ListenerStores;
@@ -154,19 +153,6 @@ impl ServingNode {
         match self {
             Self::Broker(node) => &node.config.node_security.stores,
             Self::Controller(node) => &node.config.stores,
-        }
-    }
-
-    pub(crate) fn is_controller_listener_authenticated(&self) -> bool {
-        match self {
-            Self::Broker(node) => node.config.node_security.is_controller_listener_authenticated(),
-            Self::Controller(node) => {
-                let ListenerConfig { sasl, tls, .. } = &node.config.listener;
-                sasl.is_some()
-                    || tls
-                        .as_ref()
-                        .is_some_and(|tls| tls.client_auth != ClientAuth::None)
-            }
         }
     }
 

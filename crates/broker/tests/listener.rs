@@ -250,7 +250,6 @@ fn certificates(client: &str) -> (Arc<ServerTls>, Arc<ClientTls>) {
     };
     let trust = || TrustStore::Inline(security::Secret::new(authority.certificate()));
     let settings = TlsSettings {
-        lenient_issuers: false,
         passwords: security::tls::StorePasswords::default(),
         verify_host_name: true,
         keys: issue("server"),

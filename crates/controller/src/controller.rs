@@ -13,6 +13,7 @@ use protocol::grpc::v1::broker_session_server::BrokerSessionServer;
 use protocol::grpc::v1::controller_server::ControllerServer;
 use protocol::grpc::v1::node_server::NodeServer;
 use protocol::{BrokerId, ClusterId, IncarnationId};
+use security::acl::Authorizer;
 use storage::format::meta_properties;
 use storage::format::meta_properties::MetaPropertiesError;
 use tokio::sync::watch;
@@ -68,6 +69,8 @@ pub struct ControllerConfig {
     pub raft: RaftSettings,
     /// Opens connections to other nodes.
     pub dialer: Dialer,
+    /// The node's authorizer, if its controller listener authenticates nobody. The migration checks that it admits the brokers.
+    pub anonymous_authorizer: Option<Authorizer>,
 }
 
 /// Why a controller did not start.
@@ -174,6 +177,7 @@ impl Controller {
                 blockers: config.bootstrap_blockers,
             },
             &config.raft,
+            config.anonymous_authorizer.as_ref(),
         )
         .await?;
         let startup_users = node.startup_users(first_credentials.records()).await;

@@ -133,7 +133,7 @@ impl SessionService {
             return Some(OpenSessionError::NotActive);
         }
         let position = MetadataLogPosition {
-            // Older brokers do not send it.
+            // A broker whose metadata is from before the log had a lineage id sends none.
             lineage: sent.or_else(|| image.lineage_id()),
             epoch: LeaderEpoch(register.metadata_epoch),
             offset,

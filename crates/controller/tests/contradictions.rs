@@ -8,6 +8,7 @@
 use std::path::Path;
 use std::sync::Mutex;
 
+use protocol::features::METADATA_FLOOR;
 use protocol::{BrokerId, Offset};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -71,16 +72,10 @@ async fn a_contradictory_record_is_skipped_and_the_log_still_opens() {
     }
     let active = quorum.active().await;
     let image = quorum
-        .image(active, |image| image.topic("e0-27712").is_some())
+        .image(active, |image| image.metadata_version() == METADATA_FLOOR)
         .await;
-    assert_eq!(image.topics.len(), 1);
+    assert!(image.topics.len() == 1 && image.topic("e0-27712").is_some());
     assert!(image.brokers.contains_key(&BrokerId(1)));
-    assert_eq!(
-        image.metadata_version(),
-        1,
-        "an older version may share the cluster"
-    );
-    assert_eq!(image.lineage, None);
 
     // Each controller logs the record that it skips.
     for i in 0..3 {

@@ -9,7 +9,7 @@ use controller::first_credentials::{FILE_NAME, InitialScramCredentials};
 use controller::{Controller, ControllerConfig, RaftSettings, StartError};
 use metadata::ClusterImage;
 use metadata::configs::NodeDefaults;
-use protocol::features::NEWEST_METADATA_VERSION;
+use protocol::features::{METADATA_FLOOR, NEWEST_METADATA_VERSION};
 use protocol::grpc::v1::RaftVoteRequest;
 use protocol::grpc::v1::controller_message::Message as ToBroker;
 use protocol::grpc::v1::raft_client::RaftClient;
@@ -29,6 +29,7 @@ const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn config(dir: &Path) -> ControllerConfig {
     ControllerConfig {
+        anonymous_authorizer: None,
         node_id: BrokerId(101),
         cluster_id: Some(cluster_id()),
         incarnation: IncarnationId::random(),
@@ -225,9 +226,8 @@ async fn a_controller_below_a_finalized_level_is_rejected() {
     let born = |image: &Arc<ClusterImage>| image.metadata_version() == NEWEST_METADATA_VERSION;
     quorum.image(0, born).await;
     let mut raft = RaftClient::new(channel(quorum.seats[0].address));
-    // The first release reports no feature levels.
     let mut older = hello(BrokerId(102), IncarnationId::random(), DirectoryId::random());
-    older.features.clear();
+    older.features[0].max_level = METADATA_FLOOR.into();
     let request = RaftVoteRequest {
         hello: Some(older),
         ..RaftVoteRequest::default()
@@ -237,7 +237,7 @@ async fn a_controller_below_a_finalized_level_is_rejected() {
         .await
         .expect_err("it could lead by what it misreads");
     assert_eq!(refused.code(), Code::FailedPrecondition);
-    for words in ["controller 102", "kraft.version 1", "newer version of Ottla"] {
+    for words in ["controller 102", "metadata.version 18", "newer version of Ottla"] {
         assert!(refused.message().contains(words), "{refused}");
     }
     quorum.stop().await;

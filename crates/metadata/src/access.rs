@@ -6,12 +6,16 @@ use protocol::grpc::v1::{
 };
 use security::{
     Principal,
-    acl::{AclBinding, AclFilter, AclSet, Operation, PatternFilter, PatternType, Permission, ResourceType},
+    acl::{
+        AclBinding, AclFilter, AclResource, AclSet, CLUSTER, Operation, PatternFilter, PatternType,
+        Permission, ResourceType,
+    },
     quota::{QuotaEntity, QuotaEntityName, QuotaKey, QuotaSet},
     scram::{ScramCredential, ScramMechanism},
 };
 
 use crate::records::record;
+use crate::{BrokerRegistration, ClusterImage};
 
 /// The warning for an ACL whose principal is a group, in a cluster whose clients have no groups.
 pub const GROUP_ACLS_IGNORED: &str = "an ALLOW or DENY for a group matches no client until the cluster knows which claim of an \
@@ -228,4 +232,23 @@ pub(crate) fn access_records(
             .map(move |(key, value)| quota_record(&entity, key, Some(value)))
     });
     acls.into_iter().chain(credentials).chain(quotas)
+}
+
+/// Whether the cluster relies on ACLs for the `anonymous` principal, rather than on private ports, to recognize nodes.
+pub fn has_node_address_acls(image: &ClusterImage, anonymous: &Principal) -> bool {
+    let cluster = AclResource {
+        resource_type: ResourceType::Cluster,
+        name: CLUSTER,
+    };
+    image
+        .acls
+        .allows_from_some_host(anonymous, Operation::ClusterAction, cluster)
+        && image.brokers.values().any(|broker| has_shared_listener(broker))
+}
+
+/// Whether the broker serves nodes on one of its client listeners.
+fn has_shared_listener(broker: &BrokerRegistration) -> bool {
+    let address = broker.internal_address.replace(['[', ']'], "");
+    let mut endpoints = broker.endpoints.iter();
+    endpoints.any(|endpoint| format!("{}:{}", endpoint.host, endpoint.port) == address)
 }

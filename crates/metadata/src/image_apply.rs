@@ -19,6 +19,10 @@ use crate::{
     records::{self, METADATA_FORMAT_VERSION},
 };
 
+/// The `metadata.version` from which the log records unclean elections. Every replay of an older log must give the same image, so
+/// this comparison outlasts the floor.
+pub(crate) const RECORDS_UNCLEAN_ELECTIONS: i16 = 9;
+
 /// An entry that this version cannot apply. The node must stop, or its image would diverge from those of other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
@@ -587,8 +591,8 @@ impl ClusterImage {
         let level =
             i16::try_from(*level).map_err(|_| format!("feature {name:?} cannot have level {level}"))?;
         if name == features::METADATA_VERSION
-            && self.metadata_version() < features::REPLICA_REPAIR
-            && level >= features::REPLICA_REPAIR
+            && self.metadata_version() < RECORDS_UNCLEAN_ELECTIONS
+            && level >= RECORDS_UNCLEAN_ELECTIONS
         {
             // A replica outside the ISR may have missed an unclean election, which lower levels do not record.
             self.assume_unclean_elections(|partition| partition.isr.len() < partition.replicas.len());

@@ -3,7 +3,6 @@
 //! A partition's replica counts in two racks should differ by at most one, unless the emptier rack has no further usable
 //! broker. Placement, the balancer and the health check all decide that with [`RackLayout::count`].
 
-use protocol::features::RACK_LAYOUT;
 use protocol::{BrokerId, TopicName};
 
 use crate::configs::{LEADER_RACKS_KEY, cordons, is_drained, list_items};
@@ -44,7 +43,7 @@ impl<'a> RackLayout<'a> {
         }
     }
 
-    /// The layout as controllers below [`RACK_LAYOUT`] see it: a rack either has a replica or has none.
+    /// The layout in which a rack either has a replica or has none.
     #[must_use]
     pub fn without_counting(self) -> Self {
         Self {
@@ -128,9 +127,6 @@ impl ClusterImage {
     /// The racks that should lead the topic's partitions, best first. The topic's own list replaces the cluster's, even if it
     /// is empty.
     pub fn leader_racks(&self, topic_name: &str) -> Vec<&str> {
-        if self.metadata_version() < RACK_LAYOUT {
-            return Vec::new();
-        }
         let topic = TopicName::new(topic_name).ok().map(ConfigResource::Topic);
         let own = topic.and_then(|topic| self.config(&topic, LEADER_RACKS_KEY));
         let value = own.or_else(|| self.config(&ConfigResource::ClusterDefault, LEADER_RACKS_KEY));

@@ -65,7 +65,7 @@ pub fn recovered_image(
     }
     let mut image = reader.finish();
     image.mirrors.cancel_truncations();
-    if image.metadata_version() >= protocol::features::REPLICA_REPAIR {
+    if image.metadata_version() >= crate::image_apply::RECORDS_UNCLEAN_ELECTIONS {
         // The operator has accepted that the lost entries may have elected other leaders.
         image.assume_unclean_elections(|partition| partition.replicas.len() > 1);
     }

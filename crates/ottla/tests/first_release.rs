@@ -1,5 +1,5 @@
-//! The data that the first release (commit b4c8e7f) wrote is fully readable at another address, before and after a
-//! feature upgrade. `first_release/make.sh` wrote the data.
+//! The data that the first release (commit b4c8e7f) wrote is fully readable at another address, after the migration
+//! and after a feature upgrade. `first_release/make.sh` wrote the data.
 
 use std::{fs, path::Path, process::Command};
 
@@ -134,17 +134,13 @@ fn finalized(cluster: &Cluster) -> Value {
 #[test]
 fn data_of_the_first_release_is_fully_readable() {
     let mut cluster = unpack();
-    start(&mut cluster);
+    cluster.start(&[1]);
+    cluster.wait_for_log(1, "waiting for the controllers to migrate the cluster");
+    cluster.start(&[101]);
+    cluster.wait_until_ready(&[1]);
     check_records(&cluster);
     check_settings_and_groups(&cluster);
-    assert_eq!(
-        finalized(&cluster),
-        1,
-        "an old cluster stays at its level until it is upgraded"
-    );
-    let (replaced, output) = replace_controller(&mut cluster);
-    assert!(!replaced && output.contains("kraft.version"), "{output}");
-    cluster.kill(&[102]);
+    assert_eq!(finalized(&cluster), protocol::features::METADATA_FLOOR);
     cluster.run("features upgrade");
     assert_eq!(finalized(&cluster), protocol::features::NEWEST_METADATA_VERSION);
     cluster.stop(1);

@@ -2,7 +2,9 @@
 
 use crate::{
     BrokerId, ClusterId, DirectoryId, HIGHEST_INTERNAL_VERSION, IncarnationId, LOWEST_INTERNAL_VERSION,
-    features, grpc::v1::InternalHello,
+    features,
+    floor::{self, ReleaseBelowFloor},
+    grpc::v1::InternalHello,
 };
 
 /// The maximum number of characters of peer-supplied text that are logged.
@@ -38,6 +40,9 @@ pub enum HandshakeMismatch {
         /// The highest version that the peer supports.
         highest: u32,
     },
+    /// The peer does not support the floor.
+    #[error(transparent)]
+    Release(#[from] ReleaseBelowFloor),
     /// A node of another cluster.
     #[error("node {peer} belongs to cluster {found}; this node belongs to cluster {own}")]
     Cluster {
@@ -149,7 +154,7 @@ impl LocalNodeIdentity<'_> {
                 found: self.directory_id,
             });
         }
-        Ok(())
+        Ok(floor::check_release(hello)?)
     }
 }
 
@@ -197,6 +202,22 @@ mod tests {
         let ours = cluster("ours");
         assert_eq!(node(1, Some(&ours)).check(&node(2, None).hello(None)), Ok(()));
         assert_eq!(node(1, None).check(&node(2, Some(&ours)).hello(None)), Ok(()));
+    }
+
+    #[test]
+    fn a_peer_without_the_floor_is_rejected_with_both_ways_forward() {
+        let mut hello = node(2, None).hello(None);
+        hello.features[0].max_level = features::METADATA_FLOOR.into();
+        assert_eq!(node(1, None).check(&hello), Ok(()));
+        hello.features[0].max_level -= 1;
+        let message = node(1, None).check(&hello).expect_err("too old").to_string();
+        for words in [
+            "node 2 runs a release before 0.6.0",
+            "stop all nodes",
+            "one release at a time",
+        ] {
+            assert!(message.contains(words), "{message}");
+        }
     }
 
     #[test]
@@ -260,9 +281,6 @@ mod tests {
             Some(HIGHEST_INTERNAL_VERSION),
             "a newer peer"
         );
-        // Commit b4c8e7f names one version and no range.
-        (hello.protocol_version, hello.max_protocol_version) = (1, 0);
-        assert_eq!(common_version(&hello), Some(1), "the first release");
     }
 
     #[test]

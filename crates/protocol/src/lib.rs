@@ -14,6 +14,7 @@ pub mod batch;
 pub mod checksum;
 mod error_code;
 pub mod features;
+pub mod floor;
 pub mod guard;
 pub mod hello;
 pub mod ids;
@@ -40,8 +41,7 @@ pub use topic_name::{
 };
 pub use wall_clock::{wall_ms, wall_time};
 
-/// The lowest version of the internal gRPC protocol that this binary supports. Commit b4c8e7f supports only version 1,
-/// and rejects handshakes whose lowest version differs.
+/// The lowest version of the internal gRPC protocol that this binary supports.
 pub const LOWEST_INTERNAL_VERSION: u32 = 1;
 /// The highest version of the internal gRPC protocol that this binary supports. A peer with no version in common is
 /// rejected during the handshake, with an error that names the peer.

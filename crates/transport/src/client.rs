@@ -121,7 +121,6 @@ impl HealthCheckTls {
             keys,
             trust: None,
             passwords,
-            lenient_issuers: false,
         };
         let entries = KeyEntry::read(&source, &source.read()?, ServerOrClientUsage::Client)?;
         let verifier = AcceptAnyServerVerifier(provider(&[])?.signature_verification_algorithms);
@@ -152,8 +151,8 @@ fn read(
     texts: &TlsFileContents,
     host_check: HostCheck,
 ) -> Result<Arc<ClientConfig>, TlsError> {
-    let trust = TrustAnchors::read(source, texts, &[])?
-        .ok_or_else(|| TlsError::NoCertificate(source.trust_place()))?;
+    let trust =
+        TrustAnchors::read(source, texts)?.ok_or_else(|| TlsError::NoCertificate(source.trust_place()))?;
     grpc_config(
         trust,
         host_check,

@@ -71,4 +71,3 @@ pub use renewable::ReloadOutcome;
 pub use server::ServerTls;
 pub use store::{CertificateStoreError, StoreContents};
 pub use traffic::{ROUND_TRIP_TIMEOUT, Traffic};
-pub use trust::leniency::observe_metadata_version;

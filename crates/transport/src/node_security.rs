@@ -305,7 +305,14 @@ fn load(
     let Some(tls) = &listener.tls else {
         return Ok(LoadedListenerSecurity::default());
     };
-    load_tls(node, listener, tls).map_err(|source| NodeSecurityError {
+    let loaded = load_tls(node, listener, tls).and_then(|loaded| {
+        // A node that only accepts TLS so far does not depend on its certificate yet.
+        if let (Some(server), Some(_)) = (&loaded.listener.tls, &loaded.client) {
+            server.check_issuer()?;
+        }
+        Ok(loaded)
+    });
+    loaded.map_err(|source| NodeSecurityError {
         listener: listener.name.clone(),
         source,
     })
@@ -412,7 +419,6 @@ mod tests {
         };
         let issued = authority.issue(&subject, valid).expect("a certificate");
         let tls = TlsSettings {
-            lenient_issuers: false,
             keys: KeyStore::Inline {
                 key: issued.key,
                 chain: Secret::new(issued.certificate),

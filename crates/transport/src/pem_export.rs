@@ -18,7 +18,6 @@ pub fn key_store_as_pem(store: &KeyStore, passwords: &StorePasswords) -> Result<
         keys: Some(store.clone()),
         trust: None,
         passwords: passwords.clone(),
-        lenient_issuers: false,
     };
     let entries = KeyEntry::read(&source, &source.read()?, ServerOrClientUsage::Client)?;
     let entry = entries
@@ -39,9 +38,8 @@ pub fn trust_store_as_pem(store: &TrustStore, passwords: &StorePasswords) -> Res
         keys: None,
         trust: Some(store.clone()),
         passwords: passwords.clone(),
-        lenient_issuers: false,
     };
-    let trust = TrustAnchors::read(&source, &source.read()?, &[])?;
+    let trust = TrustAnchors::read(&source, &source.read()?)?;
     Ok(trust.map_or_else(String::new, |trust| encode(&trust.certificates)))
 }
 

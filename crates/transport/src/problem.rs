@@ -60,6 +60,18 @@ pub enum CertificateProblem {
         /// The trust store's file path, or the configuration key that holds it inline.
         trust_store: String,
     },
+    /// The issuer is in the trust store, but is only pinned.
+    #[error(
+        "is issued by {issuer:?}, which is in {trust_store} but is not a CA, so it cannot issue others: issue that certificate again \
+         with the same subject and key, and with basicConstraints=CA:TRUE and keyUsage=keyCertSign, and replace it in every trust \
+         store. The certificates that it has issued stay valid"
+    )]
+    IssuerIsNoAuthority {
+        /// The issuer's distinguished name.
+        issuer: String,
+        /// The trust store's file path, or the configuration key that holds it inline.
+        trust_store: String,
+    },
     /// A client listener's renewed certificate does not chain to a CA in the trust store, although the previous
     /// certificate did.
     #[error(

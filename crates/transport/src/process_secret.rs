@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 /// Starts the `user-agent` header that carries the secret. tonic can set no other header for a whole channel.
 const PRODUCT: &str = "ottla-node/";
-/// The UUID version of derived ids. The random ids of earlier releases have version 4.
+/// The UUID version of derived ids, by which 0.6.0 knows that a process has a secret.
 const UUID_VERSION: u8 = 8;
 
 /// The secret of one run of one node.
@@ -41,11 +41,6 @@ impl ProcessSecret {
         hash[6] = (hash[6] & 0x0f) | (UUID_VERSION << 4);
         IncarnationId::from_slice(&hash[..16]).expect("an id has 16 bytes")
     }
-
-    /// Whether the process `incarnation` has a secret. Those of earlier releases have none.
-    pub fn exists_for(incarnation: IncarnationId) -> bool {
-        incarnation.0.as_bytes()[6] >> 4 == UUID_VERSION
-    }
 }
 
 #[cfg(test)]
@@ -59,7 +54,5 @@ mod tests {
         let proved = |header: String| ProcessSecret::from_user_agent(&header).map(|sent| sent.incarnation());
         assert_eq!(proved(format!("{} tonic/1", secret.user_agent())), Some(id));
         assert_ne!(proved(format!("{PRODUCT}{id}")), Some(id));
-        assert!(ProcessSecret::exists_for(id));
-        assert!(!ProcessSecret::exists_for(IncarnationId::random()));
     }
 }

@@ -3,11 +3,10 @@
 use std::cell::RefCell;
 use std::io;
 
-use rustls::Error;
 use rustls::pki_types::UnixTime;
 
 use crate::CertificateProblem;
-use crate::validation::{ServerOrClientUsage, check_dates, check_signing, check_usage, describe, issuer};
+use crate::validation::{ServerOrClientUsage, check_dates, check_signing, check_usage, describe};
 
 tokio::task_local! {
     /// The reason why the client's certificate was rejected in the handshake that is being polled. It is passed
@@ -26,13 +25,13 @@ pub(crate) async fn explained<T>(handshake: impl Future<Output = io::Result<T>>)
         .await
 }
 
-/// Records why `leaf` was rejected with `error`. `trust_store` is the file or the configuration key.
-pub(crate) fn explain(error: &Error, leaf: &[u8], now: UnixTime, trust_store: &str) {
+/// Records why `leaf` was rejected. `of_chain` is the reason if the certificate itself has no fault.
+pub(crate) fn explain(leaf: &[u8], now: UnixTime, of_chain: CertificateProblem) {
     let problem = check_dates(leaf, now.as_secs() as i64)
         .and_then(|()| check_usage(leaf, ServerOrClientUsage::Client))
         .and_then(|()| check_signing(leaf))
         .err()
-        .unwrap_or_else(|| CertificateProblem::of_chain(error, &issuer(leaf), trust_store.to_owned()));
+        .unwrap_or(of_chain);
     let explanation = format!("the peer's certificate {} {problem}", describe(leaf));
     let _ = EXPLANATION.try_with(|slot| slot.replace(Some(explanation)));
 }

@@ -145,6 +145,12 @@ impl ServerTls {
             .map_or(Ok(()), |node| stores.check_node(&source, node.id))
     }
 
+    /// Checks that the issuer of the listener's certificate is not in the trust store as a mere pinned certificate.
+    pub(crate) fn check_issuer(&self) -> Result<(), TlsError> {
+        let stores = &self.material.current().stores;
+        stores.check_issuer(&self.material.source(), wall_ms() / 1000)
+    }
+
     pub(crate) fn client_config(&self) -> Option<Arc<ClientConfig>> {
         self.material.current().client.clone()
     }
@@ -225,16 +231,7 @@ impl CurrentServerTls {
                 place: source.keys_place(),
                 source: error,
             })?;
-        let trust = TrustAnchors::read(source, texts, &keys.certified.cert)?;
-        if let Some(trust) = trust.as_ref().filter(|trust| !trust.lenient_issuers.is_empty()) {
-            tracing::warn!(
-                trust_store = source.trust_place(),
-                certificates = trust.lenient_issuers.join(", "),
-                "these trusted certificates are not marked as CAs. Below metadata.version 10 they can issue others, and \
-                 from then on only the issuer of this listener's certificate can: reissue a CA with CA:TRUE and \
-                 keyCertSign, and a peer's certificate with CA:FALSE"
-            );
-        }
+        let trust = TrustAnchors::read(source, texts)?;
         let required_trust = || {
             trust
                 .clone()

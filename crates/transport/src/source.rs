@@ -13,8 +13,6 @@ pub(crate) struct TlsMaterialSource {
     pub(crate) keys: Option<KeyStore>,
     pub(crate) trust: Option<TrustStore>,
     pub(crate) passwords: StorePasswords,
-    /// Whether every certificate in a PEM trust store can issue others unless it has `CA:FALSE`.
-    pub(crate) lenient_issuers: bool,
 }
 
 impl From<&TlsSettings> for TlsMaterialSource {
@@ -23,7 +21,6 @@ impl From<&TlsSettings> for TlsMaterialSource {
             keys: Some(settings.keys.clone()),
             trust: settings.trust.clone(),
             passwords: settings.passwords.clone(),
-            lenient_issuers: settings.lenient_issuers,
         }
     }
 }
@@ -34,7 +31,6 @@ impl From<&ClientTlsSettings> for TlsMaterialSource {
             keys: settings.keys.clone(),
             trust: Some(settings.trust.clone()),
             passwords: settings.passwords.clone(),
-            lenient_issuers: true,
         }
     }
 }

@@ -76,6 +76,17 @@ impl StoreCertificates {
         Err(invalid(&source.keys_place(), &self.chain[0], problem))
     }
 
+    /// Fails if nodes with these stores would reject each other because their trusted issuer is not a CA. The other reasons for a
+    /// rejected chain prove nothing here, because the peers may have another trust store.
+    pub(crate) fn check_issuer(&self, source: &TlsMaterialSource, now: i64) -> Result<(), TlsError> {
+        match self.verify_chain(source, now) {
+            Err(problem @ CertificateProblem::IssuerIsNoAuthority { .. }) => {
+                Err(invalid(&source.keys_place(), &self.chain[0], problem))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Checks that the reloaded key store and trust store may replace the `old` ones at `now`.
     pub(crate) fn validate_renewal(
         &self,
@@ -194,7 +205,7 @@ impl StoreCertificates {
         let now = UnixTime::since_unix_epoch(Duration::from_secs(now.max(0) as u64));
         trust
             .verify(leaf, intermediates, ServerOrClientUsage::Server, now)
-            .map_err(|error| CertificateProblem::of_chain(&error, &issuer(leaf), source.trust_place()))
+            .map_err(|error| trust.problem_of(&error, leaf, intermediates, source.trust_place()))
     }
 
     fn trusted(&self) -> &[CertificateDer<'static>] {

@@ -74,7 +74,6 @@ impl Files {
 
     fn settings(&self, keys: &Path, client_auth: ClientAuth) -> TlsSettings {
         TlsSettings {
-            lenient_issuers: false,
             keys: KeyStore::File(keys.to_owned()),
             trust: Some(TrustStore::File(self.path("ca"))),
             passwords: StorePasswords::default(),

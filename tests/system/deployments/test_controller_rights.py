@@ -11,12 +11,10 @@ from http import HTTPStatus
 import pytest
 
 from deployments.deployment import Deployment, alter_config
-from support.paths import RELEASED_DATA
 from support.waiting import TIMEOUT, wait_for
 
 BROKER, BROKER_LOGGER, CLUSTER_AUTHORIZATION_FAILED = 4, 8, 31
 MACHINE = "192.0.2.1"
-OLD_ARCHIVE = RELEASED_DATA / "665a7520.tar.gz"
 OPEN_AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "allow.everyone.if.no.acl.found": "true",
@@ -65,26 +63,6 @@ def check_a_controller_on_its_own_machine() -> None:
         assert alter_config(controller, (BROKER, 1), "log.retention.ms", "1000000") == 0
 
 
-def check_an_upgrade_with_brokers_on_that_machine() -> None:
-    """The brokers advertise 127.0.0.1, and connect from MACHINE."""
-    with contextlib.ExitStack() as cleanup:
-        cluster = cleanup.push(Deployment(brokers=2, settings=OPEN_AUTHORIZER))
-        subprocess.run(["tar", "-xzf", OLD_ARCHIVE, "-C", cluster.root], check=True)
-        controller = f"{MACHINE}:{cluster.reserve_port()}"
-        cluster.settings = cluster.settings | {"ottla.tier.url": cluster.root / "bucket", "controller.quorum.voters": f"101@{controller}"}
-        cluster.start(1, 2)
-        cluster.settings["listeners"] = f"CONTROLLER://{controller}"
-        cluster.start(101)
-        cluster.wait_until_ready(1, 2)
-        allow = ["acls", "add", "--principal", "User:ANONYMOUS", "--cluster", "--operation"]
-        cluster.ottla(*allow, "all", "--host", "127.0.0.1")
-        refusal = cluster.ottla("features", "upgrade", check=False).stderr
-        assert f"lock out broker 1 at {MACHINE}" in refusal, refusal
-        cluster.ottla(*allow, "cluster-action", "--host", MACHINE)
-        cluster.ottla("features", "upgrade")
-        cluster.create("after-the-upgrade", [1])
-
-
 class ControllerRights(unittest.TestCase):
     def test_host_acls_limit_node_calls_unless_the_internal_port_is_separate(self) -> None:
         with Deployment(brokers=1, settings=OPEN_AUTHORIZER) as cluster:
@@ -123,21 +101,6 @@ class ControllerRights(unittest.TestCase):
         setup = f'ip link set lo up; ip address add {MACHINE}/32 dev lo; exec "$@"'
         subprocess.run(["unshare", "--net", "sh", "-ec", setup, "-", sys.executable, "-m", __name__], check=True)
 
-    def test_an_upgrade_does_not_lock_a_broker_out(self) -> None:
-        with contextlib.ExitStack() as cleanup:
-            cluster = cleanup.push(Deployment(brokers=2, settings=OPEN_AUTHORIZER))
-            subprocess.run(["tar", "-xzf", OLD_ARCHIVE, "-C", cluster.root], check=True)
-            cluster.settings = cluster.settings | {"ottla.tier.url": cluster.root / "bucket"}
-            cluster.start(101, 2)
-            cluster.settings["listeners"] = f"PLAINTEXT://{cluster.address(1)},INTERNAL://127.0.0.2:{cluster.reserve_port()}"
-            cluster.start(1)
-            cluster.wait_until_ready(1, 2)
-            allow = ["acls", "add", "--principal", "User:ANONYMOUS", "--cluster", "--operation"]
-            cluster.ottla(*allow, "all", "--host", "127.0.0.1")
-            self.assertIn("lock out broker 1 at 127.0.0.2", cluster.ottla("features", "upgrade", check=False).stderr)
-            cluster.ottla(*allow, "cluster-action", "--host", "127.0.0.2")
-            cluster.ottla("features", "upgrade")
-
     def test_log_levels_need_cluster_action(self) -> None:
         with Deployment(brokers=1, settings=OPEN_AUTHORIZER) as cluster:
             allow = ["acls", "add", "--principal", "User:ANONYMOUS", "--cluster", "--operation"]
@@ -152,4 +115,3 @@ class ControllerRights(unittest.TestCase):
 
 if __name__ == "__main__":
     check_a_controller_on_its_own_machine()
-    check_an_upgrade_with_brokers_on_that_machine()

@@ -1,4 +1,4 @@
-"""Opens the log directories, bucket, schemas and tables that a released version stored, before and after a feature upgrade.
+"""Opens the log directories, bucket, schemas and tables that a released version stored, after the migration and after a feature upgrade.
 
 `OTTLA_BIN=RELEASE tests/system/run.sh --module storage.test_released_data NAME` adds an archive to tests/upgrade/data.
 The archive's brokers were stopped in different ways: broker 1 cleanly, and broker 2 by SIGKILL, so it has a journal.
@@ -23,6 +23,7 @@ SETTINGS = {"log.retention.ms": -1, "offsets.retention.minutes": 2**31 - 1, "log
 COMPACTION = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": 0.01}
 TABLE = {"ottla.iceberg.mode": "value_schema_id_prefix", "ottla.iceberg.target.lag.ms": 100}
 TABLE_ROWS = 3
+FLOOR = {"metadata.version": 17, "kraft.version": 1, "share.version": 2, "streams.version": 1}
 ARCHIVES = sorted(RELEASED_DATA.glob("*.tar.gz"))
 # 0.2.0 and 0.3.0 had neither tables nor delays.
 WITH_TABLES = [archive for archive in ARCHIVES if not archive.name.startswith(("665a7520", "4a889361"))]
@@ -181,32 +182,46 @@ def check_policy(cluster):
     assert described.result(TIMEOUT)["retention.ms"].value == PINNED_RETENTION
 
 
-@pytest.mark.parametrize("archive", ARCHIVES, ids=lambda archive: archive.name)
-def test_everything_is_read_before_and_after_the_feature_upgrade(archive):
+@contextlib.contextmanager
+def unpacked(archive):
+    """The archive's cluster, with no node running."""
     with contextlib.ExitStack() as cleanup:
         cluster = cleanup.push(new_cluster())
         subprocess.run(["tar", "-xzf", archive, "-C", cluster.root], check=True)
-        for _ in ("at the stored feature levels", "at the newest ones"):
-            cluster.start(101, 1, 2)
-            cluster.wait_until_ready(1, 2)
-            check(cluster)
-            if archive in WITH_TABLES:
-                check_table_and_delays(cluster)
-            if archive in WITH_CHECKPOINTS:
-                check_checkpoint_and_audit_topic(cluster)
-            if archive in WITH_POLICIES:
-                check_policy(cluster)
-            cluster.ottla("partitions", "verify")
-            cluster.ottla("features", "upgrade")
-            cluster.kill(1, 2, 101)
+        yield cluster
+
+
+def check_everything(cluster, archive):
+    check(cluster)
+    if archive in WITH_TABLES:
+        check_table_and_delays(cluster)
+    if archive in WITH_CHECKPOINTS:
+        check_checkpoint_and_audit_topic(cluster)
+    if archive in WITH_POLICIES:
+        check_policy(cluster)
+    cluster.ottla("partitions", "verify")
+
+
+def levels(cluster):
+    return {row["feature"]: row["finalized"] for row in cluster.rows("features", "describe")}
+
+
+@pytest.mark.parametrize("archive", ARCHIVES, ids=lambda archive: archive.name)
+def test_everything_is_read_after_the_migration_and_after_the_feature_upgrade(archive):
+    with unpacked(archive) as cluster:
+        cluster.resume()
+        assert levels(cluster).items() >= FLOOR.items()
+        check_everything(cluster, archive)
+        cluster.ottla("features", "upgrade")
+        cluster.kill(1, 2, 101)
+        cluster.resume()
+        check_everything(cluster, archive)
 
 
 @pytest.mark.parametrize("archive", WITH_TABLES, ids=lambda archive: archive.name)
 def test_a_table_is_continued(archive):
     """The bucket has moved, so the writer must also read and rewrite the manifests."""
-    with contextlib.ExitStack() as cleanup:
-        cluster = cleanup.push(new_cluster())
-        subprocess.run(["tar", "-xzf", archive, "-C", cluster.root], check=True)
+    with unpacked(archive) as cluster:
         cluster.resume()
         # Brokers that run on copied files would otherwise write nothing to the store for three minutes.
         wait_for("the claim", lambda: cluster.ottla("tier", "claim", "--yes", check=False).returncode == 0)

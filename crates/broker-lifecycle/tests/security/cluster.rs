@@ -65,7 +65,13 @@ impl Cluster {
         let mut config = whole_broker::config(&controller, dir.path());
         add_listener(&mut config, sasl);
         adjust(&mut config);
-        let broker = Broker::start(config, IncarnationId::random(), recorder().handle().into());
+        let never = tokio_util::sync::CancellationToken::new();
+        let broker = Broker::start(
+            config,
+            IncarnationId::random(),
+            recorder().handle().into(),
+            &never,
+        );
         let broker = broker.await.expect("it starts");
         let mut session = controller.next_session().await;
         let users = [("alice", "secret of alice"), ("bob", "secret of bob")];

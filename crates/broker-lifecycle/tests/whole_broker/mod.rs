@@ -9,11 +9,12 @@ use broker::config::{BrokerConfig, ConnectionLimits, HostPort, ListenerConfig, S
 use broker_lifecycle::Broker;
 use metadata::Endpoint;
 use metadata::configs::NodeDefaults;
+use protocol::features::{METADATA_FLOOR, METADATA_VERSION, SUPPORTED, SupportedFeatureRange};
 use protocol::grpc::v1::controller_message::Message;
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::{
-    BrokerChangeRecord, BrokerState, CommittedEntries, CommittedEntry, InternalHello, MetadataEntry,
-    MetadataRecord, RegisterBrokerRecord, Registered,
+    BrokerChangeRecord, BrokerState, CommittedEntries, CommittedEntry, FeatureRecord, InternalHello,
+    MetadataEntry, MetadataRecord, RegisterBrokerRecord, Registered,
 };
 use protocol::{BrokerId, LOWEST_INTERNAL_VERSION};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -96,6 +97,7 @@ pub(crate) fn hello() -> InternalHello {
         node_id: 101,
         protocol_version: LOWEST_INTERNAL_VERSION,
         expected_node_id: -1,
+        features: SUPPORTED.iter().map(SupportedFeatureRange::to_wire).collect(),
         ..InternalHello::default()
     }
 }
@@ -136,7 +138,12 @@ pub(crate) async fn bring_up(session: &mut SessionPeer, known: Vec<MetadataRecor
         epoch: 1,
         entry: Some(prost::Message::encode_to_vec(&entry).into()),
     };
-    let mut records = known;
+    let floor = FeatureRecord {
+        name: METADATA_VERSION.to_owned(),
+        level: METADATA_FLOOR.into(),
+    };
+    let mut records = vec![metadata::records::record(Record::Feature(floor))];
+    records.extend(known);
     records.push(MetadataRecord {
         record: Some(registration),
     });

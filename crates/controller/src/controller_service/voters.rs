@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use metadata::ClusterImage;
 use metadata::configs::stored;
-use protocol::features::{KRAFT_VERSION, VOTERS_CHANGE};
 use protocol::grpc::v1::{
     AddVoterReply, AddVoterRequest, ControllerReplyHeader, KafkaError, ProbeReply, RemoveVoterReply,
     RemoveVoterRequest,
@@ -18,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use super::{ControllerService, header, kafka_error};
-use crate::decisions::{self, check_levels, finalized_level};
+use crate::decisions::{self, check_levels};
 use crate::event_loop::CallError;
 use crate::identity::VerifiedPeer;
 use crate::prober;
@@ -108,26 +107,12 @@ impl ControllerService {
         self.node.remove_voter(node_id, directory, deadline).await
     }
 
-    /// Checks that this controller is active and that the cluster's `kraft.version` allows voter changes. Returns the
-    /// current metadata image.
+    /// Checks that this controller is active. Returns the current metadata image.
     fn may_change(&self) -> Result<ClusterImage, ControllerReplyHeader> {
         if !self.active.borrow().is_self {
             return Err(self.not_active(&CallError::NotController));
         }
-        let image = ClusterImage::clone(&self.images.borrow());
-        let level = finalized_level(&image, KRAFT_VERSION);
-        if level < VOTERS_CHANGE {
-            let why = format!(
-                "this cluster is at {KRAFT_VERSION} {level}, but changing voters needs level {VOTERS_CHANGE}. \
-                 Once every node supports it, run `ottla features upgrade --feature \
-                 {KRAFT_VERSION}={VOTERS_CHANGE}`"
-            );
-            return Err(header(
-                kafka_error(ErrorCode::UnsupportedVersion, why),
-                Offset(-1),
-            ));
-        }
-        Ok(image)
+        Ok(ClusterImage::clone(&self.images.borrow()))
     }
 
     fn changed(&self, result: Result<Offset, QuorumChangeError>) -> ControllerReplyHeader {

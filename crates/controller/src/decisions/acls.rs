@@ -3,10 +3,7 @@
 use std::collections::BTreeSet;
 
 use metadata::{ClusterImage, access, protection};
-use protocol::{
-    features::ACCESS_CONTROL,
-    grpc::v1::{Acl, CreateAclsRequest, DeleteAclsRequest, DeletedAcls, KafkaError},
-};
+use protocol::grpc::v1::{Acl, CreateAclsRequest, DeleteAclsRequest, DeletedAcls, KafkaError};
 use security::{
     Principal,
     acl::{AclBinding, AclFilter, AclSet, PatternFilter},
@@ -24,13 +21,12 @@ pub const MAX_ACCESS_CHANGES: usize = 10_000;
 /// The maximum number of filter-to-ACL comparisons in one request. The controller does nothing else while it compares.
 const MAX_COMPARISONS: usize = 20_000_000;
 
-/// Rejects a request if the cluster's `metadata.version` does not support it, or if it has too many changes.
-pub(super) fn check_request(image: &ClusterImage, changes: usize) -> Result<(), AccessControlChangeError> {
-    match image.metadata_version() {
-        level if level < ACCESS_CONTROL => Err(AccessControlChangeError::Level(level)),
-        _ if changes > MAX_ACCESS_CHANGES => Err(AccessControlChangeError::TooMany(MAX_ACCESS_CHANGES)),
-        _ => Ok(()),
+/// Rejects a request that has too many changes.
+pub(super) fn check_request(changes: usize) -> Result<(), AccessControlChangeError> {
+    if changes > MAX_ACCESS_CHANGES {
+        return Err(AccessControlChangeError::TooMany(MAX_ACCESS_CHANGES));
     }
+    Ok(())
 }
 
 /// Creates ACLs, validating each separately. Creating an existing ACL succeeds, as in Kafka. If the new ACLs on the
@@ -39,10 +35,10 @@ pub fn create_acls(
     view: DecisionContext<'_>,
     request: &CreateAclsRequest,
 ) -> ControllerResult<Vec<KafkaError>> {
-    let checked = check_request(view.image, request.acls.len());
+    let checked = check_request(request.acls.len());
     let acls = request.acls.iter();
     let acls: Vec<_> = acls
-        .map(|requested_change| checked.clone().and_then(|()| valid(view.image, requested_change)))
+        .map(|requested_change| checked.clone().and_then(|()| valid(requested_change)))
         .map(|acl| acl.and_then(|acl| effective(view.image, acl, request.is_restore)))
         .collect();
     let guard = request.policy.as_ref().map(AdminLockoutGuard::new);
@@ -64,13 +60,11 @@ pub fn create_acls(
     }
 }
 
-fn valid(image: &ClusterImage, requested_change: &Acl) -> Result<AclBinding, AccessControlChangeError> {
+fn valid(requested_change: &Acl) -> Result<AclBinding, AccessControlChangeError> {
     let acl = access::acl_from_wire(requested_change).map_err(AccessControlChangeError::Invalid)?;
-    let is_stored_name =
-        acl.has_host_name() && image.metadata_version() >= protocol::features::ACL_HOST_NAMES;
     match acl.check() {
         Ok(()) => Ok(acl),
-        Err(security::acl::InvalidBinding::Host(_)) if is_stored_name => Ok(acl),
+        Err(security::acl::InvalidBinding::Host(_)) if acl.has_host_name() => Ok(acl),
         Err(error) => Err(AccessControlChangeError::Invalid(error.to_string())),
     }
 }

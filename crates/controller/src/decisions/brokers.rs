@@ -9,7 +9,6 @@ use metadata::{
 };
 use protocol::{
     BrokerEpoch, BrokerId, DirectoryId, IncarnationId, PartitionIndex, TopicId, TopicPartition,
-    features::REPLICA_REPAIR,
     grpc::v1::{
         BrokerChangeRecord, DamagedPartition, MetadataRecord, Register, RegisterBrokerRecord,
         UnregisterBrokerRecord, metadata_record::Record,
@@ -135,7 +134,6 @@ pub fn register(
             .replicas
             .iter()
             .any(|other| *other != id && view.image.brokers.contains_key(other));
-        let can_compare = has_other_copy && view.image.metadata_version() >= REPLICA_REPAIR;
         let change = change.with_state(|state| {
             // Its log may have changed while it was down.
             state.compared.retain(|&other| other != id);
@@ -150,7 +148,7 @@ pub fn register(
             change.without(id)
         } else {
             let has_loss = cache_gone || is_damaged || is_suspect && request.has_copied_log_dir;
-            let change = if has_loss && can_compare {
+            let change = if has_loss && has_other_copy {
                 change.without_lost(id)
             } else {
                 change.without(id)

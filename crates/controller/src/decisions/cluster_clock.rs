@@ -26,7 +26,7 @@ const FRESH_MS: u64 = 200;
 /// - One clock that is ahead has no effect unless another agrees. With two machines the earlier clock wins, so data is
 ///   retained too long rather than deleted too early.
 /// - With three or more clocks, one that lags has no effect. A clock that was reset, for example to 1970, is ignored.
-/// - Every registered broker counts. One that has not reported its clock (it is down, or runs an older release) has
+/// - Every registered broker counts. One that has not reported its clock (it is down) has
 ///   reached no time, so the cluster time is unknown if half have not reported. Brokers then extrapolate the last time
 ///   they received.
 /// - Brokers on one machine share its clock and have one vote.

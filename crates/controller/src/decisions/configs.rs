@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::{
     ClusterImage, ConfigResource,
     configs::{
-        CleanerSettings, ConfigError, ConfigScope, ConfigType, DEAD_LETTER_COPY_KEY, DEAD_LETTER_TOPIC_KEY,
-        MAX_SUBSCRIPTIONS, NodeDefaults, PinnedDefaults, SCHEMA_REGISTRY_KEY, TopicSettings, audit_topic,
-        check_group_overrides, config_kind, effective_value, is_own_mark, list_items, node_keys,
-        node_setting,
+        CleanerSettings, ConfigError, ConfigScope, ConfigType, MAX_SUBSCRIPTIONS, NodeDefaults,
+        PinnedDefaults, SCHEMA_REGISTRY_KEY, TopicSettings, audit_topic, check_group_overrides, config_kind,
+        effective_value, is_own_mark, list_items, node_keys, node_setting,
         policies::{PolicyCheck, TopicPolicy, TopicState},
         previous_delay_records,
         stored::{self, ProbedFile},
@@ -17,7 +16,7 @@ use metadata::{
     records,
 };
 use protocol::{
-    BrokerId, TopicPartition, features,
+    BrokerId, TopicPartition,
     grpc::v1::{
         AlterConfig, AlterConfigsRequest, AlterConfigsResource, AlterConfigsResult, ConfigOp, MetadataRecord,
     },
@@ -248,7 +247,6 @@ fn alter(
     if policies.is_some() {
         check_claim_stays(view.image, &changed.0)?;
     }
-    metadata::configs::check_turned_away(&changed.0)?;
     match &resource {
         ConfigResource::Broker(id) => {
             let broker = NodeDefaults::of_broker(*id, view.defaults.values().clone());
@@ -282,8 +280,6 @@ fn alter(
             }
         }
         ConfigResource::ClusterDefault => {
-            metadata::configs::check_leader_racks(&changed.0, &resource)?;
-            metadata::configs::check_connection_overrides(&changed.0, &resource)?;
             metadata::configs::check_password_change_grace(&changed.0, &resource)?;
             let implied = super::audit_topic::creation_records(DecisionContext {
                 image: &changed.0,
@@ -293,7 +289,6 @@ fn alter(
             changed.1.extend(implied);
         }
         ConfigResource::Broker(_) => {
-            metadata::configs::check_connection_overrides(&changed.0, &resource)?;
             metadata::configs::check_password_change_grace(&changed.0, &resource)?;
         }
     }
@@ -428,31 +423,7 @@ fn changed_value(
     };
     let value = stored_value(scope, &change.key, &value)?;
     check_batch_limit(resource, &change.key, &value)?;
-    check_feature(view.image, resource, &change.key)?;
     Ok(Some(value))
-}
-
-/// Rejects a key that is unsafe while older nodes may be running. They cannot apply the record of a subscription or a
-/// policy, and they forward dead-letter keys without checking the caller's permission on the topic. They ignore all other group and
-/// topic keys that they do not know.
-fn check_feature(image: &ClusterImage, resource: &ConfigResource, key: &str) -> Result<(), ConfigError> {
-    let (feature, needed) = match resource {
-        ConfigResource::ClusterDefault if key == audit_topic::ENABLE_KEY => {
-            (features::METADATA_VERSION, features::AUDIT_TOPIC)
-        }
-        ConfigResource::ClientMetrics(_) => (features::METADATA_VERSION, features::CLIENT_METRICS),
-        ConfigResource::TopicPolicy(_) => (features::METADATA_VERSION, features::TOPIC_POLICIES),
-        ConfigResource::Group(_) if [DEAD_LETTER_TOPIC_KEY, DEAD_LETTER_COPY_KEY].contains(&key) => {
-            (features::SHARE_VERSION, features::DEAD_LETTER_QUEUES)
-        }
-        _ => return Ok(()),
-    };
-    if image.features.get(feature).is_some_and(|&level| level >= needed) {
-        return Ok(());
-    }
-    Err(ConfigError::Conflict(format!(
-        "configuration {key} requires {feature} {needed}; upgrade all nodes, then run `ottla features upgrade`"
-    )))
 }
 
 /// Enforces the limits on the number of client metrics subscriptions and on their names when one is created.

@@ -9,7 +9,6 @@ use metadata::{
 use prost::Message;
 use protocol::{
     ErrorCode,
-    features::{DELEGATION_TOKENS, GROUP_ACLS, METADATA_VERSION},
     grpc::v1::{
         AlterDelegationTokenRequest, DelegationTokenRecord, KafkaError, MetadataRecord, NewDelegationToken,
         alter_delegation_token_request::Change,
@@ -35,14 +34,6 @@ pub fn alter_delegation_token(
     request: &AlterDelegationTokenRequest,
     now_ms: i64,
 ) -> TokenResult {
-    let level = view.image.metadata_version();
-    if level < DELEGATION_TOKENS {
-        let why = format!(
-            "delegation tokens require {METADATA_VERSION} {DELEGATION_TOKENS}, and the cluster is at {level}; upgrade all \
-             nodes, then run `ottla features upgrade`"
-        );
-        return Err(error(ErrorCode::UnsupportedVersion, why));
-    }
     let caller = user(&request.caller)?;
     let period_ms = match &request.change {
         Some(Change::Create(new)) => return create(view, &request.token_id, caller, new, now_ms),
@@ -141,8 +132,7 @@ fn create(
         issue_ms: now_ms,
         expiry_ms: now_ms.saturating_add(period_ms).min(max_ms),
         max_ms,
-        // An older node would drop the field from its snapshots.
-        has_no_groups: new.has_no_groups && view.image.metadata_version() >= GROUP_ACLS,
+        has_no_groups: new.has_no_groups,
     };
     let reply = token.to_wire();
     if reply.encoded_len() > MAX_TOKEN_BYTES {

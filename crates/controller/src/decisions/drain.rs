@@ -7,11 +7,7 @@ use metadata::{
     BrokerRegistration, ClusterImage,
     configs::{drained_directories_record, drained_record, is_drained, is_drained_directory},
 };
-use protocol::{
-    BrokerId,
-    features::{LASTING_DRAINS, REASSIGNMENT},
-    grpc::v1::MetadataRecord,
-};
+use protocol::{BrokerId, grpc::v1::MetadataRecord};
 
 use super::{
     ControllerResult, DecisionContext, DrainError,
@@ -25,9 +21,6 @@ const MAX_TOPICS_LISTED: usize = 5;
 /// Marks a broker as drained. Fails if too few other brokers remain for its partitions, because the drain could never
 /// finish. Partitions with the default replication factor shrink instead, if they can.
 pub fn drain(view: DecisionContext<'_>, broker: BrokerId) -> Result<ControllerResult<()>, DrainError> {
-    if view.image.metadata_version() < REASSIGNMENT {
-        return Err(DrainError::Level(view.image.metadata_version()));
-    }
     if !view.image.brokers.contains_key(&broker) {
         return Err(DrainError::NotRegistered(broker));
     }
@@ -104,10 +97,10 @@ pub(super) fn marker_after_unregistration(
     broker: &BrokerRegistration,
 ) -> Option<MetadataRecord> {
     is_drained(image, broker.id).then(|| {
-        if image.metadata_version() >= LASTING_DRAINS && !broker.log_dirs.is_empty() {
-            drained_directories_record(broker.id, &broker.log_dirs)
-        } else {
+        if broker.log_dirs.is_empty() {
             drained_record(broker.id, None)
+        } else {
+            drained_directories_record(broker.id, &broker.log_dirs)
         }
     })
 }

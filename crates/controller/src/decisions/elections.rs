@@ -3,7 +3,6 @@
 use metadata::{AssignmentOrigin, ClusterImage, configs::is_drained};
 use protocol::{
     BrokerId, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
-    features::LOG_RESET,
     grpc::v1::{
         ElectLeadersRequest, KafkaError, MetadataRecord, MoveReason, PartitionRecovery, PartitionRef,
         PartitionResult, RecoverPartitionsRequest,
@@ -143,10 +142,6 @@ fn recover(
     let is_registered = |id: &&BrokerId| view.image.brokers.contains_key(*id);
     if let Some(&registered) = partition.replicas.iter().find(is_registered) {
         return Err(ElectionError::ReplicaRegistered(registered));
-    }
-    let level = view.image.metadata_version();
-    if level < LOG_RESET {
-        return Err(ElectionError::LogResetLevel(level));
     }
     if view.image.mirrors.unpromoted(tp.topic_id).is_some() {
         return Err(ElectionError::MirrorLogReset);

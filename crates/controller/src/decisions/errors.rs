@@ -5,7 +5,6 @@ use metadata::configs::policies::PolicyRejection;
 use metadata::{ApplyError, configs::ConfigError};
 use protocol::{
     BrokerEpoch, BrokerId, DirectoryId, ErrorCode, InvalidTopicName, LeaderEpoch, PartitionEpoch, TopicName,
-    features::{ACCESS_CONTROL, LOG_RESET, REASSIGNMENT},
     grpc::v1::KafkaError,
 };
 
@@ -79,13 +78,6 @@ pub enum ElectionError {
          unregister {0}` and recover the partition again"
     )]
     ReplicaRegistered(BrokerId),
-    /// The cluster's `metadata.version` is too low to force the election of a broker that has no replica, which would
-    /// restart the partition with an empty log.
-    #[error(
-        "`ottla partitions recover` with an empty log needs metadata.version {LOG_RESET}, and the cluster is at \
-         {0}: once every node runs this version, run `ottla features upgrade`"
-    )]
-    LogResetLevel(i16),
     /// An empty log would make brokers take the source's batches, with their lower epochs, for superseded ones.
     #[error(
         "a mirror partition cannot be recovered with an empty log; delete the topic, and its link copies it again"
@@ -155,12 +147,6 @@ pub enum AlterPartitionError {
 /// Why a reassignment is rejected (KIP-455).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReassignmentError {
-    /// The cluster's `metadata.version` is too low. An older controller or leader could lose records in a reassignment.
-    #[error(
-        "reassignments need metadata.version {REASSIGNMENT}, and the cluster is at {0}: once every node runs this \
-         version, run `ottla features upgrade`"
-    )]
-    Level(i16),
     /// No such topic or partition.
     #[error("no such topic or partition")]
     UnknownPartition,
@@ -198,7 +184,6 @@ pub enum ReassignmentError {
 impl ToKafkaErrorCode for ReassignmentError {
     fn code(&self) -> ErrorCode {
         match self {
-            Self::Level(_) => ErrorCode::UnsupportedVersion,
             Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
             Self::NamedTwice => ErrorCode::InvalidRequest,
             Self::NotInProgress => ErrorCode::NoReassignmentInProgress,
@@ -212,12 +197,6 @@ impl ToKafkaErrorCode for ReassignmentError {
 /// Why a broker cannot be drained.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DrainError {
-    /// The cluster's `metadata.version` does not support reassignments.
-    #[error(
-        "moving replicas needs metadata.version {REASSIGNMENT}, and the cluster is at {0}: once every node runs this \
-         version, run `ottla features upgrade`"
-    )]
-    Level(i16),
     /// No broker has this id.
     #[error("broker {0} is not registered")]
     NotRegistered(BrokerId),
@@ -239,7 +218,6 @@ pub enum DrainError {
 impl ToKafkaErrorCode for DrainError {
     fn code(&self) -> ErrorCode {
         match self {
-            Self::Level(_) => ErrorCode::UnsupportedVersion,
             Self::NotRegistered(_) => ErrorCode::BrokerIdNotRegistered,
             Self::TooFewLeft { .. } => ErrorCode::InvalidReplicationFactor,
         }
@@ -427,12 +405,6 @@ pub enum AlterConfigsError {
 /// Why a change to an ACL, a credential or a quota is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AccessControlChangeError {
-    /// The cluster's `metadata.version` is too low. Older nodes could not read the records.
-    #[error(
-        "ACLs, credentials and quotas need metadata.version {ACCESS_CONTROL}, and the cluster is at {0}: once every \
-         node runs this version, run `ottla features upgrade`"
-    )]
-    Level(i16),
     /// The entry is invalid or could never have an effect.
     #[error("{0}")]
     Invalid(String),
@@ -479,7 +451,6 @@ pub enum AccessControlChangeError {
 impl ToKafkaErrorCode for AccessControlChangeError {
     fn code(&self) -> ErrorCode {
         match self {
-            Self::Level(_) => ErrorCode::UnsupportedVersion,
             Self::Invalid(_) => ErrorCode::InvalidRequest,
             Self::Unacceptable(_) => ErrorCode::UnacceptableCredential,
             Self::NoCredential { .. } => ErrorCode::ResourceNotFound,
@@ -526,7 +497,6 @@ impl ToKafkaErrorCode for ElectionError {
             Self::NotNeeded => ErrorCode::ElectionNotNeeded,
             Self::PreferredNotAvailable => ErrorCode::PreferredLeaderNotAvailable,
             Self::NoneAvailable | Self::ReplicaRegistered(_) => ErrorCode::EligibleLeadersNotAvailable,
-            Self::LogResetLevel(_) => ErrorCode::UnsupportedVersion,
             Self::MirrorLogReset => ErrorCode::PolicyViolation,
             Self::Replacement(error) => error.code(),
             Self::ChangedSince { .. } => ErrorCode::InvalidUpdateVersion,

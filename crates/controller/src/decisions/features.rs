@@ -19,8 +19,7 @@ use super::{ControllerResult, DecisionContext, success};
 pub struct SupportedFeatureLevels {
     /// The incarnation id of the node process that reported these levels.
     pub incarnation: IncarnationId,
-    /// The features that the node supports. The list is empty for a node that runs the release at commit b4c8e7f, which
-    /// reports none.
+    /// The features that the node supports.
     pub features: Vec<SupportedFeature>,
 }
 
@@ -203,15 +202,10 @@ pub fn check_levels(image: &ClusterImage, features: &[SupportedFeature]) -> Resu
     })
 }
 
-/// The range of levels that a node supports for a feature. If the node does not list the feature, the range is level 1
-/// for `metadata.version` and level 0 otherwise.
+/// The range of levels that a node supports for a feature. It is level 0 if the node does not list the feature.
 fn range(features: &[SupportedFeature], name: &str) -> (i32, i32) {
     let named = features.iter().find(|known| known.name == name);
-    match named {
-        Some(known) => (known.min_level, known.max_level),
-        None if name == METADATA_VERSION => (1, 1),
-        None => (0, 0),
-    }
+    named.map_or((0, 0), |known| (known.min_level, known.max_level))
 }
 
 fn known_names() -> String {
@@ -230,6 +224,7 @@ fn rejection(message: String) -> KafkaError {
 #[cfg(test)]
 mod tests {
     use metadata::configs::NodeDefaults;
+    use protocol::features::{METADATA_FLOOR, NEWEST_METADATA_VERSION};
 
     use super::*;
     use crate::decisions::ReplicaLimits;
@@ -255,11 +250,16 @@ mod tests {
         }
     }
 
-    fn first_release() -> SupportedFeatureLevels {
-        SupportedFeatureLevels {
-            incarnation: IncarnationId::ZERO,
-            features: Vec::new(),
-        }
+    fn previous_release() -> SupportedFeatureLevels {
+        let mut levels = new_binary();
+        levels.features[0].max_level = METADATA_FLOOR.into();
+        levels
+    }
+
+    fn at_level(level: i16) -> ClusterImage {
+        let mut image = ClusterImage::default();
+        image.features.insert(METADATA_VERSION.to_owned(), level);
+        image
     }
 
     fn decide(
@@ -283,18 +283,18 @@ mod tests {
 
     #[test]
     fn a_level_is_finalized_once_every_node_supports_it() {
-        let image = ClusterImage::default();
-        let request = update(METADATA_VERSION, 2);
+        let image = at_level(METADATA_FLOOR);
+        let request = update(METADATA_VERSION, NEWEST_METADATA_VERSION.into());
         assert_eq!(
             decide(&image, &request, &[Some(new_binary()), Some(new_binary())]),
             (1, String::new())
         );
-        let (records, why) = decide(&image, &request, &[Some(new_binary()), Some(first_release())]);
+        let (records, why) = decide(&image, &request, &[Some(new_binary()), Some(previous_release())]);
         assert_eq!(
             (records, why.as_str()),
             (
                 0,
-                "node 102 supports metadata.version 1 to 1, not 2: upgrade it first"
+                "node 102 supports metadata.version 1 to 17, not 18: upgrade it first"
             )
         );
         let (records, why) = decide(&image, &request, &[Some(new_binary()), None]);
@@ -303,13 +303,16 @@ mod tests {
 
     #[test]
     fn downgrades_are_rejected_and_the_current_level_is_a_no_op() {
-        let mut image = ClusterImage::default();
-        image.features.insert(METADATA_VERSION.to_owned(), 2);
+        let image = at_level(METADATA_FLOOR);
         assert_eq!(
-            decide(&image, &update(METADATA_VERSION, 2), &[Some(first_release())]),
+            decide(
+                &image,
+                &update(METADATA_VERSION, METADATA_FLOOR.into()),
+                &[Some(previous_release())]
+            ),
             (0, String::new())
         );
-        for level in [1, 0, -1] {
+        for level in [16, 0, -1] {
             let (records, why) = decide(&image, &update(METADATA_VERSION, level), &[Some(new_binary())]);
             assert!(records == 0 && why.contains("cannot be downgraded"), "{why}");
         }
@@ -341,16 +344,12 @@ mod tests {
 
     #[test]
     fn a_node_below_a_finalized_level_is_rejected() {
-        let mut image = ClusterImage::default();
-        assert_eq!(
-            check_levels(&image, &[]),
-            Ok(()),
-            "the first release in a cluster of its own level"
-        );
-        image.features.insert(METADATA_VERSION.to_owned(), 2);
-        let why = check_levels(&image, &[]).expect_err("it would misread the log");
+        let levels = previous_release().features;
+        assert_eq!(check_levels(&at_level(METADATA_FLOOR), &levels), Ok(()));
+        let why =
+            check_levels(&at_level(NEWEST_METADATA_VERSION), &levels).expect_err("it would misread the log");
         assert!(
-            why.contains("metadata.version 2") && why.contains("1 to 1"),
+            why.contains("metadata.version 18") && why.contains("1 to 17"),
             "{why}"
         );
     }

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use metadata::ClusterImage;
 use metadata::configs::{min_insync_replicas, unclean_leader_election};
-use protocol::features::REPLICA_REPAIR;
 use protocol::grpc::v1::{MetadataRecord, ReplicaLogOutline, ReplicaLogReport};
 use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 
@@ -88,9 +87,6 @@ pub fn compare_logs(
     partitions: &[TopicPartition],
     now: MonotonicTime,
 ) -> ControllerResult<()> {
-    if view.image.metadata_version() < REPLICA_REPAIR {
-        return ControllerResult::unchanged(());
-    }
     ControllerResult {
         records: partitions
             .iter()
@@ -108,8 +104,7 @@ pub(super) fn needs_comparison_first(
     broker: BrokerId,
 ) -> bool {
     let partition = change.old();
-    view.image.metadata_version() >= REPLICA_REPAIR
-        && partition.leader.is_none()
+    partition.leader.is_none()
         && partition.elr.contains(&broker)
         && change.is_directory_online(broker)
         && partition

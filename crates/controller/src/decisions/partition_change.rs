@@ -8,7 +8,6 @@ use metadata::{
 };
 use protocol::{
     BrokerId, DirectoryId, TopicName, TopicPartition,
-    features::REPLICA_REPAIR,
     grpc::v1::{MetadataRecord, PartitionChangeRecord, metadata_record::Record},
 };
 
@@ -201,9 +200,7 @@ impl<'a> PartitionChange<'a> {
         eligible: impl Fn(BrokerId) -> bool,
     ) -> Option<(PartitionRegistration, MetadataRecord)> {
         // Without a member, only the logs show which replica is the best.
-        self.state.is_comparing |= self.new.isr.is_empty()
-            && self.eligible_leader_replicas().is_empty()
-            && self.view.image.metadata_version() >= REPLICA_REPAIR;
+        self.state.is_comparing |= self.new.isr.is_empty() && self.eligible_leader_replicas().is_empty();
         let mut unclean = self.elect_leader_and_update_isr(&eligible);
         if self.complete_reassignment(&eligible) {
             unclean |= self.elect_leader_and_update_isr(&eligible);
@@ -404,9 +401,6 @@ impl<'a> PartitionChange<'a> {
 
     /// Returns the election state after this change, if it differs from the recorded one.
     fn changed_state(&self, unclean: bool) -> Option<ElectionState> {
-        if self.view.image.metadata_version() < REPLICA_REPAIR {
-            return None;
-        }
         let mut state = self.state.clone();
         if unclean && self.new.leader.is_some() {
             state = ElectionState {

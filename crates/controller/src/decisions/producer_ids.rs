@@ -3,7 +3,6 @@
 use metadata::{mirrors, records};
 use protocol::{
     BrokerEpoch, BrokerId, ProducerId,
-    features::MIRROR_LINKS,
     grpc::v1::{AllocateProducerIdsRequest, ProducerIdsRecord, metadata_record::Record},
 };
 
@@ -49,7 +48,7 @@ pub fn allocate_producer_ids(
 ) -> Result<ControllerResult<ProducerIdBlock>, BrokerError> {
     view.incarnation(BrokerId(request.broker_id), BrokerEpoch(request.broker_epoch))?;
     let (mut first, mut records) = (view.image.next_producer_id, Vec::new());
-    if first.get() == 0 && view.image.metadata_version() >= MIRROR_LINKS {
+    if first.get() == 0 {
         first = random_range_start(seed);
         records.push(mirrors::producer_id_range_record(first, ProducerId(0)));
     }

@@ -20,7 +20,7 @@ pub fn alter_client_quotas(
         .iter()
         .map(|entry| entry.values.len().max(1))
         .sum();
-    let checked = check_request(view.image, changes);
+    let checked = check_request(changes);
     let (mut records, mut seen) = (Vec::new(), BTreeSet::new());
     let results = request.entries.iter().map(|entry| {
         let entity = entry.entity.as_ref().map(access::entity_from_wire);

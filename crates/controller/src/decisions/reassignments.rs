@@ -10,7 +10,6 @@ use metadata::{
 };
 use protocol::{
     BrokerId, TopicPartition,
-    features::REASSIGNMENT,
     grpc::v1::{
         AlterPartitionReassignmentsRequest, AlterReassignment, FactorOrigin, KafkaError, MetadataRecord,
         MoveReason,
@@ -102,7 +101,6 @@ fn alter(
             return Err(ReassignmentError::ReplicationFactor { now, wanted });
         }
     }
-    check_level(view)?;
     let partition = view
         .image
         .partition(tp)
@@ -220,7 +218,6 @@ pub(super) fn reassign(
     origin: Option<AssignmentOrigin>,
     placer: &mut ReplicaPlacer<'_>,
 ) -> Result<Option<MetadataRecord>, ReassignmentError> {
-    check_level(view)?;
     let change = PartitionChange::of(view, tp).ok_or(ReassignmentError::UnknownPartition)?;
     check_target(view, change.old(), target)?;
     let is_barred =
@@ -240,13 +237,6 @@ pub(super) fn reassign(
         None => change,
     };
     Ok(change.record(|id| view.is_eligible(id)))
-}
-
-fn check_level(view: DecisionContext<'_>) -> Result<(), ReassignmentError> {
-    match view.image.metadata_version() {
-        REASSIGNMENT.. => Ok(()),
-        level => Err(ReassignmentError::Level(level)),
-    }
 }
 
 /// Checks that the target's brokers are registered. As in Kafka, a broker may be down; it copies the replica when it

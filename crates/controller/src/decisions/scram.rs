@@ -21,7 +21,7 @@ pub fn alter_scram_credentials(
     view: DecisionContext<'_>,
     request: &AlterScramCredentialsRequest,
 ) -> ControllerResult<Vec<NamedError>> {
-    let checked = check_request(view.image, request.changes.len());
+    let checked = check_request(request.changes.len());
     let mut order = Vec::new();
     let mut by_user: BTreeMap<&str, Vec<&ScramCredentialRecord>> = BTreeMap::new();
     for change in &request.changes {

@@ -41,6 +41,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::active::is_fresh;
 use self::active::{ActiveControllerState, EventLoopAction, Next};
 use self::clock::EventLoopClock;
 use self::in_flight::{InFlightProposals, ProposalOutcome};
@@ -485,7 +486,7 @@ impl EventLoop {
         while self.quorum_responses()
             && let Some(active) = self.leadership.deciding()
         {
-            match active.next(&committed, self.in_flight.is_empty()) {
+            match active.next() {
                 Next::Nothing => break,
                 Next::Propose(entry, waiting) => {
                     metric::proposed(&entry);

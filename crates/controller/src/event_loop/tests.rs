@@ -24,6 +24,7 @@ async fn active(dir: &std::path::Path) -> EventLoop {
         (&voters, "127.0.0.1:1"),
         crate::joins_quorum::BootstrapChecks::default(),
         &raft,
+        None,
     )
     .await;
     let settings = EventLoopSettings {
@@ -63,10 +64,9 @@ async fn a_single_rejected_proposal_invalidates_the_leadership_claim() {
         )],
         reply: (),
     });
-    let committed = event_loop.images.borrow().clone();
     let active = event_loop.leadership.deciding().expect("decides");
     active.operate(operation);
-    let Next::Propose(_, waiting) = active.next(&committed, true) else {
+    let Next::Propose(_, waiting) = active.next() else {
         panic!("there is something to propose");
     };
     let refused = std::future::ready(Err(ProposalError::NotLeader));

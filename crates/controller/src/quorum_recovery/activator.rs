@@ -131,15 +131,13 @@ impl QuorumRecoveryActivator {
                 .await
             {
                 Ok(false) => return Err(RecoveryActivationBlocked::OtherRecovery(broker)),
-                // An older version does not implement the call. It counts as accepting, because its metadata was
-                // already checked.
-                Err(status) if status.code() != Code::Unimplemented => {
+                Err(status) => {
                     failure = Some(RecoveryActivationBlocked::AcceptFailed(
                         broker,
                         status.message().to_owned(),
                     ));
                 }
-                _ => drop(accepted.insert(broker)),
+                Ok(true) => drop(accepted.insert(broker)),
             }
         }
         pending
@@ -172,12 +170,7 @@ impl QuorumRecoveryActivator {
                 MetadataLogPosition::from_status(&status),
                 status.accepted_recovery,
             ),
-            None if is_controller => (None, None),
-            // An older broker reports its position only with its whole image.
-            None => {
-                let image = peers.read_image(node, address).await.ok();
-                (image.as_deref().and_then(MetadataLogPosition::of), None)
-            }
+            None => (None, None),
         };
         ProbedNodeState::Up { position, recovery }
     }

@@ -76,7 +76,7 @@ pub struct BrokerMetadataQueryResult {
 pub struct RunningController {
     /// The address of the controller's listener.
     pub address: String,
-    /// Its committed metadata; `None` if it could not be read. Older versions do not serve it.
+    /// Its committed metadata; `None` if it could not be read.
     pub image: Option<Arc<ClusterImage>>,
     status: QuorumStanding,
     leads: bool,
@@ -189,8 +189,7 @@ impl MetadataFoundOnNodes {
             Some(image) => Some(Arc::clone(image)),
             None => match peers.read_image(id, address).await {
                 Ok(image) => Some(image),
-                // An older version loses its metadata when it restarts, and cannot report how much it had applied.
-                Err(error) if status.is_none() || error.code() != tonic::Code::NotFound => {
+                Err(error) if error.code() != tonic::Code::NotFound => {
                     return Err(error.message().to_owned());
                 }
                 Err(_) => None,

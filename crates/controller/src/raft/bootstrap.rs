@@ -9,10 +9,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use protocol::grpc::v1::{QuorumStanding, QuorumVoter};
+use protocol::grpc::v1::{ProbeReply, QuorumStanding, QuorumVoter};
 use protocol::{BrokerId, DirectoryId};
 
 use super::recovery::ENTRIES_AHEAD;
+use crate::identity::VerifiedPeer;
 
 /// The minimum distance, in metadata log offsets, between a voter set written by a quorum recovery and any voter set
 /// from before that recovery.
@@ -25,9 +26,18 @@ pub(crate) enum VoterProbeResponse {
     NoResponse,
     /// The voter rejected this node for this reason, or a different node responded at its address.
     Rejected(String),
-    /// The voter's directory id and quorum status. The status is `None` for an older release, which does not report it
-    /// and has a log from its first start.
-    HelloReceived(DirectoryId, Option<QuorumStatus>),
+    /// The voter's directory id and quorum status.
+    HelloReceived(DirectoryId, QuorumStatus),
+}
+
+impl VoterProbeResponse {
+    /// Reads the reply of `peer`, whose handshake was accepted.
+    pub(crate) fn of(peer: &VerifiedPeer, reply: &ProbeReply) -> Self {
+        match &reply.quorum {
+            Some(status) => Self::HelloReceived(peer.directory_id, status.into()),
+            None => Self::Rejected(format!("node {} is a broker, not a controller", peer.node_id)),
+        }
+    }
 }
 
 /// The quorum status that a controller reports.
@@ -154,11 +164,6 @@ pub(crate) enum BootstrapWaitReason {
         found: DirectoryId,
     },
     #[error(
-        "controller {0} runs an older release, which does not report its voters' directory ids: upgrade it; if this \
-         cluster is new and empty, format all of its controllers again and start them with one release"
-    )]
-    OlderRelease(BrokerId),
-    #[error(
         "controller {own} was removed from the quorum, according to controller {voter} (voters: {voters}). Stop \
          it, or add it again with `ottla quorum add`",
         voters = ids(voters)
@@ -224,10 +229,7 @@ pub(crate) fn decide(
                 let reason = reason.clone();
                 return BootstrapDecision::Wait(BootstrapWaitReason::Rejected { voter, reason });
             }
-            VoterProbeResponse::HelloReceived(_, None) => {
-                return BootstrapDecision::Wait(BootstrapWaitReason::OlderRelease(voter));
-            }
-            VoterProbeResponse::HelloReceived(theirs, Some(status)) => {
+            VoterProbeResponse::HelloReceived(theirs, status) => {
                 let voters: BTreeSet<BrokerId> = status.voters.keys().copied().collect();
                 if voters.is_empty() {
                     return BootstrapDecision::Wait(BootstrapWaitReason::NoVotersYet(voter));
@@ -261,7 +263,7 @@ pub(super) fn existing_quorum(
 ) -> Option<BootstrapWaitReason> {
     let mut waits = None;
     for (&voter, response) in responses {
-        let VoterProbeResponse::HelloReceived(_, Some(status)) = response else {
+        let VoterProbeResponse::HelloReceived(_, status) = response else {
             continue;
         };
         if !status.has_log {
@@ -327,7 +329,7 @@ pub(crate) fn check_membership(
     responses: &BTreeMap<BrokerId, VoterProbeResponse>,
 ) -> QuorumMembershipStatus {
     let statuses = responses.iter().filter_map(|(voter, response)| match response {
-        VoterProbeResponse::HelloReceived(_, Some(status)) if status.has_log => Some((*voter, status)),
+        VoterProbeResponse::HelloReceived(_, status) if status.has_log => Some((*voter, status)),
         _ => None,
     });
     let Some((voter, newest)) = statuses.max_by_key(|(_, status)| status.voters_offset) else {
@@ -376,14 +378,13 @@ pub(crate) fn learn(
         let VoterProbeResponse::HelloReceived(directory, status) = response else {
             continue;
         };
-        let has_log = status.as_ref().is_none_or(|status| status.has_log);
         match pinned.get(&voter) {
             Some(expected) if expected != directory => {
                 mismatched_directories.insert(voter, *directory);
             }
             Some(_) => {}
             // Do not pin a blank controller, which may be running on a voter's reformatted disk.
-            None if has_log && voters.contains(&voter) => {
+            None if status.has_log && voters.contains(&voter) => {
                 pinned.insert(voter, *directory);
             }
             None => {}
@@ -392,7 +393,7 @@ pub(crate) fn learn(
     // Also adopt the directories that trusted voters have pinned. They may be the only source for a voter that is still
     // blank.
     for (voter, response) in responses {
-        let VoterProbeResponse::HelloReceived(directory, Some(status)) = response else {
+        let VoterProbeResponse::HelloReceived(directory, status) = response else {
             continue;
         };
         if !status.has_log || pinned.get(voter) != Some(directory) {
@@ -427,7 +428,7 @@ mod tests {
             voters_offset: if has_log { 0 } else { -1 },
             removed: false,
         };
-        VoterProbeResponse::HelloReceived(DirectoryId::random(), Some(status))
+        VoterProbeResponse::HelloReceived(DirectoryId::random(), status)
     }
 
     fn blank() -> VoterProbeResponse {
@@ -531,9 +532,6 @@ mod tests {
         let rejected = VoterProbeResponse::Rejected("belongs to cluster x".to_owned());
         let output = waits(decision(101, own, &[(102, blank()), (103, rejected)])).to_string();
         assert!(output.contains("cluster x"), "{output}");
-        let older = VoterProbeResponse::HelloReceived(DirectoryId::random(), None);
-        let output = waits(decision(101, own, &[(102, blank()), (103, older)]));
-        assert_eq!(output, BootstrapWaitReason::OlderRelease(BrokerId(103)));
     }
 
     #[test]
@@ -547,7 +545,7 @@ mod tests {
             removed: false,
         };
         let responses = BTreeMap::from([
-            (IDS[0], VoterProbeResponse::HelloReceived(first, Some(with_log))),
+            (IDS[0], VoterProbeResponse::HelloReceived(first, with_log.clone())),
             (IDS[1], blank()),
         ]);
         let (pinned, mismatched_directories) = learn(BTreeMap::new(), &list(), &responses);
@@ -555,7 +553,7 @@ mod tests {
         assert!(mismatched_directories.is_empty());
 
         let anew = DirectoryId::random();
-        let responses = BTreeMap::from([(IDS[0], VoterProbeResponse::HelloReceived(anew, None))]);
+        let responses = BTreeMap::from([(IDS[0], VoterProbeResponse::HelloReceived(anew, with_log))]);
         let (after, mismatched_directories) = learn(pinned.clone(), &list(), &responses);
         assert_eq!(
             (after, mismatched_directories),
@@ -585,7 +583,7 @@ mod tests {
             BTreeMap::from([
                 (
                     IDS[1],
-                    VoterProbeResponse::HelloReceived(DirectoryId::random(), Some(status)),
+                    VoterProbeResponse::HelloReceived(DirectoryId::random(), status),
                 ),
                 (IDS[2], VoterProbeResponse::NoResponse),
             ])
@@ -615,7 +613,7 @@ mod tests {
         }
 
         let mut also_removed = told(&[(IDS[0], None)], &[], 7);
-        if let Some(VoterProbeResponse::HelloReceived(_, Some(status))) = also_removed.get_mut(&IDS[1]) {
+        if let Some(VoterProbeResponse::HelloReceived(_, status)) = also_removed.get_mut(&IDS[1]) {
             status.removed = true;
         }
         assert_eq!(

@@ -40,7 +40,7 @@ pub(super) fn check_all_blank(
         probes.iter().filter(|probe| probe.address != own_address)
     {
         let reason = match result {
-            Ok((_, VoterProbeResponse::HelloReceived(_, Some(status)))) if !status.has_log => continue,
+            Ok((_, VoterProbeResponse::HelloReceived(_, status))) if !status.has_log => continue,
             Ok((id, _)) => {
                 format!("node {id} does not report that it is a controller with an empty metadata log")
             }
@@ -100,7 +100,7 @@ mod tests {
             voters_offset: 0,
             removed: false,
         };
-        let response = VoterProbeResponse::HelloReceived(DirectoryId::random(), Some(status));
+        let response = VoterProbeResponse::HelloReceived(DirectoryId::random(), status);
         BootstrapServerProbeResult {
             address: address.to_owned(),
             result: Ok((BrokerId(id), response)),

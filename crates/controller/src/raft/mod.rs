@@ -8,6 +8,7 @@
 //! - [`voters`], [`bootstrap`], [`voter_discovery`]: the voter set, and how a new quorum is bootstrapped.
 //! - [`voter_change`], [`joining`]: adding and removing controllers while the quorum runs.
 //! - [`recovery`]: continuing with one controller after a majority is permanently lost.
+//! - [`migration`]: the checks before a log from below the floor starts.
 //! - [`opening`], [`node`], [`proposal`], [`quorum_view`]: startup and shutdown, proposals, and the quorum's status.
 
 mod bootstrap;
@@ -20,6 +21,7 @@ mod exhaustion;
 mod joining;
 mod log_store;
 mod log_writer;
+mod migration;
 mod moved_voters;
 mod network;
 mod node;

@@ -141,7 +141,7 @@ impl RaftPeerClient {
             }
         };
         self.voters.reached(self.target, &self.address);
-        self.leases.record(self.raft_id, reply.lease_ms);
+        self.leases.record(self.raft_id, reply.lease_ms());
         wire::from_payload(&reply.payload).map_err(|error| NetworkError::new(&error).into())
     }
 

@@ -11,11 +11,13 @@ use openraft::{Config, Instant as _, RaftMetrics, ServerState, SnapshotPolicy};
 use protocol::grpc::v1::MetadataRecord;
 use protocol::grpc::v1::raft_server::RaftServer;
 use protocol::{BrokerId, LeaderEpoch, Offset};
+use security::acl::Authorizer;
 use tokio::sync::watch;
 
 use super::committed_log::CommittedLog;
 use super::election_timer;
 use super::log_store::LogStore;
+use super::migration;
 use super::network::{MAX_MESSAGE, RaftClientFactory};
 use super::opening::{self, OpenedRaftStorage};
 use super::service::RaftService;
@@ -118,9 +120,15 @@ impl RaftNode {
         (voters, address): (&[(BrokerId, String)], &str),
         checks: BootstrapChecks,
         settings: &RaftSettings,
+        anonymous_authorizer: Option<&Authorizer>,
     ) -> Result<Self, RaftStartError> {
         let config = config(settings)?;
         let directory = log_dir.join(LOG_NAME);
+        let opened = opening::open(&identity, &directory, (voters, address)).await?;
+        if let Err(refused) = migration::check(&identity, &opened, anonymous_authorizer).await {
+            let _ = opened.store.close().await;
+            return Err(refused);
+        }
         let OpenedRaftStorage {
             store,
             machine,
@@ -128,7 +136,8 @@ impl RaftNode {
             bootstrap_mode,
             activator,
             supersession,
-        } = opening::open(&identity, &directory, (voters, address)).await?;
+            ..
+        } = opened;
         let is_blank = store.is_blank() && machine.last_applied().is_none();
         let known = Arc::new(voters);
         let images = machine.watch();

@@ -26,6 +26,8 @@ pub(super) struct OpenedRaftStorage {
     pub(super) store: LogStore,
     pub(super) machine: StateMachine,
     pub(super) voters: VoterRegistry,
+    /// The members of the quorum according to the log.
+    pub(super) members: Vec<BrokerId>,
     pub(super) bootstrap_mode: BootstrapMode,
     pub(super) activator: QuorumRecoveryActivator,
     pub(super) supersession: QuorumReplacementWatcher,
@@ -69,9 +71,8 @@ pub(super) async fn open(
             tracing::warn!("{why}");
         }
         voters.set_removed(removed);
-        for (id, member) in members.membership().nodes() {
-            voters.member(*id, member);
-        }
+        let members = members.membership().nodes();
+        let members = members.map(|(id, member)| voters.member(*id, member)).collect();
         let failed = |error| RaftStartError::Storage(Box::new(error));
         let recovered_at = machine
             .watch()
@@ -83,13 +84,14 @@ pub(super) async fn open(
         let is_unused = recovered_at.is_some() && last <= recovered_at;
         let activator = QuorumRecoveryActivator::load(directory, identity, is_unused).map_err(failed)?;
         let supersession = QuorumReplacementWatcher::load(directory, identity).map_err(failed)?;
-        Ok((voters, activator, supersession))
+        Ok((voters, members, activator, supersession))
     };
     match checked.await {
-        Ok((voters, activator, supersession)) => Ok(OpenedRaftStorage {
+        Ok((voters, members, activator, supersession)) => Ok(OpenedRaftStorage {
             store,
             machine,
             voters,
+            members,
             bootstrap_mode,
             activator,
             supersession,

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use protocol::floor::ReleaseBelowFloor;
 use protocol::{BrokerId, DirectoryId};
 
 use super::bootstrap::ids;
@@ -29,6 +30,16 @@ pub enum RaftStartError {
     /// The configuration is tolerated only in an existing cluster.
     #[error("this controller does not start a new cluster: {0}")]
     BootstrapBlocked(String),
+    /// The migration would lock out a running node of an old release.
+    #[error("{0}. This controller has changed nothing, so its earlier release can still start")]
+    OldRelease(ReleaseBelowFloor),
+    /// The migration would apply the ACLs to the controller listener, and they do not admit these brokers.
+    #[error(
+        "this start would migrate the cluster, after which the ACLs apply to the controller listener and lock out {0}. Nothing \
+         was changed. Start the controllers with User:ANONYMOUS in super.users, run `ottla acls add --principal User:ANONYMOUS \
+         --cluster --operation cluster-action --host ADDRESS` for every node, and remove that super user again"
+    )]
+    BrokersLockedOut(String),
     /// The timeouts are inconsistent.
     #[error("Raft timings: {0}")]
     Settings(#[from] openraft::ConfigError),

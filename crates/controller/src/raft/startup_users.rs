@@ -46,7 +46,6 @@ impl StartupScramCredentials {
         if image.cluster_id.is_none() {
             users.apply(first);
         }
-        let mut level = image.cluster_id.as_ref().map(|_| image.metadata_version());
         let mut next = image.offset.map_or(0, |applied| applied.next().get() as u64);
         let end = store.pointers().0.map_or(0, |last| last.index + 1);
         // Raft reads the same entries, and reports those that are damaged.
@@ -57,17 +56,11 @@ impl StartupScramCredentials {
             for entry in &entries {
                 if let Payload::Normal(command) = &entry.payload
                     && let Ok(decoded) = MetadataEntry::decode(command.entry.clone())
+                    && users.apply(&decoded.records)
                 {
-                    level = level.max(finalized_level(&decoded.records));
-                    if users.apply(&decoded.records) {
-                        users.offset = Some(Offset(entry.log_id.index as i64));
-                    }
+                    users.offset = Some(Offset(entry.log_id.index as i64));
                 }
             }
-        }
-        // The level decides which CAs the listener trusts, so it counts from the same moment.
-        if let Some(level) = level {
-            transport::observe_metadata_version(level);
         }
         users
     }

@@ -21,8 +21,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use super::bootstrap::{
-    BootstrapDecision, BootstrapWaitReason, LocalQuorumStatus, QuorumMembershipStatus, QuorumStatus,
-    VoterProbeResponse, check_membership, decide, learn,
+    BootstrapDecision, BootstrapWaitReason, LocalQuorumStatus, QuorumMembershipStatus, VoterProbeResponse,
+    check_membership, decide, learn,
 };
 use super::bootstrap_servers::{self, BootstrapServerProbeResult};
 use super::log_store::LogStore;
@@ -575,14 +575,7 @@ impl VoterDiscovery {
         hello.raft_id = Some(self.voters.own_raft_id());
         let result = match prober::identify_node(&self.identity.dialer, address, hello).await {
             Ok(reply) => match self.identity.check_responder(reply.hello.as_ref()) {
-                Ok(peer) => {
-                    observe_metadata_version(reply.quorum.as_ref());
-                    let status = reply.quorum.as_ref().map(QuorumStatus::from);
-                    Ok((
-                        peer.node_id,
-                        VoterProbeResponse::HelloReceived(peer.directory_id, status),
-                    ))
-                }
+                Ok(peer) => Ok((peer.node_id, VoterProbeResponse::of(&peer, &reply))),
                 Err(error) => Err(error.to_string()),
             },
             Err(status) if matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded) => {
@@ -675,19 +668,16 @@ impl VoterDiscovery {
         match self.identity.check_responder(reply.hello.as_ref()) {
             Ok(peer) if peer.node_id == voter => {
                 self.voters.on_probe_reply(voter, &address, peer.directory_id);
+                let response = VoterProbeResponse::of(&peer, &reply);
                 let file = reply
                     .file_settings
                     .map_or(ProbedFile::NotReported, ProbedFile::Reported);
                 self.files.lock().insert(voter, file);
-                observe_metadata_version(reply.quorum.as_ref());
                 if !self.store.is_blank() {
                     let image = self.images.borrow().clone();
                     self.supersession.on_status(&image, reply.metadata).await;
                 }
-                VoterProbeResponse::HelloReceived(
-                    peer.directory_id,
-                    reply.quorum.as_ref().map(QuorumStatus::from),
-                )
+                response
             }
             other => {
                 self.voters.missed(voter, &address, false);
@@ -697,14 +687,5 @@ impl VoterDiscovery {
                 })
             }
         }
-    }
-}
-
-/// Tells the listeners the level of a probed controller. It decides which CAs they trust, so a controller with an empty
-/// log needs it before it can accept its leader.
-fn observe_metadata_version(peer: Option<&QuorumStanding>) {
-    if let Some(peer) = peer.filter(|peer| peer.has_log) {
-        let level = peer.metadata_version.unwrap_or(1);
-        transport::observe_metadata_version(i16::try_from(level).unwrap_or(i16::MAX));
     }
 }

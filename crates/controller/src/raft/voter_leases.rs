@@ -1,13 +1,10 @@
-//! How long each voter refuses other candidates after a heartbeat. Voters differ while a setting or a release is rolled
+//! How long each voter refuses other candidates after a heartbeat. Voters differ while a setting is rolled
 //! out, and a leader may rely only on the shortest time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-
-/// The lease of releases up to 0.4.0, which do not report it.
-const UNREPORTED: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub(crate) struct VoterLeases {
@@ -24,10 +21,10 @@ impl VoterLeases {
     }
 
     /// Must be called before Raft sees the response that carried `lease_ms`.
-    pub(super) fn record(&self, raft_id: u64, lease_ms: Option<u64>) {
+    pub(super) fn record(&self, raft_id: u64, lease_ms: u64) {
         self.reported
             .lock()
-            .insert(raft_id, lease_ms.map_or(UNREPORTED, Duration::from_millis));
+            .insert(raft_id, Duration::from_millis(lease_ms));
     }
 
     /// A voter that has never responded is left out, because it is in no majority that has acknowledged this leader.
@@ -46,9 +43,9 @@ mod tests {
     #[test]
     fn a_leader_relies_on_the_shortest_lease_among_the_voters() {
         let leases = VoterLeases::new(Duration::from_millis(1500));
-        leases.record(2, Some(3000));
-        leases.record(3, Some(750));
-        leases.record(4, None);
+        leases.record(2, 3000);
+        leases.record(3, 750);
+        leases.record(4, 500);
         assert_eq!(
             [2, 3, 4].map(|last| leases.shortest(1..=last).as_millis()),
             [1500, 750, 500]

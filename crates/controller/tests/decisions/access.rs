@@ -3,30 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use controller::decisions::{self, MAX_ACCESS_CHANGES};
-use metadata::{access, records};
+use metadata::access;
 use proptest::{prelude::*, sample::select};
 use protocol::{
     ErrorCode,
-    features::{ACCESS_CONTROL, METADATA_VERSION},
     grpc::v1::{
         Acl, AclFilter, AlterClientQuota, AlterClientQuotasRequest, AlterQuotaValue,
-        AlterScramCredentialsRequest, CreateAclsRequest, DeleteAclsRequest, FeatureRecord, KafkaError,
-        QuotaEntity, ScramCredential, ScramCredentialRecord, metadata_record::Record,
+        AlterScramCredentialsRequest, CreateAclsRequest, DeleteAclsRequest, KafkaError, QuotaEntity,
+        ScramCredential, ScramCredentialRecord,
     },
 };
 use security::{acl::AclBinding, quota::QuotaKey, scram::ScramMechanism};
 
 use super::cluster::{Cluster, code};
-
-/// A cluster whose `metadata.version` supports ACLs.
-fn secured() -> Cluster {
-    let mut cluster = Cluster::new();
-    cluster.commit_records(vec![records::record(Record::Feature(FeatureRecord {
-        name: METADATA_VERSION.to_owned(),
-        level: ACCESS_CONTROL.into(),
-    }))]);
-    cluster
-}
 
 /// An ACL that allows user alice an operation on a topic.
 fn acl(topic: &str, operation: i32) -> Acl {
@@ -120,22 +109,8 @@ fn codes(results: &[KafkaError]) -> Vec<ErrorCode> {
 }
 
 #[test]
-fn records_that_an_older_node_cannot_read_are_not_written() {
-    let mut old = Cluster::new();
-    let before = old.image.clone();
-    let refused = ErrorCode::UnsupportedVersion;
-    assert_eq!(create(&mut old, vec![acl("a", 3)]), [refused]);
-    let altered = alter(&mut old, vec![credential("alice", 1, Some(4096))]);
-    assert_eq!(altered, [("alice".to_owned(), refused)]);
-    let entry = quotas("alice", &[("producer_byte_rate", Some(1.0))]);
-    assert_eq!(limit(&mut old, vec![entry], false), [refused]);
-    assert_eq!(delete(&mut old, vec![AclFilter::default()])[0].1, []);
-    assert_eq!(old.image, before);
-}
-
-#[test]
 fn acls_are_validated_one_by_one() {
-    let mut cluster = secured();
+    let mut cluster = Cluster::new();
     let of_cluster = |name: &str| Acl {
         resource_type: 4,
         ..acl(name, 7)
@@ -168,7 +143,7 @@ fn acls_are_validated_one_by_one() {
 
 #[test]
 fn a_users_credential_changes_are_atomic_and_unambiguous() {
-    let mut cluster = secured();
+    let mut cluster = Cluster::new();
     let both = [
         credential("alice", 1, Some(4096)),
         credential("alice", 2, Some(8192)),
@@ -209,7 +184,7 @@ fn a_users_credential_changes_are_atomic_and_unambiguous() {
 
 #[test]
 fn quota_changes_are_atomic_per_entity() {
-    let mut cluster = secured();
+    let mut cluster = Cluster::new();
     let (produce, fetch) = ("producer_byte_rate", "consumer_byte_rate");
     let entries = vec![
         quotas("alice", &[(produce, Some(1.0)), (fetch, Some(2.0))]),
@@ -279,7 +254,7 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     #[test]
     fn access_changes_match_a_model_of_plain_collections(steps in prop::collection::vec(step(), 1..40)) {
-        let mut cluster = secured();
+        let mut cluster = Cluster::new();
         let mut acls: BTreeSet<AclBinding> = BTreeSet::new();
         let mut credentials: BTreeMap<(String, ScramMechanism), u32> = BTreeMap::new();
         let mut limits: BTreeMap<(String, QuotaKey), f64> = BTreeMap::new();

@@ -6,7 +6,6 @@ use controller::decisions::{self, Balancer, MonotonicTime, ReplicaMoveReason};
 use metadata::ClusterImage;
 use protocol::{
     BrokerId, ErrorCode, TopicPartition,
-    features::REASSIGNMENT,
     grpc::v1::{
         AlterPartitionReassignmentsRequest, AlterReassignment, BrokerIds, ConfigEntry, CreateTopicsRequest,
         Heartbeat, NewTopic, PartitionRef, ReplicaBytes, SizedReplica,
@@ -26,7 +25,6 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new(brokers: &[i32], rack: impl Fn(i32) -> &'static str) -> Self {
         let mut cluster = Cluster::with_brokers(brokers, rack);
-        cluster.finalize(REASSIGNMENT);
         cluster.defaults(&[("ottla.replica.recovery.delay.ms", &DELAY.to_string())]);
         Self {
             cluster,

@@ -3,7 +3,7 @@
 use controller::decisions::{self, BrokerError, RegisterError};
 use protocol::{
     BrokerEpoch, DirectoryId, ErrorCode, ProducerId,
-    features::{METADATA_VERSION, NUMBERED_ENTRIES, SUPPORTED, SupportedFeatureRange},
+    features::{METADATA_FLOOR, NEWEST_METADATA_VERSION, SUPPORTED, SupportedFeatureRange},
     grpc::v1::{AllocateProducerIdsRequest, DamagedPartition, ElectLeadersRequest, PartitionRef, Register},
 };
 
@@ -91,20 +91,16 @@ fn a_second_process_with_the_same_id_is_rejected() {
 #[test]
 fn a_broker_below_a_finalized_level_is_rejected() {
     let mut cluster = three();
-    // The broker reports no feature levels, like the first release.
     let mut request = cluster.registration(4);
-    request.hello.as_mut().expect("it greets").features.clear();
+    request.hello.as_mut().expect("it greets").features[0].max_level = METADATA_FLOOR.into();
     assert!(decisions::register(cluster.view(), &request, BrokerEpoch(100), false).is_ok());
-    cluster
-        .image
-        .features
-        .insert(METADATA_VERSION.to_owned(), NUMBERED_ENTRIES);
+    cluster.finalize(NEWEST_METADATA_VERSION);
     let refused = decisions::register(cluster.view(), &request, BrokerEpoch(100), false);
     let refused = decisions::kafka_error(&refused.expect_err("it would misread the log"));
     assert_eq!(code(Some(&refused)), ErrorCode::UnsupportedVersion);
     assert_eq!(
         refused.message,
-        "broker 4 cannot join the cluster: this cluster is at metadata.version 2, but the node supports only 1 to 1: start \
+        "broker 4 cannot join the cluster: this cluster is at metadata.version 18, but the node supports only 1 to 17: start \
          it with a newer version of Ottla"
     );
     let hello = request.hello.as_mut().expect("it greets");
@@ -249,7 +245,6 @@ fn an_unregistered_broker_keeps_its_replica_assignments() {
 fn a_decommissioned_broker_stays_drained_and_its_replacement_does_not() {
     for has_new_disk in [false, true] {
         let mut cluster = three();
-        cluster.finalize(protocol::features::LASTING_DRAINS);
         let drained = decisions::drain(cluster.view(), b(1)).expect("others are left");
         cluster.commit(drained);
         let unregistered = decisions::unregister(cluster.view(), b(1)).expect("registered");
@@ -321,7 +316,7 @@ fn producer_ids_are_allocated_only_once() {
         broker_id: 1,
         broker_epoch: cluster.epoch(1).get(),
     };
-    for expected in [0, 1000, 2000] {
+    for expected in [0, 1000, 2000].map(|issued| (1 << 41) + 7 + issued) {
         let outcome = decisions::allocate_producer_ids(cluster.view(), &request, 7).expect("current");
         let block = cluster.commit(outcome);
         assert_eq!((block.first, block.count), (ProducerId(expected), 1000));

@@ -10,7 +10,7 @@ use metadata::{ClusterImage, PartitionRegistration, configs::NodeDefaults, recor
 use protocol::{
     BrokerEpoch, BrokerId, ClaimId, DirectoryId, ErrorCode, IncarnationId, LeaderEpoch, Offset,
     PartitionIndex, TopicId, TopicPartition,
-    features::{METADATA_VERSION, SUPPORTED, SupportedFeatureRange},
+    features::{METADATA_FLOOR, METADATA_VERSION, SUPPORTED, SupportedFeatureRange},
     grpc::v1::{
         AlterPartition, AlterPartitionsRequest, AlteredPartition, ConfigEntry, CreateTopicsRequest,
         CreatedTopic, FeatureRecord, InternalHello, IsrMember, KafkaError, MetadataRecord, NewTopic,
@@ -48,14 +48,16 @@ impl Cluster {
         let image = ClusterImage::default()
             .apply(Offset(0), LeaderEpoch(1), Some(&records::claim_entry(claim)))
             .expect("fits");
-        Self {
+        let mut cluster = Self {
             image,
             defaults: NodeDefaults::default(),
             replica_limits: ReplicaLimits::default(),
             disks: DiskUsage::default(),
             incarnations: 0,
             topics: 0,
-        }
+        };
+        cluster.finalize(METADATA_FLOOR);
+        cluster
     }
 
     /// Creates live brokers with these ids. Each has a directory with its own id, and the rack that `rack` returns.

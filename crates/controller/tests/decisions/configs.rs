@@ -84,10 +84,6 @@ fn an_invalid_change_is_rejected_atomically() {
             ErrorCode::InvalidConfig,
         ),
         (
-            change("cleanup.policy", ConfigOp::Subtract, Some("delete")),
-            ErrorCode::InvalidConfig,
-        ),
-        (
             change("segment.bytes", ConfigOp::Set, None),
             ErrorCode::InvalidRequest,
         ),
@@ -179,10 +175,7 @@ fn group_timeouts_must_be_within_the_limits() {
 }
 
 #[test]
-fn subscriptions_and_dead_letter_keys_wait_for_their_feature_levels() {
-    use protocol::features::{CLIENT_METRICS, SHARE_VERSION};
-    use protocol::grpc::v1::{FeatureRecord, metadata_record::Record};
-
+fn subscriptions_are_limited_in_number_and_in_the_length_of_their_names() {
     let set = |cluster: &mut Cluster, kind, name: &str, key, value| {
         alter(
             cluster,
@@ -198,9 +191,6 @@ fn subscriptions_and_dead_letter_keys_wait_for_their_feature_levels() {
         set(cluster, ConfigResourceType::ClientMetrics, name, "metrics", "*")
     };
     let cluster = &mut Cluster::new();
-    cluster.finalize(CLIENT_METRICS - 1);
-    assert_eq!(subscribe(cluster, "0"), ErrorCode::InvalidConfig);
-    cluster.finalize(CLIENT_METRICS);
     assert_eq!(subscribe(cluster, &"n".repeat(250)), ErrorCode::InvalidConfig);
     for number in 0..metadata::configs::MAX_SUBSCRIPTIONS {
         assert_eq!(subscribe(cluster, &number.to_string()), ErrorCode::None);
@@ -216,19 +206,6 @@ fn subscriptions_and_dead_letter_keys_wait_for_their_feature_levels() {
         ),
         ErrorCode::None
     );
-
-    for (level, expected) in [(1, ErrorCode::InvalidConfig), (2, ErrorCode::None)] {
-        let name = SHARE_VERSION.to_owned();
-        cluster.commit_records(vec![metadata::records::record(Record::Feature(FeatureRecord {
-            name,
-            level,
-        }))]);
-        let key = metadata::configs::DEAD_LETTER_TOPIC_KEY;
-        assert_eq!(
-            set(cluster, ConfigResourceType::Group, "g", key, "dlq.g"),
-            expected
-        );
-    }
 }
 
 #[test]
@@ -486,7 +463,6 @@ fn inconsistent_compaction_lags_are_rejected() {
 #[test]
 fn a_shortened_delay_stays_for_retention_until_its_records_have_expired() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
-    cluster.finalize(protocol::features::PREVIOUS_DELIVERY_DELAY);
     cluster.create("t", &[1], &[]);
     let name = "t".parse().expect("valid");
     for (stamp_ms, delay, expected) in [

@@ -2,7 +2,6 @@
 
 use controller::decisions::{self, ReassignmentObstacle, ReplicaMoveReason};
 use metadata::{ConfigResource, records};
-use protocol::features::RACK_LAYOUT;
 use protocol::grpc::v1::{CreatePartitionsRequest, NewPartitions};
 use protocol::{ErrorCode, TopicPartition};
 
@@ -12,9 +11,7 @@ use super::cluster::b;
 const MIN_ISR: &str = "min.insync.replicas";
 
 fn cluster(brokers: i32) -> World {
-    let mut world = World::new(&(1..=brokers).collect::<Vec<_>>(), |_| "");
-    world.cluster.finalize(RACK_LAYOUT);
-    world
+    World::new(&(1..=brokers).collect::<Vec<_>>(), |_| "")
 }
 
 /// The distinct replica counts of a topic's partitions.

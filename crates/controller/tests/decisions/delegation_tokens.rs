@@ -4,7 +4,6 @@ use controller::decisions;
 use metadata::{DelegationToken, SnapshotReader, snapshot_entries};
 use protocol::{
     ErrorCode,
-    features::DELEGATION_TOKENS,
     grpc::v1::{
         AlterDelegationTokenRequest, AlterScramCredentialsRequest, NewDelegationToken, ScramCredential,
         ScramCredentialRecord, alter_delegation_token_request::Change,
@@ -15,7 +14,6 @@ use super::cluster::{Cluster, code};
 
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new();
-    cluster.finalize(DELEGATION_TOKENS);
     cluster.defaults(&[
         ("delegation.token.expiry.time.ms", "100"),
         ("delegation.token.max.lifetime.ms", "250"),
@@ -98,13 +96,7 @@ fn a_negative_expiry_period_removes_the_token() {
 }
 
 #[test]
-fn creation_needs_the_feature_level_valid_principals_and_room() {
-    let mut old = Cluster::new();
-    old.finalize(DELEGATION_TOKENS - 1);
-    assert_eq!(
-        alter(&mut old, "t", "alice", create(&[], 0), 0),
-        Err(ErrorCode::UnsupportedVersion)
-    );
+fn creation_needs_valid_principals_and_room() {
     let cluster = &mut cluster();
     assert_eq!(
         alter(cluster, "t", "alice", create(&["Group:ops"], 0), 0),

@@ -10,10 +10,7 @@ use metadata::{
 };
 use protocol::{
     CONSUMER_OFFSETS, ErrorCode, TRANSACTION_STATE, TopicPartition,
-    features::{
-        ACCESS_CONTROL, AUDIT_TOPIC, LOG_RESET, METADATA_VERSION, REASSIGNMENT, SUPPORTED,
-        SupportedFeatureRange, TRANSACTION_VERSION,
-    },
+    features::{METADATA_FLOOR, METADATA_VERSION, SUPPORTED, SupportedFeatureRange, TRANSACTION_VERSION},
     grpc::v1::{
         AlterClientQuota, AlterClientQuotasRequest, AlterConfig, AlterConfigsRequest, AlterConfigsResource,
         AlterQuotaValue, ConfigEntry, ConfigOp, ConfigResourceType, CreateTopicsRequest, DeleteTopicsRequest,
@@ -179,28 +176,14 @@ fn zero_connection_limits_are_rejected() {
 }
 
 #[test]
-fn connection_limit_overrides_need_their_level() {
+fn connection_limit_overrides_can_be_set_at_runtime() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
-    let (key, level) = (
-        "max.connections.per.ip.overrides",
-        protocol::features::CONNECTION_LIMIT_OVERRIDES,
-    );
-    for (level, expected) in [(level - 1, ErrorCode::InvalidConfig), (level, ErrorCode::None)] {
-        cluster.finalize(level);
-        for resource in [ALL_BROKERS, BROKER_1] {
+    let key = "max.connections.per.ip.overrides";
+    for resource in [ALL_BROKERS, BROKER_1] {
+        for value in ["", "10.0.0.7:500,[::1]:20"] {
             assert_eq!(
-                alter(&mut cluster, resource, ConfigOp::Set, key, ""),
+                alter(&mut cluster, resource, ConfigOp::Set, key, value),
                 ErrorCode::None
-            );
-            assert_eq!(
-                alter(
-                    &mut cluster,
-                    resource,
-                    ConfigOp::Set,
-                    key,
-                    "10.0.0.7:500,[::1]:20"
-                ),
-                expected
             );
         }
     }
@@ -215,8 +198,7 @@ fn every_address() -> QuotaEntity {
 
 #[test]
 fn a_connection_rate_that_rounds_to_zero_is_rejected() {
-    let mut cluster = Cluster::new();
-    cluster.finalize(ACCESS_CONTROL);
+    let cluster = Cluster::new();
     for (rate, expected) in [(1e-9, ErrorCode::InvalidRequest), (1.0, ErrorCode::None)] {
         let request = AlterClientQuotasRequest {
             entries: vec![AlterClientQuota {
@@ -236,7 +218,6 @@ fn a_connection_rate_that_rounds_to_zero_is_rejected() {
 #[test]
 fn stored_zero_connection_limits_are_ignored() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
-    cluster.finalize(ACCESS_CONTROL);
     let stored = |key, value| records::config_record(&ConfigResource::ClusterDefault, key, Some(value));
     cluster.commit_records(vec![
         stored("max.connections", "0"),
@@ -324,9 +305,6 @@ fn recovery_on_other_brokers_requires_all_replicas_to_be_unregistered() {
         let outcome = decisions::unregister(cluster.view(), b(id)).expect("registered");
         cluster.commit(outcome);
     }
-    cluster.finalize(REASSIGNMENT);
-    assert_eq!(recover(&mut cluster, tp, 3), ErrorCode::UnsupportedVersion);
-    cluster.finalize(LOG_RESET);
     assert_eq!(recover(&mut cluster, tp, 4), rejected, "4 is fenced");
     assert!(cluster.image.log_resets.is_empty());
     assert_eq!(recover(&mut cluster, tp, 3), ErrorCode::None);
@@ -351,14 +329,17 @@ fn a_rejected_upgrade_names_the_blocking_node_for_every_feature() {
         incarnation: cluster.image.brokers[&b(1)].incarnation,
         features: SUPPORTED.iter().map(SupportedFeatureRange::to_wire).collect(),
     };
-    let update = |name: &str| FeatureUpdate {
+    let update = |name: &str, level| FeatureUpdate {
         name: name.to_owned(),
-        level: 1,
+        level,
         upgrade_type: FeatureUpgradeType::Upgrade.into(),
     };
     let request = UpdateFeaturesRequest {
         // The first is at that level already.
-        updates: vec![update(METADATA_VERSION), update(TRANSACTION_VERSION)],
+        updates: vec![
+            update(METADATA_VERSION, METADATA_FLOOR.into()),
+            update(TRANSACTION_VERSION, 1),
+        ],
         ..UpdateFeaturesRequest::default()
     };
     let survey = FeatureSupportByNode::from([(b(1), Some(known)), (b(103), None)]);
@@ -376,11 +357,8 @@ fn set_audit(cluster: &mut Cluster, value: &str) -> ErrorCode {
 }
 
 #[test]
-fn the_audit_topic_needs_its_level_and_never_adopts_a_topic() {
+fn the_audit_topic_never_adopts_a_topic() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
-    cluster.finalize(AUDIT_TOPIC - 1);
-    assert_ne!(set_audit(&mut cluster, "true"), ErrorCode::None);
-    cluster.finalize(AUDIT_TOPIC);
     let id = cluster.create(audit_topic::NAME, &[1], &[]).topic_id.to_string();
     let marked = alter(&mut cluster, ALL_BROKERS, ConfigOp::Set, audit_topic::ID_KEY, &id);
     assert_ne!(marked, ErrorCode::None);
@@ -391,7 +369,6 @@ fn the_audit_topic_needs_its_level_and_never_adopts_a_topic() {
 #[test]
 fn the_enabled_audit_topic_keeps_its_identity_and_its_records() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3, 4], |_| "");
-    cluster.finalize(AUDIT_TOPIC);
     assert_eq!(set_audit(&mut cluster, "true"), ErrorCode::None);
     let id_key = audit_topic::ID_KEY;
     alter(&mut cluster, ALL_BROKERS, ConfigOp::Delete, id_key, "");

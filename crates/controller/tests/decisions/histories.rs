@@ -6,17 +6,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use controller::decisions::{self, MonotonicTime, ProbeResult, SessionAction, SessionTracker};
+use controller::decisions::{self, MonotonicTime, ProbeResult, ReportedLogs, SessionAction, SessionTracker};
 use metadata::{PartitionRegistration, configs::min_insync_replicas};
 use proptest::prelude::*;
 use protocol::{
     BrokerEpoch, BrokerId, DirectoryId, ErrorCode, IncarnationId, Offset, TopicPartition,
-    features::REASSIGNMENT,
     grpc::v1::{
         AlterConfig, AlterConfigsRequest, AlterConfigsResource, AlterPartitionReassignmentsRequest,
         AlterReassignment, AssignDirectoriesRequest, BrokerIds, ConfigOp, ConfigResourceType,
         CreatePartitionsRequest, DamagedPartition, DeleteTopicsRequest, DirectoryAssignment, DirectoryRuns,
-        ElectLeadersRequest, NewPartitions, PartitionRef, TopicRef,
+        ElectLeadersRequest, NewPartitions, PartitionRef, ReplicaLogOutline, ReplicaLogReport, TopicRef,
     },
 };
 
@@ -168,7 +167,6 @@ impl World {
             put_by: Vec::new(),
             troubled: BTreeSet::new(),
         };
-        world.cluster.finalize(REASSIGNMENT);
         for id in 1..=BROKERS {
             let blank = [world.blank(), world.blank()];
             world.dirs.insert(id, blank);
@@ -659,7 +657,46 @@ impl World {
                 let replicas = self.cluster.partition(tp).replicas;
                 self.complete.insert(tp, self.disks_of(&replicas, tp));
             }
+            self.report_logs(tp);
         }
+    }
+
+    /// The running replicas report their logs if a member of the ELR waits for their comparison.
+    fn report_logs(&mut self, tp: TopicPartition) {
+        let partition = self.cluster.partition(tp);
+        if partition.leader.is_some() || self.idle_member(tp, &partition).is_none() {
+            return;
+        }
+        let (mut logs, now) = (ReportedLogs::default(), MonotonicTime(0));
+        for &id in &partition.replicas {
+            let Some((disk, broker)) = self.disk_of(id, tp).zip(self.cluster.image.brokers.get(&id)) else {
+                continue;
+            };
+            let log = ReplicaLogOutline {
+                log_end: self.complete[&tp].contains(&(id, disk)).into(),
+                ..ReplicaLogOutline::default()
+            };
+            let report = ReplicaLogReport {
+                topic_id: tp.topic_id.to_vec().into(),
+                partition: tp.partition.get(),
+                leader_epoch: partition.leader_epoch.get(),
+                log: (!self.failed.contains(&(id, tp))).then_some(log),
+            };
+            logs.update(&self.cluster.image, id, broker.epoch, &[report], now);
+        }
+        let outcome = decisions::compare_logs(self.cluster.view(), &logs, &[tp], now);
+        self.cluster.commit(outcome);
+    }
+
+    fn is_live(&self, id: BrokerId) -> bool {
+        let broker = self.cluster.image.brokers.get(&id);
+        broker.is_some_and(|broker| broker.is_eligible())
+    }
+
+    /// A member of the ELR that could lead.
+    fn idle_member(&self, tp: TopicPartition, partition: &PartitionRegistration) -> Option<BrokerId> {
+        let mut members = partition.elr.iter().copied();
+        members.find(|&id| self.is_live(id) && !self.failed.contains(&(id, tp)) && self.is_online(id, tp))
     }
 
     fn check(&self) {
@@ -677,16 +714,14 @@ impl World {
             }
             // No disk is ever destroyed, so the partition must always wait for one that has all records.
             let waited_for = members().any(|id| complete.iter().any(|(holder, _)| holder == id));
-            assert!(waited_for, "{tp} is given up: {partition:?}");
+            // A last member that reports a loss leaves the ELR, and the logs of all replicas decide instead.
+            let waits_for_logs = members().next().is_none() && self.cluster.image.election(*tp).is_comparing;
+            assert!(waited_for || waits_for_logs, "{tp} is given up: {partition:?}");
             self.check_leader(*tp, &partition);
         }
     }
 
     fn check_leader(&self, tp: TopicPartition, partition: &PartitionRegistration) {
-        let is_live = |id: &BrokerId| {
-            let broker = self.cluster.image.brokers.get(id);
-            broker.is_some_and(|broker| broker.is_eligible())
-        };
         if let Some(leader) = partition.leader {
             assert!(
                 self.is_online(leader, tp),
@@ -695,14 +730,11 @@ impl World {
             let mut live = partition
                 .replicas
                 .iter()
-                .filter(|id| is_live(id) && !self.troubled.contains(id));
+                .filter(|id| self.is_live(**id) && !self.troubled.contains(id));
             let homeless = live.find(|&&id| !self.is_online(id, tp));
             assert_eq!(homeless, None, "could copy {tp}: {partition:?}");
         } else {
-            let idle = partition
-                .elr
-                .iter()
-                .find(|&&id| is_live(&id) && !self.failed.contains(&(id, tp)) && self.is_online(id, tp));
+            let idle = self.idle_member(tp, partition);
             assert_eq!(idle, None, "could lead {tp}: {partition:?}");
         }
     }

@@ -1,13 +1,12 @@
 //! An internal topic that was created with too few replicas is raised, unless an operator may have chosen them.
 
-use controller::decisions::{ReassignmentObstacle, ReplicaMoveReason};
+use controller::decisions::{Balancer, ReassignmentObstacle, ReplicaMoveReason};
 use metadata::configs::{SCHEMAS_TOPIC, audit_topic, min_insync_replicas};
 use metadata::{ConfigResource, records};
-use protocol::features::RACK_LAYOUT;
 use protocol::grpc::v1::{FactorOrigin, MoveReason, Register};
 use protocol::{CONSUMER_OFFSETS, ErrorCode, TRANSACTION_STATE, TopicPartition};
 
-use super::balancer::{World, partitions};
+use super::balancer::{DELAY, World, fill, partitions};
 use super::cluster::{b, dir};
 use super::rack_spread::BY_TENS;
 
@@ -132,16 +131,41 @@ fn a_topic_whose_only_partition_has_moved_is_still_raised() {
 }
 
 #[test]
-fn raising_waits_for_the_new_level_but_not_for_balancing() {
+fn raising_does_not_wait_for_balancing() {
     let mut world = World::new(&[], BY_TENS).without_evenness();
-    world.cluster.finalize(RACK_LAYOUT - 1);
     world.start(&[10]);
     world.create_placed(CONSUMER_OFFSETS, 3, 1, &OWN_SETTINGS);
     world.start(&[20, 30]);
-    assert_eq!((world.tick(1_000), world.stuck()), (vec![], vec![]));
-    world.cluster.finalize(RACK_LAYOUT);
     world.settle();
     assert_eq!(world.factors(), [3]);
+}
+
+#[test]
+fn nothing_moves_after_a_start_of_the_cluster_while_a_broker_is_merely_late() {
+    for comes_back in [true, false] {
+        let mut world = World::new(&[], BY_TENS);
+        world.start(&[10]);
+        world.create_placed(CONSUMER_OFFSETS, 4, 1, &OWN_SETTINGS);
+        world.start(&[11, 20, 21, 30]);
+        fill(&mut world, 1, &[10, 11]);
+        world.cluster.fence(21);
+        world.balancer = Balancer::awaiting(&world.cluster.image);
+        for id in [10, 11, 20, 30] {
+            world.report_factor(id, 3);
+        }
+        assert_eq!([world.tick(0), world.tick(DELAY - 1)], [[], []]);
+        if comes_back {
+            world.report_factor(21, 3);
+            world.cluster.unfence(21);
+        }
+        let moves = world.tick(1);
+        for reason in [
+            ReplicaMoveReason::ReplicationFactor,
+            ReplicaMoveReason::RackSpread,
+        ] {
+            assert!(moves.contains(&reason), "{moves:?}");
+        }
+    }
 }
 
 #[test]

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use controller::decisions::{self, ReplicaMoveReason};
 use metadata::configs::{ConfigScope, LEADER_RACKS_KEY, are_leader_racks_usable, validate};
 use metadata::{ConfigResource, records};
-use protocol::features::RACK_LAYOUT;
 use protocol::grpc::v1::{AlterConfig, AlterConfigsRequest, AlterConfigsResource, ConfigOp};
 use protocol::{ErrorCode, TopicPartition};
 
@@ -59,14 +58,9 @@ impl World {
 }
 
 #[test]
-fn the_key_needs_its_level_and_is_set_only_at_runtime() {
+fn the_key_is_set_only_at_runtime() {
     let mut world = World::new(&[10, 20], BY_TENS);
-    world.cluster.finalize(RACK_LAYOUT - 1);
     world.cluster.create("t", &[10], &[]);
-    assert_eq!(world.prefer(CLUSTER, "a"), ErrorCode::InvalidConfig);
-    assert_eq!(world.prefer(&topic("t"), "a"), ErrorCode::InvalidConfig);
-    assert!(!are_leader_racks_usable(&world.cluster.image, "a"));
-    world.cluster.finalize(RACK_LAYOUT);
     assert_eq!(world.prefer(CLUSTER, "a"), ErrorCode::None);
     assert_eq!(world.prefer(&topic("t"), "a,a"), ErrorCode::InvalidConfig);
     assert_eq!(

@@ -4,7 +4,6 @@ use controller::decisions;
 use metadata::access;
 use protocol::{
     ErrorCode,
-    features::{ACCESS_CONTROL, GROUP_ACLS},
     grpc::v1::{
         AccessPolicy, Acl, AclFilter, AlterConfig, AlterConfigsRequest, AlterConfigsResource,
         AlterScramCredentialsRequest, ConfigOp, CreateAclsRequest, DeleteAclsRequest, ScramCredential,
@@ -31,8 +30,7 @@ struct Secured {
 
 impl Secured {
     fn new(super_users: &[&str], users: &[&str]) -> Self {
-        let mut cluster = Cluster::new();
-        cluster.finalize(ACCESS_CONTROL);
+        let cluster = Cluster::new();
         let policy = AccessPolicy {
             has_authorizer: true,
             super_users: super_users.iter().map(|name| format!("User:{name}")).collect(),
@@ -73,7 +71,6 @@ impl Secured {
     /// Only tokens log in. The caller `a` is an administrator by name, and is in the group `ops`.
     fn with_groups() -> Self {
         let mut secured = Self::new(&[], &[]);
-        secured.cluster.finalize(GROUP_ACLS);
         secured.policy = AccessPolicy {
             accepts_tokens: true,
             other_principals: vec!["User:a".to_owned()],

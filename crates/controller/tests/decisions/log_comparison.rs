@@ -3,7 +3,7 @@
 use controller::decisions::{self, COMPARISON_TIMEOUT_MS, MonotonicTime, ReportedLogs};
 use metadata::{SnapshotReader, snapshot_entries};
 use proptest::prelude::*;
-use protocol::features::REPLICA_REPAIR;
+use protocol::features::METADATA_FLOOR;
 use protocol::grpc::v1::{
     AlterPartitionsRequest, DamagedPartition, ElectLeadersRequest, PartitionDeletion, ReplicaLogEpoch,
     ReplicaLogOutline, ReplicaLogReport,
@@ -38,9 +38,8 @@ fn committed(end: i64) -> ReplicaLogOutline {
 
 impl Fixture {
     /// Three stopped replicas, of which only broker 1 is in the ELR.
-    fn stopped(level: i16, unclean: &str) -> Self {
+    fn stopped(unclean: &str) -> Self {
         let mut cluster = Cluster::with_brokers(&[1, 2, 3], |_| "");
-        cluster.finalize(level);
         let configs = [
             ("min.insync.replicas", "1"),
             ("unclean.leader.election.enable", unclean),
@@ -59,7 +58,7 @@ impl Fixture {
 
     /// Broker 1 has been elected from the ELR, and the others have started since.
     fn restarted(unclean: &str) -> Self {
-        let mut fixture = Self::stopped(REPLICA_REPAIR, unclean);
+        let mut fixture = Self::stopped(unclean);
         for id in [1, 2, 3] {
             fixture.cluster.restart(id);
         }
@@ -143,7 +142,7 @@ impl Fixture {
 
 #[test]
 fn a_replica_with_a_known_loss_waits_for_every_other_copy() {
-    let mut fixture = Fixture::stopped(REPLICA_REPAIR, "false");
+    let mut fixture = Fixture::stopped("false");
     fixture.restart_with_loss(1);
     fixture.cluster.restart(1);
     fixture.cluster.restart(2);
@@ -184,7 +183,7 @@ fn a_loss_without_a_better_copy_is_recorded_until_the_next_restart() {
 
 #[test]
 fn a_returning_member_is_compared_with_running_replicas_before_it_leads() {
-    let mut fixture = Fixture::stopped(REPLICA_REPAIR, "false");
+    let mut fixture = Fixture::stopped("false");
     fixture.cluster.restart(2);
     fixture.cluster.restart(1);
     assert_eq!(fixture.report(1, committed(40)), None);
@@ -217,7 +216,7 @@ fn only_a_high_watermark_above_the_divergence_replaces_a_member() {
 
 #[test]
 fn a_complete_member_waits_for_a_silent_replica_only_until_the_timeout() {
-    let mut fixture = Fixture::stopped(REPLICA_REPAIR, "false");
+    let mut fixture = Fixture::stopped("false");
     fixture.cluster.restart(2);
     fixture.cluster.restart(1);
     assert_eq!(fixture.report(1, committed(40)), None);
@@ -243,7 +242,7 @@ fn after_a_power_failure_the_best_log_leads_and_no_loss_is_reported() {
 
 #[test]
 fn the_best_log_leads_even_if_the_last_member_has_lost_records_that_nobody_has() {
-    let mut fixture = Fixture::stopped(REPLICA_REPAIR, "false");
+    let mut fixture = Fixture::stopped("false");
     fixture.restart_with_loss(1);
     // An earlier release reports the high watermark that it had before the loss.
     fixture.report(1, log(&[], 40, 0));
@@ -318,16 +317,12 @@ fn deleted_records_do_not_stand_for_newer_ones_at_the_same_offsets() {
 }
 
 #[test]
-fn nothing_is_recorded_before_the_feature_level() {
-    let mut fixture = Fixture::stopped(REPLICA_REPAIR - 1, "false");
-    fixture.restart_with_loss(1);
-    assert_eq!(fixture.leader(), Some(1));
-    assert!(fixture.cluster.image.elections.is_empty());
-    fixture.cluster.finalize(REPLICA_REPAIR);
-    assert!(
-        fixture.election().unclean_epoch.is_some(),
-        "two replicas may have missed one"
-    );
+fn the_migration_assumes_an_unclean_election_wherever_a_replica_is_outside_the_isr() {
+    let mut fixture = Fixture::stopped("false");
+    assert_eq!(fixture.election().unclean_epoch, None);
+    fixture.cluster.image.features.clear();
+    fixture.cluster.finalize(METADATA_FLOOR);
+    assert!(fixture.election().unclean_epoch.is_some());
 }
 
 proptest! {

@@ -3,7 +3,6 @@
 use controller::decisions::{self, MirrorDecisionInputs};
 use metadata::mirrors::WriteAccess;
 use metadata::{ConfigResource, SnapshotReader, access, snapshot_entries};
-use protocol::features::{MIRROR_LINKS, SITE_SWITCHOVER};
 use protocol::grpc::v1::mirror_change::Change;
 use protocol::grpc::v1::{
     Acl, AclRecord, AdvanceTruncationChange, AllocateProducerIdsRequest, AlterLinkChange, AlterMirrorRequest,
@@ -151,22 +150,12 @@ fn advance(cluster: &Cluster, tp: TopicPartition) -> Change {
 /// Two brokers, the link `old`, and its topic `orders` with one partition.
 fn mirroring() -> Cluster {
     let mut cluster = Cluster::with_brokers(&[1, 2], |_| "");
-    cluster.finalize(MIRROR_LINKS);
     assert_eq!(
         change(&mut cluster, create_link("source", "", false)),
         ErrorCode::None
     );
     assert_eq!(change(&mut cluster, sync_orders(1, "60000")), ErrorCode::None);
     cluster
-}
-
-#[test]
-fn links_need_their_feature_level() {
-    let mut cluster = Cluster::with_brokers(&[1], |_| "");
-    cluster.finalize(MIRROR_LINKS - 1);
-    let error = decisions::alter_mirror(cluster.view(), &request(create_link("source", "", false)), INPUTS)
-        .unwrap_err();
-    assert_eq!(code(Some(&error)), ErrorCode::UnsupportedVersion);
 }
 
 #[test]
@@ -296,7 +285,6 @@ fn a_promotion_or_failover_admits_the_clients_that_were_turned_away() {
 
     for failover in [false, true] {
         let mut cluster = mirroring();
-        cluster.finalize(SITE_SWITCHOVER);
         let record =
             metadata::records::config_record(&ConfigResource::ClusterDefault, TURNED_AWAY_KEY, Some("true"));
         cluster.commit_records(vec![record]);
@@ -486,14 +474,7 @@ fn a_link_removes_only_the_acls_and_quotas_that_it_created() {
 #[test]
 fn an_upgraded_cluster_remembers_the_ids_that_it_issued_before_its_first_link() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
-    cluster.finalize(MIRROR_LINKS - 1);
-    let request = AllocateProducerIdsRequest {
-        broker_id: 1,
-        broker_epoch: cluster.epoch(1).get(),
-    };
-    let outcome = decisions::allocate_producer_ids(cluster.view(), &request, 7).unwrap();
-    assert_eq!(cluster.commit(outcome).first.get(), 0);
-    cluster.finalize(MIRROR_LINKS);
+    cluster.image.next_producer_id = protocol::ProducerId(1_000);
     change(&mut cluster, create_link("source", "", false));
     assert_eq!(cluster.image.shared_producer_ids_end.get(), 1_000);
 }
@@ -501,7 +482,6 @@ fn an_upgraded_cluster_remembers_the_ids_that_it_issued_before_its_first_link() 
 #[test]
 fn a_new_cluster_issues_producer_ids_only_from_its_own_range() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
-    cluster.finalize(MIRROR_LINKS);
     let request = AllocateProducerIdsRequest {
         broker_id: 1,
         broker_epoch: cluster.epoch(1).get(),
@@ -580,7 +560,6 @@ fn only_a_link_to_the_same_source_revokes_the_acls_of_a_deleted_link() {
         })
     };
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
-    cluster.finalize(MIRROR_LINKS);
     for (source, removed, left) in [("east", false, 1), ("north", true, 1), ("east", true, 0)] {
         let delete = Change::DeleteLink(DeleteLinkChange::default());
         for step in [create_link(source, "", false), sync(removed), delete] {
@@ -604,8 +583,6 @@ fn a_link_changes_only_the_group_settings_that_it_has_copied() {
         let here = cluster.image.config(&workers, KEY).unwrap_or("none");
         format!("{code:?} {here}")
     };
-    assert_eq!(sync(&mut cluster, Some("3")), "PolicyViolation none");
-    cluster.finalize(SITE_SWITCHOVER);
     assert_eq!(sync(&mut cluster, Some("3")), "None 3");
     // This cluster's bounds apply.
     assert_eq!(sync(&mut cluster, Some("20")), "InvalidConfig 3");
@@ -639,17 +616,14 @@ fn the_differences_outlast_a_pause_and_a_replacement() {
 }
 
 #[test]
-fn a_finished_truncation_leaves_the_end_of_the_common_records_from_level_17() {
+fn a_finished_truncation_leaves_the_end_of_the_common_records() {
     let mut cluster = mirroring();
-    for (level, expected) in [(SITE_SWITCHOVER - 1, None), (SITE_SWITCHOVER, Some(10))] {
-        cluster.finalize(level);
-        let begin = truncate(&cluster);
-        change(&mut cluster, begin);
-        for _ in 0..2 {
-            assert_eq!(cluster.image.mirrors.partitions[&FIRST].common_end, None);
-            let step = advance(&cluster, FIRST);
-            change(&mut cluster, step);
-        }
-        assert_eq!(cluster.image.mirrors.partitions[&FIRST].common_end, expected);
+    let begin = truncate(&cluster);
+    change(&mut cluster, begin);
+    for _ in 0..2 {
+        assert_eq!(cluster.image.mirrors.partitions[&FIRST].common_end, None);
+        let step = advance(&cluster, FIRST);
+        change(&mut cluster, step);
     }
+    assert_eq!(cluster.image.mirrors.partitions[&FIRST].common_end, Some(10));
 }

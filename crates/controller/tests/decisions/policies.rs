@@ -6,7 +6,6 @@ use metadata::ConfigResource;
 use metadata::configs::policies::TopicPolicy;
 use metadata::configs::{PinnedDefaults, TopicSettings, min_insync_replicas};
 use proptest::prelude::*;
-use protocol::features::TOPIC_POLICIES;
 use protocol::grpc::v1::{
     AlterConfig, AlterConfigsRequest, AlterConfigsResource, AlterPartitionReassignmentsRequest,
     AlterReassignment, ConfigEntry, ConfigOp, ConfigResourceType, CreatePartitionsRequest,
@@ -64,8 +63,7 @@ struct Tenants(Cluster);
 
 impl Tenants {
     fn new() -> Self {
-        let mut cluster = Cluster::with_brokers(&[1, 2, 3, 4], |_| "");
-        cluster.finalize(TOPIC_POLICIES);
+        let cluster = Cluster::with_brokers(&[1, 2, 3, 4], |_| "");
         Self(cluster)
     }
 
@@ -484,12 +482,6 @@ fn a_policy_with_a_mistake_is_rejected_with_advice() {
         assert_eq!(code(Some(&error)), ErrorCode::InvalidConfig, "{keys}");
         assert!(error.message.contains(advice), "{keys}: {}", error.message);
     }
-    tenants.0.finalize(TOPIC_POLICIES - 1);
-    let early = tenants.alter(ConfigResourceType::TopicPolicy, "a.", None, "partitions.max=1");
-    assert!(
-        early.message.contains("requires metadata.version 17"),
-        "{early:?}"
-    );
 }
 
 const PREFIXES: [&str; 5] = ["", "a", "a.", "a.b", "b"];

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use controller::decisions::{self, ReassignmentObstacle, ReplicaMoveReason};
 use metadata::ConfigResource;
 use proptest::prelude::*;
-use protocol::features::RACK_LAYOUT;
 use protocol::grpc::v1::{CreatePartitionsRequest, NewPartitions};
 use protocol::{ErrorCode, TopicPartition};
 
@@ -17,11 +16,9 @@ pub(crate) const BY_TENS: fn(i32) -> &'static str = |id| ["", "a", "b", "c", "d"
 const TWO_SITES: [i32; 6] = [10, 11, 12, 20, 21, 22];
 
 impl World {
-    /// A cluster with the racks of [`BY_TENS`], at the level that counts replicas.
+    /// A cluster with the racks of [`BY_TENS`].
     pub(crate) fn with_racks(brokers: &[i32]) -> Self {
-        let mut world = Self::new(brokers, BY_TENS);
-        world.cluster.finalize(RACK_LAYOUT);
-        world
+        Self::new(brokers, BY_TENS)
     }
 
     /// The racks of the partition's target replicas, sorted, such as `aabb`.
@@ -107,13 +104,10 @@ fn only_a_usable_broker_makes_a_spread_uneven() {
 }
 
 #[test]
-fn three_and_one_is_repaired_from_the_new_level_on_unless_it_is_pinned() {
+fn three_and_one_is_repaired_unless_it_is_pinned() {
     let mut world = World::new(&TWO_SITES, BY_TENS);
-    world.cluster.finalize(RACK_LAYOUT - 1);
     let pinned = world.cluster.create_pinned("pinned", &[10, 11, 12, 20], &[]);
     fill(&mut world, 4, &[10, 11, 12, 20]);
-    assert_eq!((world.tick(1_000), world.stuck()), (vec![], vec![]));
-    world.cluster.finalize(RACK_LAYOUT);
     assert_eq!(world.tick(1_000), [ReplicaMoveReason::RackSpread; 4]);
     world.settle();
     for tp in partitions(&world.cluster.image) {

@@ -3,16 +3,13 @@
 
 use protocol::{
     ErrorCode, TopicPartition,
-    features::REASSIGNMENT,
     grpc::v1::{AlterPartitionReassignmentsRequest, AlterReassignment, BrokerIds, PartitionRef},
 };
 
 use super::cluster::{Cluster, b, code};
 
 fn cluster() -> Cluster {
-    let mut cluster = Cluster::with_brokers(&[1, 2, 3, 4, 5], |_| "");
-    cluster.finalize(REASSIGNMENT);
-    cluster
+    Cluster::with_brokers(&[1, 2, 3, 4, 5], |_| "")
 }
 
 fn requested_change(tp: TopicPartition, target: Option<&[i32]>) -> AlterReassignment {
@@ -232,11 +229,4 @@ fn invalid_requests_get_kafka_error_codes() {
     ];
     assert_eq!(ask(&mut cluster, twice, true), [None, InvalidRequest]);
     assert_eq!(lists(&cluster, tp).0, [4, 2, 3, 1]);
-
-    let mut old = Cluster::with_brokers(&[1, 2], |_| "");
-    let tp = old.create("t", &[1], &[]);
-    assert_eq!(
-        ask(&mut old, vec![requested_change(tp, Some(&[2]))], true),
-        [UnsupportedVersion]
-    );
 }

@@ -1,7 +1,6 @@
 //! Tests for the decisions about tiered storage.
 
 use controller::decisions;
-use protocol::features::{MIRROR_LINKS, TIERED_STORAGE};
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{
     AlterConfig, AlterConfigsRequest, AlterConfigsResource, AlterTieringRequest, ConfigEntry, ConfigOp,
@@ -41,7 +40,6 @@ fn register(id: &str, previous_id: &str) -> Change {
 
 fn with_store() -> Cluster {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
-    cluster.finalize(TIERED_STORAGE);
     assert_eq!(change(&mut cluster, register("store", "")), ErrorCode::None);
     cluster
 }
@@ -119,16 +117,13 @@ fn purge(directory: &str, state: TierPurgeState) -> Change {
 }
 
 #[test]
-fn tiering_needs_the_feature_level_a_store_and_consistent_keys() {
+fn tiering_needs_a_store_and_consistent_keys() {
     let mut cluster = Cluster::with_brokers(&[1], |_| "");
-    cluster.finalize(MIRROR_LINKS);
     let tp = cluster.create("t", &[1], &[("retention.ms", "1000")]);
     let rejects = |cluster: &mut Cluster, values: &[(&str, &str)], text: &str| {
         let message = set(cluster, ConfigResourceType::Topic, values);
         assert!(message.contains(text), "{values:?}: {message}");
     };
-    rejects(&mut cluster, &[ENABLE], "ottla features upgrade");
-    cluster.finalize(TIERED_STORAGE);
     rejects(&mut cluster, &[ENABLE], "ottla.tier.url");
     change(&mut cluster, register("store", ""));
     rejects(

@@ -3,7 +3,6 @@
 use controller::decisions::{self, PurgeReason};
 use metadata::access::{acl_record, remove_acl_record};
 use metadata::{SnapshotReader, mirrors, snapshot_entries};
-use protocol::features::TOPIC_UNDELETE;
 use protocol::grpc::v1::alter_deleted_topic_request::Change;
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::{
@@ -20,7 +19,6 @@ use super::tiering::delete;
 const HOUR_MS: i64 = 3_600_000;
 
 pub(crate) fn enable(cluster: &mut Cluster) {
-    cluster.finalize(TOPIC_UNDELETE);
     cluster.commit_records(vec![metadata::undelete::by_default_record()]);
 }
 
@@ -93,14 +91,9 @@ fn expire(cluster: &mut Cluster, now_ms: Option<i64>) -> Vec<PurgeReason> {
 }
 
 #[test]
-fn an_upgraded_cluster_deletes_permanently_until_the_level_and_the_period_are_set() {
-    for (level, period, is_kept) in [
-        (TOPIC_UNDELETE - 1, "5", false),
-        (TOPIC_UNDELETE, "-1", false),
-        (TOPIC_UNDELETE, "5", true),
-    ] {
+fn an_upgraded_cluster_deletes_permanently_until_the_period_is_set() {
+    for (period, is_kept) in [("-1", false), ("5", true)] {
         let mut cluster = Cluster::with_brokers(&[1], |_| "");
-        cluster.finalize(level);
         cluster.defaults(&[("ottla.topic.undelete.ms", period)]);
         let tp = cluster.create("t", &[1], &[]);
         delete(&mut cluster, "t");
@@ -362,7 +355,6 @@ fn a_group_denial_that_ends_adds_readers_only_if_it_had_an_effect() {
     ] {
         let mut cluster = Cluster::with_brokers(&[1], |_| "");
         enable(&mut cluster);
-        cluster.finalize(protocol::features::GROUP_ACLS);
         let tp = cluster.create("pay", &[1], &[]);
         cluster.commit_records(vec![
             claim(at_deletion),
@@ -378,7 +370,6 @@ fn a_group_denial_that_ends_adds_readers_only_if_it_had_an_effect() {
 #[test]
 fn only_an_administrator_restores_a_topic_beyond_the_partition_limit() {
     let (mut cluster, tp) = with_deleted_topic();
-    cluster.finalize(protocol::features::TOPIC_POLICIES);
     cluster.create("t2", &[1], &[]);
     let policy = metadata::ConfigResource::TopicPolicy("t".to_owned());
     let limit = |value| {

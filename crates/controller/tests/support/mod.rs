@@ -136,6 +136,7 @@ impl Quorum {
         };
         let stop = CancellationToken::new();
         let config = ControllerConfig {
+            anonymous_authorizer: None,
             node_id: seat.id,
             cluster_id: Some(cluster_id()),
             incarnation: IncarnationId::random(),

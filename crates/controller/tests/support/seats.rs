@@ -69,6 +69,7 @@ impl Seat {
     pub(crate) async fn start(&mut self, voters: &[(BrokerId, String)]) -> Result<Running, StartError> {
         let stop = CancellationToken::new();
         let config = ControllerConfig {
+            anonymous_authorizer: None,
             node_id: self.id,
             cluster_id: Some(cluster_id()),
             incarnation: IncarnationId::random(),

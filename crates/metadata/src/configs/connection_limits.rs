@@ -2,15 +2,13 @@
 
 use std::net::IpAddr;
 
-use protocol::features::CONNECTION_LIMIT_OVERRIDES;
 use security::quota::connection_rate;
 
-use super::def::{BrokerSynonym, ConfigError, list_items};
+use super::def::{BrokerSynonym, list_items};
 use super::listener_keys::listener_prefix;
 use super::node_keys;
 use super::resolve::{ConfigSource, NodeDefaults, node_setting, node_values};
-use super::schema_settings::check_level;
-use crate::{ClusterImage, ConfigResource};
+use crate::ClusterImage;
 
 /// The connection limit keys that would block every client if they were set to 0.
 pub(super) const CONNECTION_LIMITS: [&str; 3] = [
@@ -91,19 +89,6 @@ pub fn overrides_without_effect(node: &NodeDefaults) -> Vec<&str> {
     let mut entries = list_items(node.value(OVERRIDES_KEY).unwrap_or_default());
     entries.retain(|entry| parse_override(entry).is_none_or(|(_, count)| count < general));
     entries
-}
-
-/// Checks the `max.connections.per.ip.overrides` that `resource` has in `image`.
-pub fn check_connection_overrides(
-    image: &ClusterImage,
-    resource: &ConfigResource,
-) -> Result<(), ConfigError> {
-    match image.config(resource, OVERRIDES_KEY) {
-        Some(value) if !list_items(value).is_empty() => {
-            check_level(image, OVERRIDES_KEY, CONNECTION_LIMIT_OVERRIDES)
-        }
-        _ => Ok(()),
-    }
 }
 
 /// Whether `value` of `key` has an entry that is not `ADDRESS:COUNT`.

@@ -1,13 +1,10 @@
-//! A topic's delivery delay, and a share group's retry backoff.
+//! A topic's delivery delay.
 
 use std::time::Duration;
 
-use protocol::features::{DELAYED_DELIVERY, METADATA_VERSION, PREVIOUS_DELIVERY_DELAY};
 use protocol::grpc::v1::MetadataRecord;
 use protocol::{PreviousDelay, TopicName};
 
-use super::group_keys::OTTLA_SHARE_RETRY_BACKOFF_MS;
-use super::group_overrides::group_value;
 use super::key::TopicKey;
 use super::topic_keys::{
     MESSAGE_TIMESTAMP_TYPE, OTTLA_DELIVERY_DELAY_MS, OTTLA_DELIVERY_PREVIOUS_DELAY_MS,
@@ -52,7 +49,7 @@ pub fn previous_delay_records(
     now_ms: i64,
 ) -> Vec<MetadataRecord> {
     let [old_ms, new_ms] = [before, after].map(|image| number(image, topic, OTTLA_DELIVERY_DELAY_MS));
-    if new_ms >= old_ms || before.metadata_version() < PREVIOUS_DELIVERY_DELAY {
+    if new_ms >= old_ms {
         return Vec::new();
     }
     // An even longer delay stays as long as it protects records.
@@ -76,24 +73,7 @@ pub fn previous_delay_records(
         .into()
 }
 
-fn check_level(image: &ClusterImage, key: &str, needed: i16) -> Result<(), ConfigError> {
-    match image.metadata_version() {
-        level if level >= needed => Ok(()),
-        level => Err(ConfigError::Conflict(format!(
-            "{key} needs {METADATA_VERSION} {needed}, and the cluster is at {level}: run `ottla features \
-             upgrade` once every node runs this version"
-        ))),
-    }
-}
-
 pub(super) fn check_topic(image: &ClusterImage, topic: &TopicName) -> Result<(), ConfigError> {
-    if previous_delay(image, topic) != PreviousDelay::default() {
-        check_level(
-            image,
-            OTTLA_DELIVERY_PREVIOUS_DELAY_MS.name,
-            PREVIOUS_DELIVERY_DELAY,
-        )?;
-    }
     if delivery_delay(image, topic).is_zero() {
         return Ok(());
     }
@@ -109,14 +89,7 @@ pub(super) fn check_topic(image: &ClusterImage, topic: &TopicName) -> Result<(),
              it to {APPEND_TIME}"
         )));
     }
-    check_level(image, OTTLA_DELIVERY_DELAY_MS.name, DELAYED_DELIVERY)
-}
-
-pub(super) fn check_group(image: &ClusterImage, group: &str) -> Result<(), ConfigError> {
-    match group_value(image, group, OTTLA_SHARE_RETRY_BACKOFF_MS) {
-        Some(1..) => check_level(image, OTTLA_SHARE_RETRY_BACKOFF_MS.name, DELAYED_DELIVERY),
-        _ => Ok(()),
-    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -124,11 +97,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_delay_needs_append_times_an_ordinary_topic_and_the_feature_level() {
+    fn a_delay_needs_append_times_and_an_ordinary_topic() {
         for (name, timestamps, expected) in [
             ("jobs", "CreateTime", "counts from the append time"),
             (SCHEMAS_TOPIC, APPEND_TIME, "brokers read this topic"),
-            ("jobs", APPEND_TIME, "ottla features upgrade"),
         ] {
             let topic = TopicName::new(name).expect("valid");
             let resource = ConfigResource::Topic(topic.clone());

@@ -145,7 +145,6 @@ pub fn check_group_overrides(
     node: &NodeDefaults,
 ) -> Result<(), ConfigError> {
     SessionAndHeartbeatOverrides::set_for(image, group).check(image, node)?;
-    super::delays::check_group(image, group)?;
     for keys in [SHARE, STREAMS] {
         for def in keys.inherited() {
             if let Some(value) = own_value(image, group, def) {

@@ -1,8 +1,5 @@
 //! The setting that turns on ACLs for groups. It exists only in the metadata, so that all nodes enforce the same denies.
 
-use protocol::features::GROUP_ACLS;
-
-use super::schema_settings::check_level;
 use super::{ConfigError, node_keys};
 use crate::{ClusterImage, ConfigResource};
 
@@ -14,11 +11,11 @@ impl ClusterImage {
     /// The claim that lists a token's groups, or `None` if ACLs for groups match no client.
     pub fn groups_claim(&self) -> Option<&str> {
         let claim = self.config(&ConfigResource::ClusterDefault, GROUPS_CLAIM_KEY)?;
-        (self.metadata_version() >= GROUP_ACLS).then_some(claim.trim())
+        Some(claim.trim())
     }
 }
 
-/// Rejects the setting while an older node may run, and a value that would match no claim.
+/// Rejects a value that would match no claim.
 pub fn check_groups_claim(image: &ClusterImage) -> Result<(), ConfigError> {
     let Some(claim) = image.config(&ConfigResource::ClusterDefault, GROUPS_CLAIM_KEY) else {
         return Ok(());
@@ -36,40 +33,30 @@ pub fn check_groups_claim(image: &ClusterImage) -> Result<(), ConfigError> {
             ),
         });
     }
-    check_level(image, GROUPS_CLAIM_KEY, GROUP_ACLS)
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
-    use protocol::features::METADATA_VERSION;
-
     use super::*;
     use crate::configs::{ConfigScope, validate};
 
-    fn image(level: i16, claim: &str) -> ClusterImage {
+    fn image(claim: &str) -> ClusterImage {
         let mut image = ClusterImage::default();
-        image.features.insert(METADATA_VERSION.to_owned(), level);
         let settings = image.configs.entry(ConfigResource::ClusterDefault).or_default();
         settings.insert(GROUPS_CLAIM_KEY.to_owned(), claim.to_owned());
         image
     }
 
     #[test]
-    fn the_setting_needs_its_level() {
-        let (old, new) = (image(GROUP_ACLS - 1, "groups"), image(GROUP_ACLS, " groups "));
-        assert_eq!((old.groups_claim(), new.groups_claim()), (None, Some("groups")));
-        let error = check_groups_claim(&old).expect_err("too early").to_string();
-        assert!(error.contains("ottla features upgrade"), "{error}");
-    }
-
-    #[test]
     fn the_value_names_one_claim() {
         for claim in ["groups", "cognito:groups", "https://example.com/claims.roles"] {
-            assert_eq!(check_groups_claim(&image(GROUP_ACLS, claim)), Ok(()));
+            assert_eq!(check_groups_claim(&image(claim)), Ok(()));
         }
+        assert_eq!(image(" groups ").groups_claim(), Some("groups"));
         let long = "a".repeat(MAX_CLAIM_BYTES + 1);
         for claim in [" ", "$.groups", "['a.b']", "groups,roles", "a\nb", long.as_str()] {
-            assert!(check_groups_claim(&image(GROUP_ACLS, claim)).is_err(), "{claim}");
+            assert!(check_groups_claim(&image(claim)).is_err(), "{claim}");
         }
     }
 

@@ -74,7 +74,7 @@ pub use client_metrics::{
 };
 pub use connection_limits::{
     BrokerConnectionLimits, ListenerConnectionLimits, address_connection_limit, address_connection_rate,
-    check_connection_overrides, overrides_without_effect,
+    overrides_without_effect,
 };
 pub use def::list_items;
 pub use def::{BrokerSynonym, ConfigDef, ConfigError, ConfigType, HIDDEN, UpdateMode, ValidValues};
@@ -95,7 +95,7 @@ pub use internal_topics::may_delete_internal_topics;
 pub use journal::journal_bytes;
 pub use kafka_form::{kafka_type, to_kafka_form};
 pub use key::{GroupKey, Key, NoDefault, NodeKey, TopicKey};
-pub use leader_racks::{LEADER_RACKS_KEY, are_leader_racks_usable, check_leader_racks};
+pub use leader_racks::{LEADER_RACKS_KEY, are_leader_racks_usable};
 pub use listener_keys::{key_of_variable, listener_prefix};
 pub use markdown::to_markdown;
 pub use move_rate::move_bytes_per_second;
@@ -127,6 +127,6 @@ pub use topic_settings::{
     CleanupPolicy, TopicCompression, TopicSettings, flush_messages, min_insync_replicas,
     unclean_leader_election,
 };
-pub use turned_away::{TURNED_AWAY_KEY, TurnedAway, admit_clients_record, check_turned_away};
+pub use turned_away::{TURNED_AWAY_KEY, TurnedAway, admit_clients_record};
 pub use validate::{ConfigScope, config_kind, stored_value, validate};
 pub use visible_settings::{SettingDifference, SettingValue, VisibleSettings, is_same_setting};

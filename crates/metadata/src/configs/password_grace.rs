@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use protocol::features::SAFE_DEFAULTS;
+use protocol::features::{METADATA_VERSION, SAFE_DEFAULTS};
 
 use super::def::ConfigError;
 use super::node_keys::OTTLA_PASSWORD_CHANGE_GRACE_MS as KEY;
 use super::resolve::{NodeDefaults, node_setting};
-use super::schema_settings::check_level;
 use crate::{ClusterImage, ConfigResource};
 
 /// The value of `ottla.password.change.grace.ms` for a node.
@@ -20,8 +19,12 @@ pub fn check_password_change_grace(
     image: &ClusterImage,
     resource: &ConfigResource,
 ) -> Result<(), ConfigError> {
-    match image.config(resource, KEY.name) {
-        Some(_) => check_level(image, KEY.name, SAFE_DEFAULTS),
-        None => Ok(()),
+    let level = image.metadata_version();
+    if level < SAFE_DEFAULTS && image.config(resource, KEY.name).is_some() {
+        return Err(ConfigError::Conflict(format!(
+            "{KEY} needs {METADATA_VERSION} {SAFE_DEFAULTS}, and the cluster is at {level}: run `ottla features upgrade` once \
+             every node runs this version"
+        )));
     }
+    Ok(())
 }

@@ -1,7 +1,6 @@
 //! The topic keys of the schema registry: its ownership of `_schemas`, the validation of schema ids, and records without one.
 
 use protocol::TopicName;
-use protocol::features::{METADATA_VERSION, SCHEMA_REGISTRY, TOPIC_SCHEMAS};
 use protocol::grpc::v1::TopicSchema;
 
 use super::def::ConfigError;
@@ -74,17 +73,6 @@ pub fn protobuf_schemas(image: &ClusterImage, topic: &TopicName) -> [Option<Topi
     })
 }
 
-pub(super) fn check_level(image: &ClusterImage, key: &str, level: i16) -> Result<(), ConfigError> {
-    if image.metadata_version() >= level {
-        return Ok(());
-    }
-    Err(ConfigError::Conflict(format!(
-        "{key} needs {METADATA_VERSION} {level}, and the cluster is at {}: run `ottla features upgrade` once \
-         every node runs this version",
-        image.metadata_version()
-    )))
-}
-
 fn is_true(image: &ClusterImage, topic: &TopicName, key: &str) -> bool {
     let value = image.config(&ConfigResource::Topic(topic.clone()), key);
     value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
@@ -95,19 +83,12 @@ pub fn is_registry_topic(image: &ClusterImage, topic: &TopicName) -> bool {
     topic.as_str() == SCHEMAS_TOPIC && is_true(image, topic, SCHEMA_REGISTRY_KEY)
 }
 
-/// Checks a topic's schema keys against the cluster's feature level, and that the registry's topic keeps its records.
+/// Checks a topic's schema keys, and that the registry's topic keeps its records.
 pub(super) fn check(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> Result<(), ConfigError> {
-    let mut keys = SCHEMA_VALIDATION_KEYS.into_iter().chain([SCHEMA_REGISTRY_KEY]);
-    if let Some(key) = keys.find(|key| is_true(image, topic, key)) {
-        check_level(image, key, SCHEMA_REGISTRY)?;
-    }
     for (key, schema) in PROTOBUF_SCHEMA_KEYS
         .into_iter()
         .zip(protobuf_schemas(image, topic))
     {
-        if image.config(&ConfigResource::Topic(topic.clone()), key).is_some() {
-            check_level(image, key, TOPIC_SCHEMAS)?;
-        }
         if schema.is_some_and(|schema| schema.subject.is_empty()) {
             return Err(ConfigError::Conflict(format!(
                 "{key} must be SUBJECT or SUBJECT#MESSAGE"

@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use protocol::TopicName;
-use protocol::features::{CHANGE_DATA_TABLES, ICEBERG_TABLES};
 
-use super::schema_settings::check_level;
 use super::topic_keys::{
     OTTLA_ICEBERG_DELETE, OTTLA_ICEBERG_MAPPING, OTTLA_ICEBERG_MODE, OTTLA_ICEBERG_RETENTION_MS,
     OTTLA_ICEBERG_ROWS, OTTLA_ICEBERG_SNAPSHOT_LIFETIME_MS, OTTLA_ICEBERG_TARGET_LAG_MS,
@@ -99,7 +97,7 @@ pub struct TableSettings {
     pub retention_ms: Option<i64>,
     /// Whether `ottla.iceberg.delete` is `false`.
     pub outlives_topic: bool,
-    /// `ottla.iceberg.mapping`. It applies only when a table is created, and only from [`CHANGE_DATA_TABLES`].
+    /// `ottla.iceberg.mapping`. It applies only when a table is created.
     pub mapping: u8,
     /// Whether `ottla.iceberg.rows` is `latest`. It applies only when a table is created.
     pub keeps_latest_rows: bool,
@@ -164,32 +162,15 @@ pub(super) fn unsupported(key: &str) -> Option<ConfigError> {
 }
 
 pub(super) fn check(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> Result<(), ConfigError> {
-    let (settings, resource) = (
-        TableSettings::resolve(image, topic),
-        ConfigResource::Topic(topic.clone()),
-    );
-    for key in [
-        OTTLA_ICEBERG_MAPPING.name,
-        OTTLA_ICEBERG_ROWS.name,
-        OTTLA_ICEBERG_SNAPSHOT_LIFETIME_MS.name,
-    ] {
-        if image.config(&resource, key).is_some() {
-            check_level(image, key, CHANGE_DATA_TABLES)?;
-        }
-    }
+    let settings = TableSettings::resolve(image, topic);
     if settings.keeps_latest_rows && settings.retention_ms.is_some() {
         return Err(ConfigError::Conflict(format!(
             "{OTTLA_ICEBERG_ROWS}=latest needs {OTTLA_ICEBERG_RETENTION_MS}=-1, because a retention would remove the rows \
              of keys that still exist"
         )));
     }
-    match settings.mode {
-        TableMode::Disabled => return Ok(()),
-        TableMode::Json => check_level(image, "ottla.iceberg.mode=json", CHANGE_DATA_TABLES)?,
-        _ if table_protobuf_name(image, topic).is_some() => {
-            check_level(image, "protobuf_name in ottla.iceberg.mode", CHANGE_DATA_TABLES)?;
-        }
-        _ => check_level(image, OTTLA_ICEBERG_MODE.name, ICEBERG_TABLES)?,
+    if settings.mode == TableMode::Disabled {
+        return Ok(());
     }
     let problem = if topic.is_internal() || topic.as_str() == SCHEMAS_TOPIC {
         format!("cannot be set for the internal topic {topic}")
@@ -205,15 +186,12 @@ pub(super) fn check(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults
 
 #[cfg(test)]
 mod tests {
-    use protocol::features::METADATA_VERSION;
-
     use super::*;
     use crate::configs::{ConfigScope, validate};
 
     /// The settings of a topic with these `ottla.iceberg` keys, or why they are rejected.
-    fn checked(level: i16, keys: &[(&str, &str)]) -> Result<TableSettings, ConfigError> {
+    fn checked(keys: &[(&str, &str)]) -> Result<TableSettings, ConfigError> {
         let (mut image, topic) = (ClusterImage::default(), TopicName::new("orders").unwrap());
-        image.features.insert(METADATA_VERSION.to_owned(), level);
         let configs = image
             .configs
             .entry(ConfigResource::Topic(topic.clone()))
@@ -229,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_older_broker_would_ignore_waits_for_the_level() {
+    fn each_key_changes_the_settings() {
         for key in [
             ("mode", "json"),
             ("mode", "value_schema_latest:protobuf_name=shop.Order"),
@@ -237,19 +215,14 @@ mod tests {
             ("rows", "latest"),
             ("snapshot.lifetime.ms", "0"),
         ] {
-            let error = checked(CHANGE_DATA_TABLES - 1, &[key]).unwrap_err().to_string();
-            assert!(error.contains("ottla features upgrade"), "{error}");
-            assert_ne!(
-                checked(CHANGE_DATA_TABLES, &[key]).unwrap(),
-                checked(CHANGE_DATA_TABLES, &[]).unwrap()
-            );
+            assert_ne!(checked(&[key]).unwrap(), checked(&[]).unwrap());
         }
-        checked(ICEBERG_TABLES, &[("mode", "key_value"), ("retention.ms", "5")]).unwrap();
+        checked(&[("mode", "key_value"), ("retention.ms", "5")]).unwrap();
     }
 
     #[test]
     fn the_latest_rows_have_no_retention() {
-        let with_retention = |ms| checked(CHANGE_DATA_TABLES, &[("rows", "latest"), ("retention.ms", ms)]);
+        let with_retention = |ms| checked(&[("rows", "latest"), ("retention.ms", ms)]);
         assert!(with_retention("0").is_err());
         assert!(with_retention("-1").unwrap().keeps_latest_rows);
     }
@@ -262,7 +235,7 @@ mod tests {
             "value_schema_latest:subject=a",
             "value_schema_latest:protobuf_name=A,subject=a",
         ] {
-            assert!(checked(CHANGE_DATA_TABLES, &[("mode", mode)]).is_err(), "{mode}");
+            assert!(checked(&[("mode", mode)]).is_err(), "{mode}");
         }
     }
 }

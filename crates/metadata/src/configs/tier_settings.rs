@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use protocol::TopicName;
-use protocol::features::{METADATA_VERSION, TIERED_STORAGE};
 
 use super::def::{BrokerSynonym, ConfigError, list_items};
 use super::key::TopicKey;
@@ -176,13 +175,6 @@ impl TopicTierSettings {
     /// Checks that the topic can be tiered with its configuration in `image`.
     pub fn check(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> Result<(), ConfigError> {
         let conflict = |why: String| Err(ConfigError::Conflict(why));
-        if image.metadata_version() < TIERED_STORAGE {
-            return conflict(format!(
-                "{TIERING_KEY} needs {METADATA_VERSION} {TIERED_STORAGE}, and the cluster is at {}: once every node \
-                 runs this version, run `ottla features upgrade`",
-                image.metadata_version()
-            ));
-        }
         if topic.is_internal() {
             return conflict(format!("the internal topic {topic} cannot be tiered"));
         }

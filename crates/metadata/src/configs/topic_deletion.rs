@@ -1,10 +1,9 @@
 //! Which topics may be deleted, and for how long a deleted topic can be restored.
 
 use protocol::TopicName;
-use protocol::features::{METADATA_VERSION, TOPIC_UNDELETE};
 
 use super::resolve::{NodeDefaults, node_setting};
-use super::{ConfigError, node_keys, topic_keys};
+use super::{node_keys, topic_keys};
 use crate::{ClusterImage, ConfigResource};
 
 const PROTECTION_KEY: &str = topic_keys::OTTLA_DELETION_PROTECTION.name;
@@ -12,9 +11,6 @@ pub(super) const NEW_CLUSTER_PERIOD_MS: i64 = 3_600_000;
 
 /// For how long a deleted topic can be restored. 0 means that deletions are permanent.
 pub fn undelete_period_ms(image: &ClusterImage, node: &NodeDefaults) -> i64 {
-    if image.metadata_version() < TOPIC_UNDELETE {
-        return 0;
-    }
     match node_setting(image, node, node_keys::OTTLA_TOPIC_UNDELETE_MS) {
         -1 if image.undelete.is_on_by_default => NEW_CLUSTER_PERIOD_MS,
         period => period.max(0),
@@ -25,16 +21,4 @@ pub fn undelete_period_ms(image: &ClusterImage, node: &NodeDefaults) -> i64 {
 pub fn is_protected_from_deletion(image: &ClusterImage, topic: &TopicName) -> bool {
     let value = image.config(&ConfigResource::Topic(topic.clone()), PROTECTION_KEY);
     value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
-}
-
-/// Rejects the protection while an older controller may become active, which would ignore it.
-pub(super) fn check(image: &ClusterImage, topic: &TopicName) -> Result<(), ConfigError> {
-    let level = image.metadata_version();
-    if level < TOPIC_UNDELETE && is_protected_from_deletion(image, topic) {
-        return Err(ConfigError::Conflict(format!(
-            "{PROTECTION_KEY} needs {METADATA_VERSION} {TOPIC_UNDELETE}, and the cluster is at {level}: run `ottla features \
-             upgrade` once every node runs this version"
-        )));
-    }
-    Ok(())
 }

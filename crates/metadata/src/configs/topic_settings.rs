@@ -5,7 +5,6 @@ use std::time::Duration;
 use protocol::{
     TopicName,
     batch::{Compression, TimestampType},
-    features::{METADATA_VERSION, NUMBERED_ENTRIES},
 };
 
 use super::{
@@ -154,25 +153,11 @@ impl TopicSettings {
     /// Checks that the topic's configuration is consistent, like Kafka's `LogConfig.validateValues`: the minimum
     /// compaction lag must not exceed the maximum. A conflict purely between inherited defaults is not the topic's
     /// error.
-    ///
-    /// An empty `cleanup.policy` is rejected while a broker may still run a version that would treat it as `delete`.
     pub fn check(image: &ClusterImage, topic: &TopicName, node: &NodeDefaults) -> Result<(), ConfigError> {
         schema_settings::check(image, topic, node)?;
-        super::topic_deletion::check(image, topic)?;
         super::delays::check_topic(image, topic)?;
         super::table_settings::check(image, topic, node)?;
         let resource = ConfigResource::Topic(topic.clone());
-        super::check_leader_racks(image, &resource)?;
-        let keeps_all = image
-            .config(&resource, CLEANUP_POLICY.name)
-            .is_some_and(|policy| list_items(policy).is_empty());
-        if keeps_all && image.metadata_version() < NUMBERED_ENTRIES {
-            return Err(ConfigError::Conflict(format!(
-                "an empty {CLEANUP_POLICY} needs {METADATA_VERSION} {NUMBERED_ENTRIES}, and the cluster is at {}: \
-                 finalize it once every node runs this version",
-                image.metadata_version()
-            )));
-        }
         if [MIN_COMPACTION_LAG_MS, MAX_COMPACTION_LAG_MS]
             .iter()
             .all(|key| image.config(&resource, key.name).is_none())
@@ -406,19 +391,10 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_cleanup_policy_needs_support_on_every_broker() {
+    fn an_empty_cleanup_policy_keeps_everything() {
         use crate::ConfigResource::Topic;
         let name: TopicName = "t".parse().expect("valid");
-        let old = image(&[(Topic(name.clone()), "cleanup.policy", "")]);
-        let rejected = TopicSettings::check(&old, &name, &node(&[])).expect_err("an old broker would delete");
-        assert!(rejected.to_string().contains("metadata.version 2"), "{rejected}");
-        let finalized = records::record(protocol::grpc::v1::metadata_record::Record::Feature(
-            protocol::grpc::v1::FeatureRecord {
-                name: METADATA_VERSION.to_owned(),
-                level: NUMBERED_ENTRIES.into(),
-            },
-        ));
-        let new = old.speculate(&[finalized]).expect("fits");
+        let new = image(&[(Topic(name.clone()), "cleanup.policy", "")]);
         assert_eq!(TopicSettings::check(&new, &name, &node(&[])), Ok(()));
         let policy = TopicSettings::resolve(&new, &name, &node(&[])).cleanup_policy;
         assert_eq!((policy.delete, policy.compact), (false, false));

@@ -1,10 +1,8 @@
 //! The setting with which a cluster sends its Kafka clients back to their bootstrap servers, so that they move to another cluster.
 
-use protocol::features::SITE_SWITCHOVER;
 use protocol::grpc::v1::MetadataRecord;
 
-use super::schema_settings::check_level;
-use super::{ConfigError, node_keys};
+use super::node_keys;
 use crate::{ClusterImage, ConfigResource, records};
 
 /// The name of the setting.
@@ -60,7 +58,6 @@ impl ClusterImage {
     /// What the brokers refuse their Kafka clients.
     pub fn turned_away(&self) -> TurnedAway {
         self.config(&ConfigResource::ClusterDefault, TURNED_AWAY_KEY)
-            .filter(|_| self.metadata_version() >= SITE_SWITCHOVER)
             .map_or(TurnedAway::Nobody, TurnedAway::from_value)
     }
 }
@@ -72,40 +69,16 @@ pub fn admit_clients_record(image: &ClusterImage) -> Option<MetadataRecord> {
     Some(records::config_record(&cluster, TURNED_AWAY_KEY, None))
 }
 
-/// Rejects the setting while an older broker may run, which would keep its clients.
-pub fn check_turned_away(image: &ClusterImage) -> Result<(), ConfigError> {
-    match image.config(&ConfigResource::ClusterDefault, TURNED_AWAY_KEY) {
-        Some(_) => check_level(image, TURNED_AWAY_KEY, SITE_SWITCHOVER),
-        None => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use protocol::features::METADATA_VERSION;
-
     use super::*;
     use crate::configs::{ConfigScope, validate};
 
-    fn image(level: i16, value: &str) -> ClusterImage {
-        let mut image = ClusterImage::default();
-        image.features.insert(METADATA_VERSION.to_owned(), level);
-        let settings = image.configs.entry(ConfigResource::ClusterDefault).or_default();
-        settings.insert(TURNED_AWAY_KEY.to_owned(), value.to_owned());
-        image
-    }
-
     #[test]
-    fn the_setting_needs_its_level() {
-        let (old, new) = (
-            image(SITE_SWITCHOVER - 1, "true"),
-            image(SITE_SWITCHOVER, " TRUE "),
-        );
-        assert_eq!(old.turned_away(), TurnedAway::Nobody);
-        assert_eq!(new.turned_away(), TurnedAway::Everybody);
-        assert_eq!(check_turned_away(&new), Ok(()));
-        let error = check_turned_away(&old).expect_err("too early").to_string();
-        assert!(error.contains("ottla features upgrade"), "{error}");
+    fn the_value_may_have_any_case_and_spaces() {
+        let record = records::config_record(&ConfigResource::ClusterDefault, TURNED_AWAY_KEY, Some(" TRUE "));
+        let image = ClusterImage::default().speculate(&[record]).expect("fits");
+        assert_eq!(image.turned_away(), TurnedAway::Everybody);
     }
 
     #[test]

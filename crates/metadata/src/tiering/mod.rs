@@ -17,7 +17,6 @@ mod tests;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
-use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::{
     InheritedTierDirectory, ManifestSummary, TableHoldRecord, TierPurgeState, TierRebootRecord, TierRollback,
     TierStateRecord,
@@ -209,13 +208,6 @@ impl TieringImage {
 }
 
 impl ClusterImage {
-    /// Why a topic cannot be both tiered and a mirror yet. An older broker would not truncate its uploaded records.
-    pub fn tiered_mirror_obstacle(&self) -> Option<String> {
-        (self.metadata_version() < TIER_OWNERSHIP).then(|| format!(
-            "a tiered mirror needs metadata.version {TIER_OWNERSHIP}: once every node runs this version, run `ottla features upgrade`"
-        ))
-    }
-
     /// The start offset of the last quorum recovery, or 0.
     pub fn last_recovery_start(&self) -> i64 {
         self.recoveries.last().map_or(0, |recovery| recovery.start.get())
@@ -224,13 +216,12 @@ impl ClusterImage {
     /// Whether a quorum recovery may have lost commits that the store still has. No replica of a tiered partition becomes the
     /// leader meanwhile, because it would reuse the offsets of uploaded records.
     pub fn is_behind_store(&self) -> bool {
-        self.metadata_version() >= TIER_OWNERSHIP
-            && self.last_recovery_start() != self.tiering.state.caught_up_recovery
+        self.last_recovery_start() != self.tiering.state.caught_up_recovery
     }
 
-    /// Whether the broker's last check of the store succeeded. It is assumed below the level at which brokers report that.
+    /// Whether the broker's last check of the store succeeded.
     pub fn can_use_store(&self, broker: BrokerId) -> bool {
-        self.metadata_version() < TIER_OWNERSHIP || self.tiering.state.ready_brokers.contains(&broker.get())
+        self.tiering.state.ready_brokers.contains(&broker.get())
     }
 
     /// A directory for a topic that becomes tiered after this image: `LINEAGE/TOPIC_ID.GENERATION`.

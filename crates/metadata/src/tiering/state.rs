@@ -1,6 +1,5 @@
 //! The rules for changes that concern the whole store. The controller applies them, and so do tests without a controller.
 
-use protocol::features::TIER_OWNERSHIP;
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::{
@@ -20,11 +19,6 @@ pub fn state_records(
     broker: BrokerId,
     change: &TierStateChange,
 ) -> Result<Vec<MetadataRecord>, String> {
-    if image.metadata_version() < TIER_OWNERSHIP {
-        return Err(format!(
-            "this needs metadata.version {TIER_OWNERSHIP}: once every node runs this version, run `ottla features upgrade`"
-        ));
-    }
     let (tiering, mut made) = (&image.tiering, Vec::new());
     let mut state = TierStateRecord::clone(&tiering.state);
     match change.kind.as_ref().ok_or("the kind of change is unknown")? {

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use protocol::features::{ICEBERG_TABLES, SAFE_DEFAULTS};
+use protocol::features::SAFE_DEFAULTS;
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::{MetadataRecord, TableCommit, TableRecord, TierPurgeState};
 use protocol::{PartitionIndex, TopicId, TopicPartition};
@@ -120,9 +120,6 @@ pub fn create_table_records(image: &ClusterImage, topic_id: &[u8]) -> Result<Vec
         .ok_or("the topic was deleted, or its table was disabled")?
         .name
         .as_str();
-    if image.metadata_version() < ICEBERG_TABLES {
-        return Err(format!("tables need metadata.version {ICEBERG_TABLES}"));
-    }
     if image.tiering.tables.contains_key(&id) {
         return Ok(Vec::new());
     }

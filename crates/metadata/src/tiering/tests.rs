@@ -1,6 +1,6 @@
 //! Tests of commits, purges and snapshots.
 
-use protocol::features::{ICEBERG_TABLES, METADATA_VERSION, SAFE_DEFAULTS};
+use protocol::features::{METADATA_VERSION, SAFE_DEFAULTS};
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::tier_state_change::Kind;
 use protocol::grpc::v1::{
@@ -131,9 +131,8 @@ fn deleting_a_topic_purges_only_the_directories_that_it_owns() {
 
 /// Applies a change, and checks that its repetition changes nothing.
 fn changed(image: &ClusterImage, kind: Kind) -> Result<ClusterImage, String> {
-    let (mut image, change) = (image.clone(), TierStateChange { kind: Some(kind) });
-    image.features.insert(METADATA_VERSION.to_owned(), TIER_OWNERSHIP);
-    let image = image.speculate(&state_records(&image, LEADER, &change)?).unwrap();
+    let change = TierStateChange { kind: Some(kind) };
+    let image = image.speculate(&state_records(image, LEADER, &change)?).unwrap();
     assert_eq!(state_records(&image, LEADER, &change), Ok(Vec::new()));
     Ok(image)
 }
@@ -151,18 +150,8 @@ fn renewal(previous_generation: u64, token: u64) -> Kind {
 }
 
 #[test]
-fn a_generation_has_one_token_and_needs_the_feature_level() {
+fn a_generation_has_one_token() {
     let (image, _) = tiered();
-    assert!(
-        state_records(
-            &image,
-            LEADER,
-            &TierStateChange {
-                kind: Some(renewal(0, 7))
-            }
-        )
-        .is_err()
-    );
     let image = changed(&image, renewal(0, 7)).unwrap();
     assert!(changed(&image, renewal(0, 8)).is_err());
     assert!(changed(&image, renewal(1, 8)).is_ok());
@@ -218,8 +207,6 @@ fn with_table(configs: &[(&str, &str)]) -> (ClusterImage, TopicId, TableCommit) 
             .speculate(&[records::config_record(&resource, key, Some(value))])
             .unwrap();
     }
-    assert!(create_table_records(&image, &topic_id.to_vec()).is_err());
-    image.features.insert(METADATA_VERSION.to_owned(), ICEBERG_TABLES);
     let image = image
         .speculate(&create_table_records(&image, &topic_id.to_vec()).unwrap())
         .unwrap();

@@ -405,7 +405,6 @@ impl<'a> TopicPlanner<'a> {
             .is_some_and(|id| self.image.tiering.topics.contains_key(id));
         let becomes_tiered = is_new
             && self.image.tiering.store.is_some()
-            && self.image.tiered_mirror_obstacle().is_none()
             && configs.iter().any(|entry| {
                 entry.name == TIERING_KEY
                     && entry

@@ -1,4 +1,4 @@
-//! Recognises configurations that the PEM-only builds accepted. `docs/releases.md` defines those builds.
+//! Recognises configurations that the PEM-only builds accepted: those up to commit c0f3848b, which read only unencrypted PEM stores.
 //!
 //! They served only nodes on the nodes' listeners, and always required node certificates with SSL. The same file means
 //! something more open to Kafka, so Kafka's meaning applies only to a file that they rejected, or on request.

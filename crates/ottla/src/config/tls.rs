@@ -13,9 +13,7 @@ use security::{
 
 use transport::cipher_suite_names;
 
-use super::{
-    Properties, inter_broker::wants_kafka_behaviour, reader::ConfigReader, released::accepted_stores,
-};
+use super::{Properties, reader::ConfigReader};
 
 const PROTOCOLS: &str = node_keys::SSL_ENABLED_PROTOCOLS.name;
 const CIPHER_SUITES: &str = node_keys::SSL_CIPHER_SUITES.name;
@@ -35,7 +33,6 @@ pub(super) fn tls(reader: &ConfigReader<'_>, client_auth: ClientAuth) -> anyhow:
     Ok(TlsSettings {
         keys: key_store(reader)?,
         trust,
-        lenient_issuers: accepted_stores(reader) && !wants_kafka_behaviour(reader),
         client_auth,
         passwords: StorePasswords {
             key_store: reader.secret(node_keys::SSL_KEYSTORE_PASSWORD.name).cloned(),
@@ -280,25 +277,6 @@ mod tests {
             write(name, text);
             let _ = server.renew();
             assert_eq!(server.certificate().alternative_names.len(), hosts, "{name}");
-        }
-    }
-
-    #[test]
-    fn only_stores_that_the_first_release_read_keep_its_rules_for_issuers() {
-        let pem = [
-            ("ssl.keystore.type", "PEM"),
-            ("ssl.keystore.location", "/k.pem"),
-            ("ssl.truststore.type", "PEM"),
-            ("ssl.truststore.location", "/ca.pem"),
-        ];
-        for (more, expected) in [
-            (("ssl.client.auth", "required"), true),
-            (("ssl.keystore.type", "JKS"), false),
-            (("ssl.key.password", "secret"), false),
-            (("ottla.inter.broker.listener.clients", "true"), false),
-        ] {
-            let tls = read(&[&pem[..], &[more]].concat()).expect("valid");
-            assert_eq!(tls.lenient_issuers, expected, "{more:?}");
         }
     }
 

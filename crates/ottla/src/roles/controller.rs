@@ -112,6 +112,11 @@ pub(super) async fn start(
         defaults,
         raft: settings.raft.clone(),
         dialer: security.dialer().to_controllers(),
+        anonymous_authorizer: node
+            .authorizer
+            .as_deref()
+            .cloned()
+            .filter(|_| !security.controllers.is_authenticated()),
     };
     let stopping = stop.clone();
     let handle = Controller::start(config, stop).await?;

@@ -17,7 +17,7 @@ use std::{
 };
 
 use anyhow::Context;
-use broker_lifecycle::Broker;
+use broker_lifecycle::{Broker, StartError};
 use server::http;
 use server::listener::watch_certificate;
 use tokio_util::sync::CancellationToken;
@@ -148,9 +148,22 @@ async fn serve(
     let result = async {
         if let Some(config) = node.broker {
             let config = config.with_node_security(security);
-            let broker = Broker::start(config, incarnation, metrics)
-                .await
-                .inspect_err(|_| supervision::stop_node_if_start_panicked())?;
+            let failed = async {
+                match &running_controller {
+                    Some(controller) => controller.failed().await,
+                    None => std::future::pending().await,
+                }
+            };
+            let mut failed = std::pin::pin!(failed);
+            // The start may wait for this node's controller to migrate the cluster.
+            let started = tokio::select! {
+                started = Broker::start(config, incarnation, metrics, &stop) => started,
+                why = &mut failed => return Err(why),
+            };
+            let broker = match started {
+                Err(StartError::Stopped) => return Ok(()),
+                started => started.inspect_err(|_| supervision::stop_node_if_start_panicked())?,
+            };
             on_listening();
             for (listener, address) in broker.client_addresses() {
                 tracing::info!(listener, %address, "listening for clients");
@@ -158,12 +171,6 @@ async fn serve(
             if node.properties.auto_format.is_some() {
                 started_line::print_when_ready(&broker, node.node_id.get());
             }
-            let failed = async {
-                match &running_controller {
-                    Some(controller) => controller.failed().await,
-                    None => std::future::pending().await,
-                }
-            };
             tokio::select! {
                 ended = broker.run(stop) => ended.map_err(anyhow::Error::from),
                 why = failed => Err(why),

@@ -8,6 +8,7 @@ use kafka_protocol::messages::{
     EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ProduceRequest, ProducerId, TransactionalId,
 };
 use protocol::batch::BatchBuilder;
+use protocol::features::{SUPPORTED, SupportedFeatureRange};
 use protocol::grpc::v1::fetch_request::Start;
 use protocol::grpc::v1::relay_client::RelayClient;
 use protocol::grpc::v1::reset_group_offsets_request::To;
@@ -213,6 +214,7 @@ fn a_coordinator_adds_no_partition_that_its_metadata_lacks() {
                     node_id: 9,
                     protocol_version: LOWEST_INTERNAL_VERSION,
                     expected_node_id: -1,
+                    features: SUPPORTED.iter().map(SupportedFeatureRange::to_wire).collect(),
                     ..InternalHello::default()
                 }),
                 transactional_id: known.to_owned(),

@@ -101,8 +101,6 @@ pub struct TlsSettings {
     pub keys: KeyStore,
     /// The CAs that client certificates must chain to.
     pub trust: Option<TrustStore>,
-    /// Whether every certificate in a PEM trust store can issue others unless it has `CA:FALSE`. Java is stricter.
-    pub lenient_issuers: bool,
     /// The passwords of both stores.
     pub passwords: StorePasswords,
     /// Whether connections to other nodes verify the host name. False if `ssl.endpoint.identification.algorithm` is empty.

@@ -12,14 +12,11 @@ use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use metadata::{BrokerRegistration, ClusterImage};
+use metadata::ClusterImage;
+use metadata::access::has_node_address_acls;
 use protocol::IncarnationId;
-use protocol::features::ANONYMOUS_NODE_ACLS;
 use protocol::grpc::v1::QuorumVoter;
-use security::Principal;
-use security::acl::{AclResource, CLUSTER, Operation, ResourceType};
 use tokio::sync::watch;
-use transport::HostPort;
 
 use super::Peer;
 
@@ -100,27 +97,6 @@ impl ControllerListenerAccess {
     pub(super) fn needs_acl(&self, peer: &Peer, image: &ClusterImage) -> bool {
         let may_be_local_node = self.own_addresses.contains(&peer.address.ip().to_canonical())
             && (self.has_local_broker || !self.leads_alone());
-        !may_be_local_node
-            && image.metadata_version() >= ANONYMOUS_NODE_ACLS
-            && has_node_address_acls(image, &peer.principal)
+        !may_be_local_node && has_node_address_acls(image, &peer.principal)
     }
-}
-
-/// Whether the cluster relies on ACLs for the `anonymous` principal, rather than on private ports, to recognize nodes.
-pub fn has_node_address_acls(image: &ClusterImage, anonymous: &Principal) -> bool {
-    let cluster = AclResource {
-        resource_type: ResourceType::Cluster,
-        name: CLUSTER,
-    };
-    image
-        .acls
-        .allows_from_some_host(anonymous, Operation::ClusterAction, cluster)
-        && image.brokers.values().any(|broker| has_shared_listener(broker))
-}
-
-fn has_shared_listener(broker: &BrokerRegistration) -> bool {
-    let mut endpoints = broker.endpoints.iter();
-    endpoints.any(|endpoint| {
-        HostPort::new(endpoint.host.as_str(), endpoint.port).to_string() == broker.internal_address
-    })
 }

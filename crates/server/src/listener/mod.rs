@@ -38,7 +38,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
-pub use anonymous_nodes::{ControllerListenerAccess, has_node_address_acls};
+pub use anonymous_nodes::ControllerListenerAccess;
 pub use bind::{BindError, bind, bind_for_node};
 pub use gate::{ConnectionLimiter, ConnectionLimits, MetadataImageSource};
 pub use node_calls::NodeCallRights;

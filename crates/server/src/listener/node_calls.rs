@@ -5,7 +5,6 @@
 
 use metadata::ClusterImage;
 use protocol::IncarnationId;
-use transport::ProcessSecret;
 
 /// The methods that any node may forward to a port without clients. They change nothing, and are needed during an
 /// outage of the controllers, when a broker may not know its peers' registrations.
@@ -65,15 +64,10 @@ impl CallerKind {
     }
 }
 
-/// Whether a caller that proved the incarnation `process` may be a broker of the cluster.
-///
-/// A broker of an earlier release proves nothing, so every caller may be that broker while it runs. Its own listener
-/// serves the same callers anyway.
-pub(super) fn may_be_broker(image: &ClusterImage, process: Option<IncarnationId>) -> bool {
-    image.brokers.values().any(|broker| {
-        Some(broker.incarnation) == process
-            || !(broker.fenced || ProcessSecret::exists_for(broker.incarnation))
-    })
+/// Whether a caller that proved the incarnation `process` is a broker of the cluster.
+pub(super) fn is_broker(image: &ClusterImage, process: Option<IncarnationId>) -> bool {
+    let mut brokers = image.brokers.values();
+    brokers.any(|broker| Some(broker.incarnation) == process)
 }
 
 #[cfg(test)]

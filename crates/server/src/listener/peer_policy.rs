@@ -32,7 +32,7 @@ use tonic::Status;
 use transport::{InterNodeListenerSecurity, NodeAuthentication, PeerCertificateIdentity};
 
 use super::anonymous_nodes::APPEND_ENTRIES;
-use super::node_calls::{CallerKind, DIAGNOSIS, NodeCallRights, may_be_broker};
+use super::node_calls::{CallerKind, DIAGNOSIS, NodeCallRights, is_broker};
 use super::{ControllerListenerAccess, MetadataImageSource, Peer};
 use crate::login_failures::LoginFailures;
 
@@ -201,7 +201,7 @@ impl InterNodeAccessPolicy {
         let is_controller =
             |broker: &BrokerListenerAccess| process.is_some() && process == *broker.controller.borrow();
         let is_allowed = users.has_password(&self.cluster_users(), login)
-            || may_be_broker(&image, process)
+            || is_broker(&image, process)
             || self
                 .broker
                 .as_ref()
@@ -234,7 +234,7 @@ impl InterNodeAccessPolicy {
         process: Option<IncarnationId>,
     ) -> CallerKind {
         let is_controller = process.is_some() && process == *broker.controller.borrow();
-        if is_controller || self.image().is_some_and(|image| may_be_broker(&image, process)) {
+        if is_controller || self.image().is_some_and(|image| is_broker(&image, process)) {
             return CallerKind::Member;
         }
         let own_login = self.users().and_then(|users| users.own_login(principal));

@@ -2,7 +2,7 @@
 //!
 //! A connection starts as a client's. Its first authorized call to a node service makes it a node's for good: it then
 //! reaches only the node services, counts against no client limit, and stays open while the broker disconnects clients.
-//! Nodes need no marker for this, so nodes of earlier releases are recognised too.
+//! Nodes need no marker for this.
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};

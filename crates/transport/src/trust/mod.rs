@@ -8,7 +8,6 @@
 //! - a host name in the common name ([`host_name`]).
 
 pub(crate) mod host_name;
-pub(crate) mod leniency;
 mod path;
 mod verifiers;
 
@@ -23,18 +22,16 @@ use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, Error, RootCertStore};
 use security::Secret;
 use security::tls::TrustStore;
-use x509_parser::prelude::{GeneralName, X509Certificate, X509Version};
+use x509_parser::prelude::{X509Certificate, X509Version};
 
-use crate::StoreContents;
 use crate::material::{TlsError, provider};
 use crate::source::{TlsFileContents, TlsMaterialSource};
 use crate::validation::{
-    ServerOrClientUsage, check_signing, check_usage, describe, has_signed, is_issuer, parse,
+    ServerOrClientUsage, check_signing, check_usage, has_signed, is_issuer, issuer, parse,
 };
+use crate::{CertificateProblem, StoreContents};
 
 pub(crate) use verifiers::{AcceptAnyServerVerifier, ClientVerifier, HostCheck, ServerVerifier};
-
-const PEM_START: &[u8] = b"-----BEGIN ";
 
 /// The certificates of a trust store, against which peers' certificates are verified.
 #[derive(Debug)]
@@ -45,10 +42,6 @@ pub(crate) struct TrustAnchors {
     /// The trusted certificates that may act as CAs, as opposed to those that are trusted only as a peer's own
     /// certificate.
     authorities: Vec<CertificateDer<'static>>,
-    /// Descriptions of the authorities that Java would only pin.
-    pub(crate) lenient_issuers: Vec<String>,
-    /// The anchors that replace these when a listener's leniency ends.
-    strict: Option<Box<Self>>,
     roots: Arc<RootCertStore>,
     /// The verifier for client certificates, or `None` if the store has no CA certificates.
     client_verifier: Option<Arc<dyn ClientCertVerifier>>,
@@ -56,11 +49,10 @@ pub(crate) struct TrustAnchors {
 }
 
 impl TrustAnchors {
-    /// Reads the trust store. Returns `None` if none is configured. `own_chain` is that of the listener's key store.
+    /// Reads the trust store. Returns `None` if none is configured.
     pub(crate) fn read(
         source: &TlsMaterialSource,
         texts: &TlsFileContents,
-        own_chain: &[CertificateDer<'_>],
     ) -> Result<Option<Arc<Self>>, TlsError> {
         let place = source.trust_place();
         let certificates = match &texts.trust {
@@ -81,36 +73,14 @@ impl TrustAnchors {
                 }
             }
         };
-        let is_pem = |bytes: &[u8]| bytes.windows(PEM_START.len()).any(|window| window == PEM_START);
-        let is_pem = texts.trust.as_ref().is_some_and(|bytes| is_pem(bytes));
-        let mut trust = Self::new(
-            certificates,
-            place.clone(),
-            is_pem,
-            |_| source.lenient_issuers,
-            own_chain,
-        )?;
-        if !trust.lenient_issuers.is_empty() && !own_chain.is_empty() {
-            // The nodes must keep trusting each other.
-            let is_kept = |der: &[u8]| has_issued(der, own_chain);
-            let strict = Self::new(trust.certificates.clone(), place, is_pem, is_kept, own_chain)?;
-            trust.strict = Some(Box::new(strict));
-        }
-        Ok(Some(Arc::new(trust)))
+        Ok(Some(Arc::new(Self::new(certificates, place)?)))
     }
 
-    fn new(
-        certificates: Vec<CertificateDer<'static>>,
-        place: String,
-        is_pem: bool,
-        is_lenient: impl Fn(&[u8]) -> bool,
-        own_chain: &[CertificateDer<'_>],
-    ) -> Result<Self, TlsError> {
+    fn new(certificates: Vec<CertificateDer<'static>>, place: String) -> Result<Self, TlsError> {
         if certificates.is_empty() {
             return Err(TlsError::NoCertificate(place));
         }
         let (mut roots, mut authorities) = (RootCertStore::empty(), Vec::new());
-        let mut lenient_issuers = Vec::new();
         for (at, der) in certificates.iter().enumerate() {
             let damaged = |why: &dyn std::fmt::Display| TlsError::Damaged {
                 place: place.clone(),
@@ -118,16 +88,7 @@ impl TrustAnchors {
             };
             let parsed = parse(der).ok_or_else(|| damaged(&"it is not X.509"))?;
             // A version 1 certificate cannot say that it is a CA, so only a root counts as one.
-            let may_be_root = parsed.version() == X509Version::V1
-                || (is_pem && is_unmarked_authority(&parsed) && has_issued(der, own_chain));
-            let is_ca = is_authority(&parsed) || (may_be_root && is_issuer(der, der));
-            // Release 0.1.0 let every certificate of the store issue others.
-            let is_tolerated =
-                !is_ca && is_pem && is_lenient(der.as_ref()) && !denies_being_authority(&parsed);
-            if is_tolerated {
-                lenient_issuers.push(describe(der));
-            }
-            if is_ca || is_tolerated {
+            if is_authority(&parsed) || (parsed.version() == X509Version::V1 && is_issuer(der, der)) {
                 roots.add(der.clone()).map_err(|error| damaged(&error))?;
                 authorities.push(der.clone());
             }
@@ -141,8 +102,6 @@ impl TrustAnchors {
                 .ok(),
             certificates,
             authorities,
-            lenient_issuers,
-            strict: None,
             roots,
         })
     }
@@ -155,11 +114,6 @@ impl TrustAnchors {
         usage: ServerOrClientUsage,
         now: UnixTime,
     ) -> Result<(), Error> {
-        if let Some(strict) = &self.strict
-            && !leniency::applies(usage)
-        {
-            return strict.verify(leaf, intermediates, usage, now);
-        }
         let parsed = parse(leaf).ok_or(CertificateError::BadEncoding)?;
         if self.pinned.contains(leaf.as_ref()) {
             check_validity(&parsed, now)?;
@@ -173,6 +127,36 @@ impl TrustAnchors {
                 Ok(path::verify(self, leaf, intermediates, usage, now)?)
             }
             verified => verified,
+        }
+    }
+
+    /// Explains why [`Self::verify`] has rejected a chain with `error`. `trust_store` is the file or the configuration key.
+    pub(crate) fn problem_of(
+        &self,
+        error: &Error,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        trust_store: String,
+    ) -> CertificateProblem {
+        let problem = CertificateProblem::of_chain(error, &issuer(leaf), trust_store);
+        let CertificateProblem::Untrusted { trust_store, .. } = &problem else {
+            return problem;
+        };
+        // A peer chooses the number of intermediates, and each may cost a signature check.
+        let mut chain = std::iter::once(leaf)
+            .chain(intermediates)
+            .take(path::MAX_INTERMEDIATES as usize + 1);
+        let pinned = || {
+            self.certificates
+                .iter()
+                .filter(|der| !self.authorities.contains(der))
+        };
+        match chain.find(|issued| pinned().any(|der| has_signed(der, issued))) {
+            Some(issued) => CertificateProblem::IssuerIsNoAuthority {
+                issuer: issuer(issued),
+                trust_store: trust_store.clone(),
+            },
+            None => problem,
         }
     }
 
@@ -216,33 +200,9 @@ impl TrustAnchors {
     }
 }
 
-/// Whether `der` has issued a certificate in `chain`. This tells an unmarked CA from keytool's self-signed certificates.
-fn has_issued(der: &[u8], chain: &[CertificateDer<'_>]) -> bool {
-    chain
-        .iter()
-        .any(|own| !is_issuer(own, own) && has_signed(der, own))
-}
-
 /// Whether the certificate's extensions allow it to issue certificates.
 fn is_authority(certificate: &X509Certificate<'_>) -> bool {
     certificate.version() == X509Version::V3 && certificate.is_ca() && may_sign_certificates(certificate)
-}
-
-/// Whether the certificate looks like a CA certificate that lacks the basic constraints extension. Release 0.1.0, which
-/// read only PEM, trusted such certificates. A certificate that names a host does not count: it belongs to a directly
-/// trusted peer, which must not be able to issue other identities.
-fn is_unmarked_authority(certificate: &X509Certificate<'_>) -> bool {
-    let is_host =
-        |name: &GeneralName<'_>| matches!(name, GeneralName::DNSName(_) | GeneralName::IPAddress(_));
-    let names = certificate.subject_alternative_name();
-    matches!(certificate.basic_constraints(), Ok(None))
-        && may_sign_certificates(certificate)
-        && names.is_ok_and(|names| names.is_none_or(|names| !names.value.general_names.iter().any(is_host)))
-}
-
-/// Whether the certificate has `CA:FALSE`, or basic constraints that cannot be read.
-fn denies_being_authority(certificate: &X509Certificate<'_>) -> bool {
-    !certificate.is_ca() && !matches!(certificate.basic_constraints(), Ok(None))
 }
 
 fn may_sign_certificates(certificate: &X509Certificate<'_>) -> bool {

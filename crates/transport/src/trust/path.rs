@@ -15,7 +15,7 @@ use crate::validation::{ServerOrClientUsage, check_usage, parse};
 
 /// The maximum number of intermediate certificates in a chain. This limit and the following one on signature checks are
 /// webpki's, and bound the work that a peer can cause.
-const MAX_INTERMEDIATES: u32 = 6;
+pub(super) const MAX_INTERMEDIATES: u32 = 6;
 const MAX_SIGNATURES: u32 = 100;
 /// The number of fields in an X.509 version 1 certificate: serial number, signature algorithm, issuer, validity,
 /// subject and public key.

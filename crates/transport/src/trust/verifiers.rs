@@ -153,7 +153,14 @@ impl ClientCertVerifier for ClientVerifier {
     ) -> Result<ClientCertVerified, Error> {
         self.trust
             .verify(leaf, intermediates, ServerOrClientUsage::Client, now)
-            .inspect_err(|error| explain(error, leaf, now, &self.place))?;
+            .inspect_err(|error| {
+                explain(
+                    leaf,
+                    now,
+                    self.trust
+                        .problem_of(error, leaf, intermediates, self.place.clone()),
+                )
+            })?;
         Ok(ClientCertVerified::assertion())
     }
 

@@ -127,7 +127,6 @@ impl Pki {
 
     pub(crate) fn settings(&self, keys: &str, trust: &str) -> TlsSettings {
         TlsSettings {
-            lenient_issuers: false,
             keys: KeyStore::File(self.path(keys)),
             trust: Some(TrustStore::File(self.path(trust))),
             passwords: passwords(),

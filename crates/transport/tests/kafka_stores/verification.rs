@@ -5,9 +5,10 @@ use std::sync::Arc;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use security::node::{NodeListenerSettings, NodeSecuritySettings};
 use security::tls::{NodeTlsSettings, PlaintextToTlsMigrationStage, TlsVersion};
 use tokio::io::AsyncWriteExt;
-use transport::{ClientTls, ServerTls};
+use transport::{ClientTls, NodeSecurity, ServerTls};
 
 use super::support::{CA, LOCALHOST, Pki, handshake};
 
@@ -200,41 +201,27 @@ async fn a_certificate_without_basic_constraints_in_a_java_trust_store_is_only_p
 }
 
 #[tokio::test]
-async fn lenient_issuers_last_until_the_upgrade_is_finalized() {
-    // The level is process-wide, so no other test may use a listener with lenient issuers.
-    transport::observe_metadata_version(8);
-    let mut running = Vec::new();
+async fn a_trusted_certificate_that_is_not_a_ca_issues_nothing() {
     let pki = with_server();
     let without_signing = format!("{CA}\nkeyUsage=digitalSignature");
-    for (issuer, extensions, may_issue) in [
-        ("trusted", LOCALHOST, true),
-        ("trusted", "keyUsage=digitalSignature", true),
-        ("trusted", &without_signing, true),
-        ("ca", "subjectKeyIdentifier=hash", true),
-        ("ca", "", true),
-        ("trusted", "basicConstraints=CA:FALSE", false),
+    for (issuer, extensions) in [
+        ("trusted", LOCALHOST),
+        ("trusted", "subjectKeyIdentifier=hash"),
+        ("trusted", &without_signing),
+        ("ca", ""),
+        ("trusted", "basicConstraints=CA:FALSE"),
     ] {
         pki.issue("trusted", issuer, extensions);
         pki.issue("child", "trusted", LOCALHOST);
-        let mut settings = pki.settings("server.pem", "trusted.crt");
-        settings.lenient_issuers = true;
-        let server = ServerTls::new(settings).expect("valid stores");
-        let result = handshake(&server, &pki.client("child.pem", "ca.crt"), "localhost").await;
-        assert_eq!(result.is_ok(), may_issue, "{issuer} {extensions}");
-        running.push((server, pki.client("child.pem", "ca.crt")));
+        assert!(
+            !accepts(&pki, "trusted.crt", "child.crt", "child.key").await,
+            "{extensions}"
+        );
+        // That also holds for the issuer of the listener's own certificate, and for a client's trust store.
+        let server = ServerTls::new(pki.settings("child.pem", "trusted.crt")).expect("valid stores");
+        let result = handshake(&server, &pki.client("child.pem", "trusted.crt"), "localhost").await;
+        assert!(result.is_err(), "{extensions}");
     }
-    transport::observe_metadata_version(10);
-    for (server, client) in running {
-        assert!(handshake(&server, &client, "localhost").await.is_err());
-    }
-
-    pki.issue("trusted", "trusted", LOCALHOST);
-    pki.issue("child", "trusted", LOCALHOST);
-    let mut settings = pki.settings("child.pem", "trusted.crt");
-    settings.lenient_issuers = true;
-    let node = ServerTls::new(settings).expect("valid stores");
-    let result = handshake(&node, &pki.client("child.pem", "trusted.crt"), "localhost").await;
-    assert!(result.is_ok(), "the nodes' own issuer stays one");
 }
 
 #[tokio::test]
@@ -332,14 +319,35 @@ async fn client_extensions_are_judged_as_in_java() {
     }
 }
 
-#[tokio::test]
-async fn an_unmarked_ca_that_issued_the_listener_s_certificate_stays_a_ca() {
+#[test]
+fn a_node_whose_trusted_issuer_is_not_a_ca_does_not_start_until_that_is_issued_again() {
     let pki = Pki::new();
     pki.issue("root", "root", "subjectKeyIdentifier=hash");
     pki.issue("node", "root", LOCALHOST);
-    let (server, client) = (
-        pki.server("node.pem", "root.crt"),
-        pki.client("node.pem", "root.crt"),
+    let load = |trust| {
+        let listener = NodeListenerSettings {
+            is_local: true,
+            tls: Some(pki.settings("node.pem", trust)),
+            ..NodeListenerSettings::default()
+        };
+        NodeSecurity::load(&NodeSecuritySettings {
+            node_id: 1,
+            hosts: Vec::new(),
+            step: None,
+            brokers: listener.clone(),
+            controllers: listener,
+        })
+    };
+    let refused = load("root.crt").expect_err("the nodes would reject each other");
+    let message = std::error::Error::source(&refused).expect("a cause").to_string();
+    assert!(
+        message.contains("is not a CA") && message.contains("CA:TRUE"),
+        "{message}"
     );
-    handshake(&server, &client, "localhost").await.unwrap();
+    load("ca.crt").expect("the peers may trust another CA than this node does");
+
+    pki.write("extensions", "basicConstraints=CA:TRUE\nkeyUsage=keyCertSign");
+    pki.run("openssl x509 -in root.crt -signkey root.key -days 2 -extfile extensions -out marked.crt");
+    let node = load("marked.crt").expect("the remedy works");
+    assert!(node.is_authenticated());
 }

@@ -12,9 +12,11 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
+use protocol::features::METADATA_FLOOR;
 use protocol::grpc::v1::node_client::NodeClient;
 use protocol::grpc::v1::{ControllerAddress, ProbeReply, ProbeRequest, QuorumVoter};
-use protocol::{BrokerId, LeaderEpoch};
+use protocol::hello::HandshakeMismatch;
+use protocol::{BrokerId, LeaderEpoch, floor};
 use tokio::time::{Instant, timeout_at};
 use tonic::Code;
 use tracing::{debug, warn};
@@ -68,6 +70,12 @@ pub enum LocateControllerError {
         /// One voter's rejection of this node, if any. The others may still accept it.
         refused: Option<RejectionByController>,
     },
+    /// The cluster has not been migrated.
+    #[error(
+        "controller {0} is below metadata.version {METADATA_FLOOR}, which this broker needs: run `ottla features upgrade`, or start \
+         all controllers with this release"
+    )]
+    BelowFloor(BrokerId),
     /// A majority of the voters rejects this node, so no quorum can accept it.
     #[error("a majority of the controllers reject this node; controller {voter}: {reason}")]
     Rejected {
@@ -220,6 +228,22 @@ impl ControllerLocator {
         racks
     }
 
+    /// Probes every voter, whatever its release and level. Returns the replies, and why the other voters sent none.
+    pub async fn probe_all(&self) -> (Vec<ProbeReply>, Vec<String>) {
+        let voters = self.voters();
+        let deadline = Instant::now() + ROUND_TRIP_TIMEOUT;
+        let probes = voters.iter().map(|voter| timeout_at(deadline, self.probe(voter)));
+        let (mut replies, mut failures) = (Vec::new(), Vec::new());
+        for (voter, outcome) in voters.iter().zip(futures::future::join_all(probes).await) {
+            match outcome {
+                Ok((_, Ok(reply))) => replies.push(reply),
+                Ok((_, Err(status))) => failures.push(format!("{}: {}", voter.address, status.message())),
+                Err(_) => failures.push(format!("{}: no response", voter.address)),
+            }
+        }
+        (replies, failures)
+    }
+
     /// The controller that was last known to be active.
     pub fn known_active(&self) -> Option<ActiveController> {
         self.inner.known.lock().active.clone()
@@ -274,10 +298,18 @@ impl ControllerLocator {
         let mut responded = 0;
         let mut rejections = Vec::new();
         let mut found = false;
+        let mut below_floor = None;
         // The voters that reported themselves as active.
         let mut confirmed = Vec::new();
         while let Ok(Some((voter, response))) = timeout_at(until, probes.next()).await {
-            match response {
+            match response.and_then(check_release) {
+                // A controller of the previous release does not migrate the cluster, and this broker needs the floor.
+                Ok(reply)
+                    if floor::applied_level(&reply).is_some_and(|level| level < METADATA_FLOOR.into()) =>
+                {
+                    responded += 1;
+                    below_floor = Some(voter.id);
+                }
                 Ok(reply) => {
                     responded += 1;
                     // A replaced controller may respond under its successor's id, at another address.
@@ -313,9 +345,10 @@ impl ControllerLocator {
         if let Some(rejection) = rejections.first() {
             self.should_log(rejection);
         }
-        match self.known_active() {
-            Some(active) => Ok(active),
-            None => Err(no_controller_error(responded, voters.len(), rejections)),
+        match (self.known_active(), below_floor) {
+            (Some(active), _) => Ok(active),
+            (None, Some(voter)) => Err(LocateControllerError::BelowFloor(voter)),
+            (None, None) => Err(no_controller_error(responded, voters.len(), rejections)),
         }
     }
 
@@ -359,6 +392,14 @@ impl ControllerLocator {
             self.inner.known.lock().racks.insert(voter.id, reply.rack.clone());
         }
         (voter, response)
+    }
+}
+
+/// Turns the reply of a release below the floor into a rejection. Such a controller would accept this node.
+fn check_release(reply: ProbeReply) -> Result<ProbeReply, tonic::Status> {
+    match reply.hello.as_ref().map(floor::check_release) {
+        Some(Err(old)) => Err(HandshakeMismatch::from(old).into()),
+        _ => Ok(reply),
     }
 }
 

@@ -248,9 +248,7 @@ impl ControllerSessionClient {
                 SessionAttemptOutcome::NotFound(LocateControllerError::Rejected { voter, reason }) => {
                     return Err(RegistrationRejected::ByController(format!("{voter}: {reason}")));
                 }
-                SessionAttemptOutcome::NotFound(error @ LocateControllerError::NoneActive { .. }) => {
-                    error.to_string()
-                }
+                SessionAttemptOutcome::NotFound(error) => error.to_string(),
                 SessionAttemptOutcome::Ended {
                     end,
                     after_registration,
@@ -393,7 +391,7 @@ impl ControllerSessionClient {
             Ok(_) | Err(LocateControllerError::Rejected { .. }) => {
                 return SessionEndReason::Rejected(rejected);
             }
-            Err(LocateControllerError::NoneActive { .. }) => {}
+            Err(LocateControllerError::NoneActive { .. } | LocateControllerError::BelowFloor(_)) => {}
         }
         SessionEndReason::Broken(format!(
             "only controller {} rejected this broker, not a majority of the quorum: {rejected}",
@@ -665,11 +663,9 @@ fn registering_controller(message: &ControllerMessage) -> Option<IncarnationId> 
     IncarnationId::from_slice(&registered.controller.as_ref()?.incarnation_id)
 }
 
-/// The time at which the broker sent the heartbeat that `state` responds to. An older controller does not report it.
-/// The arrival time is then used, which detects a lost controller but not a slow metadata stream.
+/// The time at which the broker sent the heartbeat that `state` responds to.
 fn heartbeat_sent(state: &BrokerState, opened: Instant, arrived: Instant) -> Instant {
-    let after = state.heartbeat_sent_after_ms.map(Duration::from_millis);
-    after.map_or(arrived, |after| opened + after.min(arrived - opened))
+    opened + Duration::from_millis(state.heartbeat_sent_after_ms()).min(arrived - opened)
 }
 
 fn record_broker_state(shared: &SessionState, state: &BrokerState, is_stale: bool) {

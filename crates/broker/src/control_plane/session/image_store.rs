@@ -252,9 +252,6 @@ impl MetadataImageStore {
     /// Makes `image` the current metadata image. Only the task that applies metadata images to the replicas may call
     /// this.
     pub fn publish(&self, image: Arc<ClusterImage>) {
-        if image.cluster_id.is_some() {
-            transport::observe_metadata_version(image.metadata_version());
-        }
         self.receive(&image);
         let closes = image.turned_away().closes_connections();
         self.turns_clients_away

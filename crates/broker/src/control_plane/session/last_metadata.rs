@@ -38,6 +38,11 @@ pub fn require_metadata_lineage(directory: &Path, lineage: LineageId) -> io::Res
     })
 }
 
+/// Whether a broker has stored a metadata position in the log directory. Blocking.
+pub fn has_applied_metadata(directory: &Path) -> bool {
+    LastAppliedMetadataOffsetFile::path_in(directory).exists()
+}
+
 /// The file in one log directory that stores the position of the last applied metadata entry.
 #[derive(Debug)]
 pub(super) struct LastAppliedMetadataOffsetFile {

@@ -42,7 +42,7 @@ use tokio::time::Instant;
 pub use client::{SessionDependencies, SessionHandle, start};
 pub use foreign_metadata::{MetadataLogMismatchError, QuorumSupersededByRecoveryError};
 pub use image_store::{MetadataImageStore, MetadataWaitTimeout, PasswordLogin};
-pub use last_metadata::require_metadata_lineage;
+pub use last_metadata::{has_applied_metadata, require_metadata_lineage};
 pub use metadata_journal::read_stored_metadata;
 pub use metadata_store::MetadataStore;
 pub use state_machine::RegistrationRejected;

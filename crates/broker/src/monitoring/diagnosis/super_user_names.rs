@@ -67,7 +67,6 @@ mod tests {
                 tls: Some(TlsSettings {
                     keys: KeyStore::File("broker.pem".into()),
                     trust: None,
-                    lenient_issuers: false,
                     passwords: StorePasswords::default(),
                     verify_host_name: true,
                     client_auth,

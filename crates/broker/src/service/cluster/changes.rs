@@ -580,9 +580,11 @@ impl CallerScopedBrokerService {
         let grant = self.authorize_cluster(Operation::Alter).map_err(denied)?;
         let names = request.updates.iter().map(|update| update.name.as_str());
         self.audit_change(AuditedOperation::UpdateFeatures, names);
-        let node = self.node(grant);
-        super::upgrade_check::check_node_acls(node, &request.updates).await?;
-        Ok(node.controller().update_features(request, deadline).await?)
+        Ok(self
+            .node(grant)
+            .controller()
+            .update_features(request, deadline)
+            .await?)
     }
 }
 

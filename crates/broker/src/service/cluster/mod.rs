@@ -15,7 +15,6 @@ pub(crate) mod restore;
 mod restore_state;
 mod table_health;
 pub(crate) mod tiering;
-mod upgrade_check;
 mod upload;
 
 use std::sync::Arc;

@@ -10,8 +10,8 @@ use metadata::configs::node_keys::{
 };
 use protocol::grpc::v1::{
     AdminConfigScope, AdminDescribeBalanceRequest, AdminDescribeQuorumRequest, DescribeConfigsRequest,
-    DescribeHealthRequest, DescribeListenerRequest, DiagnoseBrokerRequest, ListBrokersRequest,
-    ListGroupLagRequest, ListReassignmentsRequest,
+    DescribeFeaturesRequest, DescribeHealthRequest, DescribeListenerRequest, DiagnoseBrokerRequest,
+    ListBrokersRequest, ListGroupLagRequest, ListReassignmentsRequest,
 };
 use protocol::{BrokerId, wall_ms};
 use security::acl::NoAclPolicy;
@@ -174,6 +174,12 @@ async fn cluster(
         )
     });
     let authorizers = join_all(authorizers).await.into_iter().collect();
+    let features = if before_restart {
+        let described = call(client.clone().describe_features(DescribeFeaturesRequest {})).await;
+        described.map(|described| described.features)
+    } else {
+        Ok(Vec::new())
+    };
     let contacts = advertised
         .into_iter()
         .map(|(id, attempt)| (id, attempt.map(|attempt| attempt.contact)));
@@ -189,6 +195,7 @@ async fn cluster(
         group_lags: lags.unwrap_or_default().groups,
         diagnoses: diagnoses.into_iter().collect(),
         authorizers,
+        features,
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use protocol::BrokerId;
 use protocol::grpc::v1::{
     AdminDescribeQuorumResponse, BrokerNode, DescribeHealthResponse, DescribeListenerResponse,
-    DiagnoseBrokerResponse, GroupLagSummary, Reassignment, StuckReplica,
+    DiagnoseBrokerResponse, FeatureLevel, GroupLagSummary, Reassignment, StuckReplica,
 };
 use security::acl::NoAclPolicy;
 use transport::ConnectFailure;
@@ -64,6 +64,8 @@ pub(super) struct CollectedClusterDiagnostics {
     pub(super) diagnoses: BTreeMap<BrokerId, Result<DiagnoseBrokerResponse, CallError>>,
     /// Each running broker's authorizer, if it has one. It is read only before a restart, because it needs DescribeConfigs.
     pub(super) authorizers: BTreeMap<BrokerId, Result<Option<BrokerAuthorizer>, CallError>>,
+    /// The finalized feature levels. They are read only before a restart.
+    pub(super) features: Result<Vec<FeatureLevel>, CallError>,
 }
 
 /// The settings of a broker whose effect an upgrade can change.

@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{ClusterImage, PartitionRegistration};
-use protocol::{BrokerId, TopicPartition, features::RACK_LAYOUT};
+use protocol::{BrokerId, TopicPartition};
 
 use super::{BalancingRound, MonotonicTime, ReplicaMoveReason};
 use crate::decisions::placement::resulting_leader_rank;
@@ -118,8 +118,7 @@ impl LoadBalancingState {
         let is_outage = !down.is_empty();
         let kinds = if !is_outage {
             &[LoadKind::Replicas, LoadKind::Leaders, LoadKind::Bytes][..]
-        } else if image.metadata_version() >= RACK_LAYOUT && down.iter().all(|&id| round.is_down_for_long(id))
-        {
+        } else if down.iter().all(|&id| round.is_down_for_long(id)) {
             &[LoadKind::Leaders]
         } else {
             return;
@@ -171,7 +170,7 @@ fn broker_groups(round: &BalancingRound<'_>, brokers: BTreeSet<BrokerId>) -> Vec
             racks.entry(rack).or_default().extend(brokers.get(&broker.id));
         }
     }
-    if racks.len() < 2 || image.metadata_version() < RACK_LAYOUT {
+    if racks.len() < 2 {
         racks.clear();
     }
     let racks = racks.into_iter().map(|(rack, brokers)| BrokerGroup {

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 use metadata::configs::default_replication::{DEFAULT_REPLICAS, default_factor};
 use metadata::{ClusterImage, PartitionRegistration, Topic};
-use protocol::features::RACK_LAYOUT;
 use protocol::{TopicId, TopicPartition};
 
 use super::{BalancingRound, ReplicaMoveReason, destinations};
@@ -36,7 +35,7 @@ impl ShortTopics {
         let brokers = usable
             .filter(|&id| round.view.is_eligible(id) && image.takes_replicas(id))
             .count();
-        if brokers < 2 || image.metadata_version() < RACK_LAYOUT {
+        if brokers < 2 {
             return;
         }
         self.0.retain(|id| {

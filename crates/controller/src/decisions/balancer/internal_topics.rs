@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 
 use metadata::{ClusterImage, InternalTopicFactors};
-use protocol::features::RACK_LAYOUT;
 use protocol::grpc::v1::FactorOrigin;
 use protocol::{BrokerId, TopicPartition};
 
@@ -21,6 +20,11 @@ pub(super) struct ConfiguredFactors(BTreeMap<BrokerId, InternalTopicFactors>);
 impl ConfiguredFactors {
     pub(super) fn note(&mut self, broker: BrokerId, factors: InternalTopicFactors) {
         self.0.insert(broker, factors);
+    }
+
+    /// Whether the broker has opened a session with this controller.
+    pub(super) fn has_reported(&self, broker: BrokerId) -> bool {
+        self.0.contains_key(&broker)
     }
 
     /// If the brokers disagree, the highest value applies, so that the result does not depend on which of them started first.
@@ -38,9 +42,6 @@ impl ConfiguredFactors {
 /// Starts as many reassignments that add the missing replicas as the destination brokers have capacity for.
 pub(super) fn raise(round: &mut BalancingRound<'_>, configured: &ConfiguredFactors) {
     let image = round.view.image;
-    if image.metadata_version() < RACK_LAYOUT {
-        return;
-    }
     let is_usable = |id: &&BrokerId| !round.leaving.contains(id) && image.takes_replicas(**id);
     let brokers = image.brokers.keys().filter(is_usable).count();
     for (topic, factor) in image.internal_topic_factors(configured.highest(image)) {

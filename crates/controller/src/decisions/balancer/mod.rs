@@ -29,13 +29,12 @@ mod round;
 mod stalls;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use metadata::{ClusterImage, InternalTopicFactors, configs::BalancerSettings, delta::ImageDelta};
-use protocol::{
-    BrokerId, TopicPartition,
-    features::{RACK_LAYOUT, REASSIGNMENT},
-    grpc::v1::Register,
+use metadata::{
+    BrokerRegistration, ClusterImage, InternalTopicFactors, configs::BalancerSettings, delta::ImageDelta,
 };
+use protocol::{BrokerId, TopicPartition, grpc::v1::Register};
 
 use self::absences::DowntimeTracker;
 use self::operators::ManualAssignmentsToDownBrokers;
@@ -56,6 +55,8 @@ const FULL_BROKER_BACKOFF_MS: u64 = 600_000;
 #[derive(Debug, Default)]
 pub struct Balancer {
     absences: DowntimeTracker,
+    /// The brokers that have not been up since this controller became active, and are still expected.
+    awaited: BTreeSet<BrokerId>,
     named_while_down: ManualAssignmentsToDownBrokers,
     /// Replicas and leaderships that were moved for balance, and the time until which they may not move again.
     cooldowns: BTreeMap<(TopicPartition, BrokerId), MonotonicTime>,
@@ -76,6 +77,14 @@ pub struct Balancer {
 }
 
 impl Balancer {
+    /// The balancer of a controller that has become active at `image`. The whole cluster may be starting, as it does for a migration.
+    pub fn awaiting(image: &ClusterImage) -> Self {
+        Self {
+            awaited: image.brokers.keys().copied().collect(),
+            ..Self::default()
+        }
+    }
+
     /// Notes the settings that a broker reports when it opens its session.
     pub fn on_register(&mut self, broker: BrokerId, register: &Register) {
         let factors = InternalTopicFactors {
@@ -103,11 +112,15 @@ impl Balancer {
         for (broker, obstacle) in self.absences.not_replaced(image, now) {
             round.report_all_stuck(broker, obstacle);
         }
-        if image.metadata_version() < REASSIGNMENT {
-            for broker in round.leaving.clone() {
-                round.report_all_stuck(broker, ReassignmentObstacle::FeatureLevel);
-            }
-        } else if view.disks.is_complete(image) {
+        self.awaited.retain(|id| {
+            let is_late = |broker: &Arc<BrokerRegistration>| {
+                broker.fenced || !self.configured_factors.has_reported(*id)
+            };
+            image.brokers.get(id).is_some_and(is_late)
+                && !round.leaving.contains(id)
+                && self.absences.is_brief(*id, now)
+        });
+        if view.disks.is_complete(image) {
             for &tp in self
                 .under_replicated
                 .iter()
@@ -116,11 +129,14 @@ impl Balancer {
                 round.placer.space.reserve_for_lagging_replicas(tp);
             }
             recovery::recover(&mut round, &self.named_while_down);
-            internal_topics::raise(&mut round, &self.configured_factors);
-            if settings.even_out {
-                self.short_topics.grow(&mut round);
+            // These moves would otherwise avoid a broker that is merely late, and more moves would then have to even that out.
+            if self.awaited.is_empty() {
+                internal_topics::raise(&mut round, &self.configured_factors);
+                if settings.even_out {
+                    self.short_topics.grow(&mut round);
+                }
+                self.racks.restore(&mut round, settings.even_out);
             }
-            self.racks.restore(&mut round, settings.even_out);
             self.leader_racks.sort(&mut round);
             if settings.even_out && round.moves.is_empty() && !round.is_copying() {
                 let cooldowns = &self.cooldowns;
@@ -162,7 +178,6 @@ impl Balancer {
                 .retain(|tp| !delta.removed_topics.contains(&tp.topic_id));
         }
         self.leader_racks.follow_settings(&delta, &self.seen, image);
-        let has_leader_racks = image.metadata_version() >= RACK_LAYOUT;
         let grace_ends = now.plus(self.absences.grace_period_ms());
         for (tp, partition) in delta.changed_partitions() {
             if partition.isr.len() < partition.replicas.len() {
@@ -177,9 +192,7 @@ impl Balancer {
             }) {
                 self.racks.recheck(tp);
             }
-            if has_leader_racks {
-                self.leader_racks.recheck(tp);
-            }
+            self.leader_racks.recheck(tp);
             self.named_while_down.observe(&self.seen, image, tp, grace_ends);
         }
         self.named_while_down.expire(image, now);

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::PartitionRegistration;
 use metadata::rack_spread::RackLayout;
-use protocol::features::RACK_LAYOUT;
 use protocol::{BrokerId, TopicPartition};
 
 use super::destinations::{self, NoDestinationReason, ReplicaVacancy};
@@ -35,11 +34,7 @@ impl RackAwarenessTracker {
     /// is enabled, it only fills racks without a replica, for placements that the balancer itself made.
     pub(super) fn restore(&mut self, round: &mut BalancingRound<'_>, balancing: bool) {
         let image = round.view.image;
-        let layout = if image.metadata_version() < RACK_LAYOUT {
-            round.placer.racks.without_counting()
-        } else {
-            round.placer.racks
-        };
+        let layout = round.placer.racks;
         self.follow_racks(round, layout.is_counting());
         let racks = &self.racks;
         self.suspects.retain(|&tp| {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use protocol::{BrokerId, TopicPartition, features::REASSIGNMENT, grpc::v1::MoveReason};
+use protocol::{BrokerId, TopicPartition, grpc::v1::MoveReason};
 
 /// The maximum number of stuck replicas reported per broker, which is enough to diagnose the problem.
 const STUCK_PER_BROKER: usize = 100;
@@ -156,9 +156,6 @@ pub enum ReassignmentObstacle {
      replicas on other brokers"
     )]
     RecoveryOff,
-    /// The cluster's `metadata.version` does not support reassignments.
-    #[error("moving replicas needs metadata.version {REASSIGNMENT}")]
-    FeatureLevel,
     /// Replicas share a rack, and balancing is turned off.
     #[error("too many replicas share a rack, and ottla.balance.enable=false keeps them from moving apart")]
     SharedRackBalancingOff,
@@ -218,7 +215,6 @@ impl ReassignmentObstacle {
             Self::RecoveryOff => {
                 format!("Set ottla.replica.recovery.delay.ms to 0 or more, or move the replica with {reassign}.")
             }
-            Self::FeatureLevel => "Run `ottla features upgrade` once every node runs this version.".to_owned(),
             Self::SharedRackUnknownOrigin => {
                 format!("Run `ottla partitions unpin --partition {partition} {topic}` to let them move, or keep them with {reassign}.")
             }

@@ -1,7 +1,6 @@
 //! The errors with which the controller rejects a change to a mirror link.
 
 use metadata::{ApplyError, Topic};
-use protocol::features::MIRROR_LINKS;
 use protocol::grpc::v1::KafkaError;
 use protocol::{ErrorCode, LeaderEpoch, TopicId};
 
@@ -11,11 +10,6 @@ use crate::decisions::errors::ToKafkaErrorCode;
 /// Why a change to a mirror link is rejected.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub(super) enum MirrorError {
-    #[error(
-        "mirror links need metadata.version {MIRROR_LINKS}, and the cluster is at {0}: once every node runs this \
-         version, run `ottla features upgrade`"
-    )]
-    Level(i16),
     #[error("{0}")]
     Invalid(String),
     #[error("mirror link {0:?} does not exist; `ottla mirror list` shows the links")]
@@ -59,7 +53,6 @@ impl MirrorError {
 impl ToKafkaErrorCode for MirrorError {
     fn code(&self) -> ErrorCode {
         match self {
-            Self::Level(_) => ErrorCode::UnsupportedVersion,
             Self::Invalid(_) | Self::UnknownLink(_) | Self::EpochsExhausted(_) => ErrorCode::InvalidRequest,
             Self::Paused(_) | Self::Conflict(_) => ErrorCode::PolicyViolation,
             Self::UnknownTopic(_) => ErrorCode::UnknownTopicId,

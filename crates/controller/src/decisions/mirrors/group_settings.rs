@@ -1,7 +1,6 @@
 //! Copies groups' settings from a link's source. [`GroupSetting`] has the rule.
 
 use metadata::mirrors::{self, GroupSetting};
-use protocol::features::SITE_SWITCHOVER;
 use protocol::grpc::v1::{
     AlterConfig, AlterConfigsRequest, AlterConfigsResource, ConfigOp, ConfigResourceType, SyncGroupChange,
 };
@@ -12,11 +11,6 @@ use crate::decisions::alter_configs;
 impl LinkDecision<'_> {
     pub(super) fn sync_group(self, change: &SyncGroupChange) -> ChangeResult {
         let (image, link, group) = (self.image(), self.running_link()?, &change.group_id);
-        if image.metadata_version() < SITE_SWITCHOVER {
-            return Err(MirrorError::Conflict(format!(
-                "a link copies group settings from metadata.version {SITE_SWITCHOVER}; run `ottla features upgrade`"
-            )));
-        }
         let adopts = image.mirrors.has_demoted_topics(self.name);
         let (mut configs, mut records) = (Vec::new(), Vec::new());
         for config in &change.configs {

@@ -134,7 +134,7 @@ impl LinkDecision<'_> {
         Ok(records)
     }
 
-    /// Stores the result of a comparison with the source. An older node ignores it, so it needs no feature level.
+    /// Stores the result of a comparison with the source.
     pub(super) fn store_differences(self, differences: &MirrorDifferences) -> ChangeResult {
         let link = self.link()?;
         let has_changed = *link.differences != *differences;

@@ -15,7 +15,6 @@ use std::sync::Arc;
 
 use metadata::mirrors::{self, MirrorLink, MirrorTopic};
 use metadata::{ClusterImage, Topic};
-use protocol::features::MIRROR_LINKS;
 use protocol::grpc::v1::{AlterMirrorRequest, KafkaError, MetadataRecord, mirror_change::Change};
 use protocol::{LeaderEpoch, TopicId, TopicPartition};
 
@@ -58,10 +57,6 @@ pub fn alter_mirror(
     request: &AlterMirrorRequest,
     inputs: MirrorDecisionInputs,
 ) -> Result<ControllerResult<Vec<KafkaError>>, KafkaError> {
-    let level = view.image.metadata_version();
-    if level < MIRROR_LINKS {
-        return Err(kafka_error(&MirrorError::Level(level)));
-    }
     if request.changes.len() > MAX_CHANGES {
         let why = format!("a request may have at most {MAX_CHANGES} changes");
         return Err(kafka_error(&MirrorError::Invalid(why)));

@@ -176,11 +176,6 @@ impl LinkDecision<'_> {
                 "the topic is internal, or an offset is negative".to_owned(),
             ));
         }
-        if self.image().tiering.topics.contains_key(&topic.id)
-            && let Some(why) = self.image().tiered_mirror_obstacle()
-        {
-            return Err(MirrorError::conflict(topic, &format!("is tiered, and {why}")));
-        }
         if let Some(old) = self.image().mirrors.topics.get(&topic.id) {
             match &old.promotion {
                 None if old.link == self.name && old.source_topic_id == source_topic_id => {

@@ -27,16 +27,6 @@ impl LinkDecision<'_> {
                 "an internal or empty topic cannot be mirrored".to_owned(),
             ));
         }
-        if change.configs.iter().any(|config| {
-            config.key == metadata::configs::TIERING_KEY
-                && config
-                    .value
-                    .as_deref()
-                    .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
-        }) && let Some(why) = self.image().tiered_mirror_obstacle()
-        {
-            return Err(MirrorError::Invalid(why));
-        }
         let (id, present, mut records) = match self.image().topic(&change.name) {
             Some(topic) => (
                 topic.id,

@@ -4,7 +4,6 @@
 //! leader reports the end of each step, and copying resumes after the second.
 
 use metadata::mirrors::{self, MirrorPartition};
-use protocol::features::SITE_SWITCHOVER;
 use protocol::grpc::v1::{
     AdvanceTruncationChange, BeginTruncationChange, MirrorCopyState, MirrorTruncation, StoreCopyStateChange,
 };
@@ -70,10 +69,7 @@ impl LinkDecision<'_> {
         match &mut partition.truncation {
             None => return Ok(Vec::new()),
             Some(truncation) if truncation.saved => {
-                // An older broker's table follows the truncation by itself, and a newer one must not do that again.
-                let is_supported = self.image().metadata_version() >= SITE_SWITCHOVER;
-                partition.common_end =
-                    is_supported.then(|| truncation.common_end.unwrap_or(truncation.offset));
+                partition.common_end = Some(truncation.common_end.unwrap_or(truncation.offset));
                 partition.truncation = None;
             }
             Some(truncation) => {

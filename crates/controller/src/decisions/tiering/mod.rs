@@ -6,7 +6,6 @@ mod topics;
 
 use metadata::tiering::{self, TierCommitError};
 use metadata::{ApplyError, ClusterImage};
-use protocol::features::TIERED_STORAGE;
 use protocol::grpc::v1::{
     AlterConfigsRequest, AlterConfigsResource, AlterTieringRequest, KafkaError, MetadataRecord,
     RegisterTierStore, TierPurgeRecord, TierPurgeState, tiering_change::Change,
@@ -25,11 +24,6 @@ const MAX_CHANGES: usize = 10_000;
 /// Why a change to tiered storage is rejected.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 enum TieringError {
-    #[error(
-        "tiered storage needs metadata.version {TIERED_STORAGE}, and the cluster is at {0}: once every node runs \
-         this version, run `ottla features upgrade`"
-    )]
-    Level(i16),
     #[error("{0}")]
     Invalid(String),
     /// The change does not fit the current state.
@@ -46,7 +40,6 @@ enum TieringError {
 impl ToKafkaErrorCode for TieringError {
     fn code(&self) -> ErrorCode {
         match self {
-            Self::Level(_) => ErrorCode::UnsupportedVersion,
             Self::Invalid(_) => ErrorCode::InvalidRequest,
             Self::Conflict(_) => ErrorCode::PolicyViolation,
             Self::Commit(error) => error.code(),
@@ -67,10 +60,6 @@ pub fn alter_tiering(
     seed: u64,
     fresh_id: fn() -> TopicId,
 ) -> Result<ControllerResult<Vec<KafkaError>>, KafkaError> {
-    let level = view.image.metadata_version();
-    if level < TIERED_STORAGE {
-        return Err(kafka_error(&TieringError::Level(level)));
-    }
     if request.changes.len() > MAX_CHANGES {
         let why = format!("a request may have at most {MAX_CHANGES} changes");
         return Err(kafka_error(&TieringError::Invalid(why)));

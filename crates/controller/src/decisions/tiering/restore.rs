@@ -6,7 +6,6 @@
 use metadata::configs::audit_topic;
 use metadata::tiering::{self, TieredTopic, is_inside};
 use metadata::{ClusterImage, ConfigResource, mirrors};
-use protocol::features::AUDIT_TOPIC;
 use protocol::grpc::v1::{InheritedTierDirectory, RestoreTieredTopic, TierPurgeState};
 use protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, TopicName, TopicPartition};
 
@@ -105,7 +104,7 @@ pub(super) fn restore_topic(
             Some(manifest),
         ));
     }
-    if change.is_audit_topic && topic.name == audit_topic::NAME && image.metadata_version() >= AUDIT_TOPIC {
+    if change.is_audit_topic && topic.name == audit_topic::NAME {
         // Clients must not be able to add events, and auditing continues in this topic once it is enabled.
         records.push(metadata::records::config_record(
             &ConfigResource::ClusterDefault,

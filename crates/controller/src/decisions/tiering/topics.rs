@@ -27,13 +27,6 @@ pub(in crate::decisions) fn records_for_config(
     if is_tiered {
         return Ok(Vec::new());
     }
-    if image.mirrors.unpromoted(id).is_some()
-        && let Some(why) = image.tiered_mirror_obstacle()
-    {
-        return Err(ConfigError::Conflict(format!(
-            "topic {name} is a mirror, and {why}"
-        )));
-    }
     // A node with both roles may not have registered its store yet.
     if image.tiering.store.is_none() && tier_url(defaults).is_none() {
         return Err(ConfigError::Conflict(format!(

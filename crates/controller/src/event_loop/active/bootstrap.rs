@@ -1,17 +1,18 @@
 //! The bootstrap records that the active controller writes if the metadata log lacks them: the cluster id, the initial
-//! feature levels, the first SCRAM users, imported metadata, and the id that identifies the log.
+//! feature levels or those of the floor, the first SCRAM users, imported metadata, and the id that identifies the log.
 
 use metadata::{ClusterImage, records};
-use protocol::features::{NUMBERED_ENTRIES, SUPPORTED};
+use protocol::features::SUPPORTED;
 use protocol::grpc::v1::metadata_record::Record;
 use protocol::grpc::v1::{FeatureRecord, MetadataRecord};
 use protocol::{ClusterId, LineageId};
 
+use crate::decisions::finalized_level;
 use crate::first_credentials::InitialScramCredentials;
 use crate::imported_metadata::ImportedMetadata;
 
 /// Returns the bootstrap records that the metadata log lacks. `lineage` is a new random id that identifies the log,
-/// used if the log has no such id and its `metadata.version` allows one. `credentials` and `imported` are used
+/// used if the log has no such id. `credentials` and `imported` are used
 /// only for an empty log, and `imported` brings its own id.
 pub(super) fn missing(
     image: &ClusterImage,
@@ -23,23 +24,24 @@ pub(super) fn missing(
     let fresh = is_fresh(image);
     let imported = imported.filter(|_| fresh);
     let lineage = imported.map_or(lineage, |imported| imported.lineage);
-    let may_have_lineage = fresh || image.metadata_version() >= NUMBERED_ENTRIES;
-    let lineage = (may_have_lineage && image.lineage.is_none()).then_some(lineage);
+    let lineage = image.lineage.is_none().then_some(lineage);
+    let cluster_id = image.cluster_id.as_ref().unwrap_or(cluster_id);
     let name = (image.cluster_id.is_none() || lineage.is_some()).then(|| match lineage {
         Some(lineage) if fresh && imported.is_none() => records::new_cluster_record(cluster_id, lineage),
         _ => records::cluster_record(cluster_id, lineage),
     });
-    let levels = fresh.then(|| {
-        SUPPORTED.iter().map(|feature| {
+    let levels = SUPPORTED.iter().filter_map(|feature| {
+        let level = if fresh { feature.max } else { feature.floor };
+        (fresh || finalized_level(image, feature.name) < level).then(|| {
             records::record(Record::Feature(FeatureRecord {
                 name: feature.name.to_owned(),
-                level: feature.max.into(),
+                level: level.into(),
             }))
         })
     });
     let credentials = if fresh { credentials.records() } else { &[] };
     name.into_iter()
-        .chain(levels.into_iter().flatten())
+        .chain(levels)
         .chain(fresh.then(metadata::undelete::by_default_record))
         .chain(credentials.iter().cloned())
         .chain(
@@ -51,8 +53,8 @@ pub(super) fn missing(
 }
 
 /// Whether the metadata log has no metadata records yet. Only such a log may start at the highest feature levels,
-/// because any other cluster may have nodes of an older version.
-pub(super) fn is_fresh(image: &ClusterImage) -> bool {
+/// because any other cluster may have nodes of the previous release.
+pub(crate) fn is_fresh(image: &ClusterImage) -> bool {
     image.cluster_id.is_none()
         && image.features.is_empty()
         && image.brokers.is_empty()
@@ -62,7 +64,7 @@ pub(super) fn is_fresh(image: &ClusterImage) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use protocol::features::NEWEST_METADATA_VERSION;
+    use protocol::features::{METADATA_FLOOR, NEWEST_METADATA_VERSION};
     use security::scram::{ScramCredential, ScramMechanism};
 
     use super::*;
@@ -125,16 +127,26 @@ mod tests {
     }
 
     #[test]
-    fn an_upgraded_log_gets_a_lineage_id_but_no_initial_users() {
+    fn an_older_log_gets_the_floor_and_a_lineage_id_but_no_defaults_of_a_new_cluster() {
         let named = records::cluster_record(&cluster(), None);
-        let mut image = ClusterImage::default().speculate(&[named]).expect("fits");
-        assert!(is_complete(&image));
-        image
-            .features
-            .insert("metadata.version".to_owned(), NUMBERED_ENTRIES);
+        let old = ClusterImage::default().speculate(&[named]).expect("fits");
         let lineage = LineageId::random();
-        let image = founded(&image, lineage);
+        let image = founded(&old, lineage);
         assert_eq!(image.lineage.map(|lineage| lineage.id), Some(lineage));
+        let levels: Vec<_> = image
+            .features
+            .iter()
+            .map(|(name, &level)| (name.as_str(), level))
+            .collect();
+        assert_eq!(
+            levels,
+            [
+                ("kraft.version", 1),
+                ("metadata.version", METADATA_FLOOR),
+                ("share.version", 2),
+                ("streams.version", 1)
+            ]
+        );
         assert!(image.scram_credentials.is_empty() && is_complete(&image));
         assert!(!image.rest_proxy_by_default);
     }

@@ -8,6 +8,7 @@ mod proposals;
 mod resume;
 mod sessions;
 
+pub(crate) use self::bootstrap::is_fresh;
 pub(super) use self::proposals::Next;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -15,6 +16,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use metadata::configs::node_keys;
 use metadata::configs::stored::ProbedFile;
 use metadata::{ClusterImage, configs::NodeDefaults};
+use protocol::features::METADATA_FLOOR;
+use protocol::floor::FLOOR_RELEASE;
 use protocol::grpc::v1::{ControllerAddress, MetadataRecord};
 use protocol::{BrokerId, ClaimId, ClusterId, DirectoryId, IncarnationId, LeaderEpoch, LineageId, Offset};
 use supervision::Impact;
@@ -92,7 +95,7 @@ pub(super) struct ActiveControllerState {
     /// The batches of metadata records that are waiting to be proposed to Raft, one per log entry, in order.
     packed: VecDeque<BatchedProposal<CommitWaiter>>,
     /// The sequence number of the last entry proposed since this controller's leadership claim (the log entry that made
-    /// it active); 0 while entries are not numbered.
+    /// it active).
     sequence: u64,
     effects: Vec<EventLoopAction>,
     /// Log directories whose failure this process has already logged.
@@ -131,7 +134,7 @@ impl ActiveControllerState {
             clocks: ClusterClock::default(),
             links: BTreeMap::new(),
             replica_limits: ReplicaLimits::default(),
-            balancer: Balancer::default(),
+            balancer: Balancer::awaiting(image),
             decided: Vec::new(),
             packed: VecDeque::new(),
             sequence: 0,
@@ -190,8 +193,16 @@ impl ActiveControllerState {
         self.act(actions);
     }
 
-    /// Queues any of the cluster's initial records, such as its id and feature levels, that the metadata log lacks.
+    /// Queues any of the cluster's initial records, such as its id and feature levels, that the metadata log lacks. That
+    /// includes the raise of an older cluster to the floor, so every later decision sees the floor.
     fn complete_bootstrap(&mut self) {
+        let level = self.speculative.metadata_version();
+        if level < METADATA_FLOOR && !is_fresh(&self.speculative) {
+            tracing::warn!(
+                "migrating the cluster from metadata.version {level} to {METADATA_FLOOR}; releases before {FLOOR_RELEASE} \
+                 cannot run it afterwards"
+            );
+        }
         let records = bootstrap::missing(
             &self.speculative,
             &self.cluster_id,

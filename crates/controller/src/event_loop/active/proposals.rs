@@ -1,14 +1,12 @@
 //! Turns queued metadata records into the log entries that are proposed to Raft.
 //!
-//! Each entry depends on all that were proposed before it. If every node understands entry sequence numbers, entries
-//! are pipelined: when one does not reach the log, the later ones have no effect on any node. Below `metadata.version`
-//! 2, some nodes would apply them, so each entry waits for the previous one.
+//! Each entry depends on all that were proposed before it. Entries have sequence numbers, so they can be pipelined: when one
+//! does not reach the log, the later ones have no effect on any node.
 
-use metadata::{ClusterImage, records};
-use protocol::features::NUMBERED_ENTRIES;
+use metadata::records;
 use protocol::grpc::v1::MetadataEntry;
 
-use super::{ActiveControllerState, bootstrap};
+use super::ActiveControllerState;
 use crate::event_loop::batch::{BatchedProposal, ENTRY_BYTES, pack};
 use crate::event_loop::operation::CommitOutcome;
 use crate::event_loop::waiting::CommitWaiter;
@@ -27,13 +25,7 @@ pub(in crate::event_loop) enum Next {
 impl ActiveControllerState {
     /// Returns what the event loop should do next with the queued metadata records, which are proposed to Raft in the
     /// order in which they were produced.
-    pub(in crate::event_loop) fn next(&mut self, committed: &ClusterImage, nothing_in_flight: bool) -> Next {
-        let numbered = self.sequence > 0
-            || committed.metadata_version() >= NUMBERED_ENTRIES
-            || bootstrap::is_fresh(committed);
-        if !numbered && !nothing_in_flight {
-            return Next::Nothing;
-        }
+    pub(in crate::event_loop) fn next(&mut self) -> Next {
         if self.packed.is_empty() {
             self.packed = pack(std::mem::take(&mut self.decided), ENTRY_BYTES).into();
         }
@@ -44,10 +36,8 @@ impl ActiveControllerState {
             return Next::Unchanged(waiting);
         }
         let mut entry = records::entry(self.claim, records);
-        if numbered {
-            self.sequence += 1;
-            entry.sequence = self.sequence;
-        }
+        self.sequence += 1;
+        entry.sequence = self.sequence;
         Next::Propose(Box::new(entry), waiting)
     }
 

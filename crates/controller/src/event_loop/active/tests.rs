@@ -1,7 +1,7 @@
 //! Tests when entries are proposed, and what remains after a proposal is rejected.
 
 use metadata::{ConfigResource, records};
-use protocol::features::NEWEST_METADATA_VERSION;
+use protocol::features::{METADATA_FLOOR, NEWEST_METADATA_VERSION};
 use protocol::grpc::v1::{BrokerChangeRecord, MetadataEntry, RegisterBrokerRecord, metadata_record::Record};
 use tokio::sync::oneshot;
 
@@ -60,17 +60,14 @@ fn proposed(next: Next) -> Option<MetadataEntry> {
 fn a_new_log_has_sequence_numbers_from_its_first_entry() {
     let image = claimed(vec![]);
     let mut active = active(&image);
-    let first = proposed(active.next(&image, true)).expect("the founding");
+    let first = proposed(active.next()).expect("the founding");
     assert_eq!(
         (first.sequence, first.claim_id.to_vec()),
         (1, image.claim.to_vec())
     );
     let _result = set(&mut active, "a");
     // Nothing of it is committed yet.
-    assert_eq!(
-        proposed(active.next(&image, false)).expect("pipelined").sequence,
-        2
-    );
+    assert_eq!(proposed(active.next()).expect("pipelined").sequence, 2);
     let founded = image.apply(Offset(10), EPOCH, Some(&first)).expect("fits");
     assert_eq!(
         (founded.metadata_version(), founded.cluster_id),
@@ -79,18 +76,17 @@ fn a_new_log_has_sequence_numbers_from_its_first_entry() {
 }
 
 #[test]
-fn entries_are_not_pipelined_with_older_nodes() {
+fn every_controller_raises_an_older_log_first_until_the_raise_is_committed() {
     let image = claimed(vec![records::cluster_record(&cluster(), None)]);
-    let mut active = active(&image);
-    let _first = set(&mut active, "a");
-    assert_eq!(
-        proposed(active.next(&image, true)).expect("the first").sequence,
-        0
-    );
-    let (_second, _third) = (set(&mut active, "b"), set(&mut active, "c"));
-    assert_eq!(proposed(active.next(&image, false)), None);
-    let both = proposed(active.next(&image, true)).expect("what came meanwhile");
-    assert_eq!((both.sequence, both.records.len()), (0, 2));
+    // The first controller dies with its proposal.
+    for _ in 0..2 {
+        let mut active = active(&image);
+        let _result = set(&mut active, "a");
+        let first = proposed(active.next()).expect("the raise");
+        assert_eq!(first.sequence, 1);
+        let raised = image.apply(Offset(10), EPOCH, Some(&first)).expect("fits");
+        assert_eq!(raised.metadata_version(), METADATA_FLOOR);
+    }
 }
 
 #[test]
@@ -110,7 +106,14 @@ fn discarded_uncommitted_records_are_never_proposed() {
             ..BrokerChangeRecord::default()
         }),
     ];
-    let mut known = vec![records::cluster_record(&cluster(), None)];
+    let credentials = InitialScramCredentials::default();
+    let mut known = bootstrap::missing(
+        &ClusterImage::default(),
+        &cluster(),
+        LineageId::random(),
+        &credentials,
+        None,
+    );
     known.extend(live.map(records::record));
     let image = claimed(known);
     let mut active = active(&image);
@@ -121,7 +124,7 @@ fn discarded_uncommitted_records_are_never_proposed() {
     active.take_effects();
     active.drop_speculation(&image);
     assert_eq!(dropped.try_recv(), Ok(Err(CallError::NotController)));
-    assert_eq!(proposed(active.next(&image, true)), None);
+    assert_eq!(proposed(active.next()), None);
 
     let again = ClaimId::random();
     let entry = records::claim_entry(again);
@@ -138,7 +141,7 @@ fn discarded_uncommitted_records_are_never_proposed() {
         "it is looked for once more"
     );
     let _result = set(&mut active, "b");
-    let entry = proposed(active.next(&image, true)).expect("decided again");
+    let entry = proposed(active.next()).expect("decided again");
     assert_eq!((entry.claim_id, entry.records.len()), (again.to_vec().into(), 1));
     active.tick(MonotonicTime(20_000));
     assert!(

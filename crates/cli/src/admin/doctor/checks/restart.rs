@@ -4,6 +4,8 @@
 
 use std::collections::BTreeSet;
 
+use protocol::features::{METADATA_FLOOR, METADATA_VERSION};
+use protocol::floor::FLOOR_RELEASE;
 use protocol::grpc::v1::{HealthLevel, HealthProblem};
 
 use super::validate;
@@ -39,11 +41,43 @@ pub(in crate::admin::doctor) fn validate_restart(seen: &CollectedDiagnostics) ->
         }
     }
     if let Some(cluster) = &seen.cluster {
+        below_floor(cluster, &mut report);
         stopping_brokers(cluster, &mut report);
         growing_partitions(cluster, &mut report);
         incomplete_health(cluster, &mut report);
     }
     report
+}
+
+/// Reports a cluster below the floor. A broker that restarts with this release would wait for a migration, which the running
+/// controllers do not perform.
+fn below_floor(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
+    let features = match &cluster.features {
+        Ok(features) => features,
+        Err(error) => return report.skip("feature levels", error),
+    };
+    let metadata = features.iter().find(|feature| feature.name == METADATA_VERSION);
+    let Some(feature) = metadata.filter(|feature| feature.finalized_level < METADATA_FLOOR.into()) else {
+        return;
+    };
+    let next_step = if feature.max_supported_level >= METADATA_FLOOR.into() {
+        "Run `ottla features upgrade` first.".to_owned()
+    } else {
+        format!(
+            "Upgrade one release at a time up to {FLOOR_RELEASE}, and finalize it. Or stop all nodes, and start them all with this \
+             release (docs/upgrade.md)."
+        )
+    };
+    report.add(Finding {
+        level: FindingSeverity::Critical,
+        check: CheckKind::Version,
+        subject: METADATA_VERSION.to_owned(),
+        problem: format!(
+            "The cluster is at {METADATA_VERSION} {}, and a rolling upgrade to this release needs {METADATA_FLOOR}.",
+            feature.finalized_level
+        ),
+        next_step,
+    });
 }
 
 /// Reports the brokers in controlled shutdown. They respond and may still be in sync, but are about to stop.

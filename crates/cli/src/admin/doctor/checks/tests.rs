@@ -100,6 +100,7 @@ fn healthy() -> CollectedClusterDiagnostics {
         group_lags: Vec::new(),
         diagnoses: BROKERS.map(|id| (BrokerId(id), Ok(diagnosis(id)))).into(),
         authorizers: [].into(),
+        features: Ok(Vec::new()),
     }
 }
 

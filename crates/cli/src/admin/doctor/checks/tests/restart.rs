@@ -35,6 +35,40 @@ fn only_risks_block_a_restart() {
 }
 
 #[test]
+fn a_cluster_below_the_floor_blocks_a_restart() {
+    for (finalized_level, max_supported_level, advice) in [
+        (17, 17, ""),
+        (16, 17, "ottla features upgrade"),
+        (16, 16, "stop all nodes"),
+    ] {
+        let mut cluster = healthy();
+        cluster.features = Ok(vec![protocol::grpc::v1::FeatureLevel {
+            name: "metadata.version".to_owned(),
+            finalized_level,
+            max_supported_level,
+            ..Default::default()
+        }]);
+        let report = validate_restart(&CollectedDiagnostics {
+            security: ClientSecurity::default(),
+            bootstrap: vec![contact(1)],
+            cluster: Some(cluster),
+        });
+        assert_eq!(
+            report.verdict() == HealthVerdict::Healthy,
+            advice.is_empty(),
+            "{report}"
+        );
+        assert!(
+            report
+                .findings
+                .iter()
+                .all(|found| found.next_step.contains(advice)),
+            "{report}"
+        );
+    }
+}
+
+#[test]
 fn a_disk_problem_is_one_finding_and_blocks_a_restart() {
     const STALLED: &str = "has waited 3 s for a write to its disk";
     let own = |cluster: &mut CollectedClusterDiagnostics| {
