@@ -355,7 +355,7 @@ suite_images() {
   DEPLOY_BINARY=$binary deploy/test.sh
 }
 
-suite upgrade full "history kcat openssl pgrep strace java javac mvn python3" "a rolling upgrade from the last release, and back"
+suite upgrade full "history kcat openssl pgrep java javac mvn python3" "a rolling upgrade from the last release, and back"
 suite_upgrade() {
   local binary=$target/releases/ottla-$last_release
   build_last_release

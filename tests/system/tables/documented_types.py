@@ -206,12 +206,11 @@ GROUPS = {"avro": (avro, AVRO), "json": (json_schema, JSON), "protobuf": (protob
 class DocumentedTypes:
     """One value for each group of fields. Like `Orders`, it has the columns of each value. A column's name begins with its group."""
 
-    def __init__(self, registry, topic, groups=tuple(GROUPS)):
+    def __init__(self, registry, topic):
         self.topic, self.columns, self.column_types = topic, {}, {}
         registry.set_compatibility(f"{topic}-value", "NONE")
-        for group in groups:
-            encode, fields = GROUPS[group]
-            fields = {f"{group}_{name}": field for name, field in fields.items()}
+        for group, (encode, unprefixed) in GROUPS.items():
+            fields = {f"{group}_{name}": field for name, field in unprefixed.items()}
             schema, body = encode(fields)
             value = struct.pack(">bi", 0, registry.register_schema(f"{topic}-value", schema)) + body
             self.columns[value] = {name: field.read for name, field in fields.items()} | {"kafka_value": value if group == "unfit" else None}

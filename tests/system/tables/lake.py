@@ -41,8 +41,8 @@ EPOCH = datetime.datetime.fromtimestamp(0, datetime.UTC)
 class Lake(TieredCluster):
     """Three brokers. `s3` has the endpoint, bucket and credentials of a server. Without it, the store is a folder."""
 
-    def __init__(self, s3=None, settings=None, binary=None):
-        super().__init__(settings=SETTINGS | (settings or {}), binary=binary)
+    def __init__(self, s3=None, settings=None):
+        super().__init__(settings=SETTINGS | (settings or {}))
         self.s3 = s3
         self.settings["ottla.tier.url"] = f"s3://{s3['bucket']}/{self.root.name}" if s3 else self.root / "store"
         if s3:
@@ -101,7 +101,7 @@ class Lake(TieredCluster):
         (schema,) = (each for each in metadata["schemas"] if each["schema-id"] == metadata["current-schema-id"])
         return {field["name"]: field["type"] if isinstance(field["type"], str) else field["type"]["type"] for field in schema["fields"]}
 
-    def consumed_rows(self, orders, mapping=2):
+    def consumed_rows(self, orders):
         """The rows that the table must have: those of a `read_committed` consumer."""
         rows = []
         for record in self.committed_records(orders.topic, PARTITIONS):
@@ -111,7 +111,7 @@ class Lake(TieredCluster):
                 "kafka_offset": record.offset(),
                 "kafka_timestamp": EPOCH + datetime.timedelta(milliseconds=record.timestamp()[1]),
                 "kafka_key": record.key(),
-                "kafka_key_text": record.key() if mapping == 2 else None,
+                "kafka_key_text": record.key(),
                 "kafka_headers": [{"key": key, "value": text} for key, text in record.headers() or []],
             }
             if value is not None:
@@ -145,9 +145,9 @@ class Lake(TieredCluster):
     def query(self, table, way="catalog"):
         return {"table": table, "way": way, "login": ["analyst", PASSWORD], "s3": self.s3}
 
-    def compare(self, orders, engines, title, has_filters=True, mapping=2):
+    def compare(self, orders, engines, title, has_filters=True):
         """Checks that the table has a row for each record."""
-        expected = self.consumed_rows(orders, mapping)
+        expected = self.consumed_rows(orders)
         table = self.wait_for_table(orders.topic, len(expected))
         assert (table["rows"], table["error_rows"]) == (len(expected), sum("kafka_error" in row for row in expected))
         assert (table["problem"], table["differences"]) == (None, [])
