@@ -89,7 +89,7 @@ def _parse_options() -> Options:
 def _set_up(scenario: _Scenario, chosen: Options, folder: Path, cleanup: ExitStack) -> Run:
     volumes = cleanup.enter_context(closing(Volumes(folder)))
     for broker in scenario.volumes:
-        volumes.add(broker, chosen.volume_rate, chosen.sync_ms)
+        volumes.add(broker, chosen)
     environment = Environment(
         sync_ms=scenario.slow_sync_ms,
         syncs_begin_fast=True,

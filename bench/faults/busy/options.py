@@ -13,6 +13,8 @@ class Options(argparse.Namespace):
     peer: Path | None
     combined: bool
     volume_rate: float
+    volume_requests: int
+    request_ms: float
     sync_ms: float
     load: float | None
     acks: str
@@ -50,6 +52,8 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     system("--peer", type=Path, metavar="BINARY", help="broker 2 runs this earlier release")
     add("--combined", action="store_true", help="brokers 1 to 3 are also the controllers, on the same volumes")
     add("--volume-rate", type=_positive, default=15, metavar="MB/S", help="each volume's throughput (default: 15)")
+    add("--volume-requests", type=_count, default=3000, metavar="N", help="its requests per second (default: 3000)")
+    add("--request-ms", type=_positive, default=0.5, metavar="MS", help="the latency of a read or write (default: 0.5)")
     add("--sync-ms", type=_positive, default=1, metavar="MS", help="what a sync takes besides its bytes (default: 1)")
     add("--load", type=_positive, metavar="FACTOR", help="the offered multiple of its capacity (default: 3 or 0.5)")
     add("--acks", choices=("0", "1", "all"), default="all", help="of the heavy producers (default: all)")

@@ -7,12 +7,13 @@ import subprocess
 from pathlib import Path
 
 from ..cluster import run_command
+from .options import Options
 
 _SIZE = 32 << 30
 
 
 class Volume:
-    def __init__(self, program: Path, path: Path, mb_per_s: float, sync_ms: float) -> None:
+    def __init__(self, program: Path, path: Path, options: Options) -> None:
         self.path = path
         image, device = program.with_name(f"{path.name}.image"), path.with_suffix(".device")
         with image.open("wb") as file:
@@ -20,12 +21,16 @@ class Volume:
         run_command("mkfs.xfs", "-q", image)
         device.touch()
         path.mkdir()
-        pipe, command = subprocess.PIPE, [program, image, device, path.parent]
+        requests = [str(options.volume_requests), f"{options.request_ms * 1e3:.0f}"]
+        pipe, command = subprocess.PIPE, [*map(str, [program, image, device, path.parent]), *requests]
         self._server = subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, start_new_session=True)
         self._read_written_bytes()
         image.unlink()
         run_command("mount", "-o", "loop", device, path)
-        self.limit(mb_per_s, sync_ms)
+        # Without direct I/O, a loop device passes on one request at a time.
+        source = subprocess.check_output(["findmnt", "--noheadings", "--output", "SOURCE", path], text=True)
+        run_command("losetup", "--direct-io=on", source.strip())
+        self.limit(options.volume_rate, options.sync_ms)
 
     def limit(self, mb_per_s: float, sync_ms: float) -> None:
         """The volume hangs while its rate is 0."""
@@ -58,9 +63,9 @@ class Volumes:
         self._mounts.mkdir()
         run_command("mount", "-t", "tmpfs", "tmpfs", self._mounts)
 
-    def add(self, broker: int, mb_per_s: float, sync_ms: float) -> None:
+    def add(self, broker: int, options: Options) -> None:
         volumes = self.of.setdefault(broker, [])
-        volumes.append(Volume(self._program, self._mounts / f"broker-{broker}-{len(volumes) + 1}", mb_per_s, sync_ms))
+        volumes.append(Volume(self._program, self._mounts / f"broker-{broker}-{len(volumes) + 1}", options))
 
     def written_bytes(self) -> dict[int, int]:
         return {broker: sum(each.written_bytes() for each in volumes) for broker, volumes in self.of.items()}

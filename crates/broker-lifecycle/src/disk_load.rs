@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use protocol::DirectoryId;
 use protocol::grpc::v1::{DirectorySyncs, VolumeSyncs};
-use storage::{DirectorySyncTotals, SyncTotals, WriteLimitStatus};
+use storage::{DirectoryTotals, VolumeTotals, WriteLimitStatus};
 
 /// How long one read, write or sync may take before the broker gives up its leaderships.
 const HANG_TIME: Duration = Duration::from_secs(20);
@@ -38,11 +38,12 @@ pub(super) fn is_hung(
     pending >= BUSY_HANG_TIME || !(is_only_slow || is_only_busy)
 }
 
-pub(super) fn report((id, totals): (DirectoryId, DirectorySyncTotals)) -> DirectorySyncs {
-    let volume = |totals: SyncTotals| VolumeSyncs {
-        count: totals.count,
-        total_micros: totals.time.as_micros() as u64,
-        bytes: totals.bytes,
+pub(super) fn report((id, totals): (DirectoryId, DirectoryTotals)) -> DirectorySyncs {
+    let volume = |totals: VolumeTotals| VolumeSyncs {
+        count: totals.syncs,
+        total_micros: totals.sync_time.as_micros() as u64,
+        bytes: totals.written,
+        read_bytes: totals.read,
         busy_micros: totals.busy.as_micros() as u64,
     };
     let (logs, journal) = (volume(totals.logs), totals.journal.map(volume));

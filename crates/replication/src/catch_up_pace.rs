@@ -172,7 +172,7 @@ impl CatchUpPaces {
             decision.copied += bytes;
             decision.copied_at = Instant::now();
         }) {
-            limiter.on_stored((bytes as f64 * WRITER_SHARE) as u64, Duration::ZERO);
+            limiter.on_paid((bytes as f64 * WRITER_SHARE) as u64);
         }
     }
 

@@ -36,6 +36,7 @@ mod manager;
 pub mod metric_names;
 mod partition;
 mod rack_traffic;
+mod read_turn;
 mod remote;
 mod repair;
 mod replica_removal;
@@ -71,6 +72,7 @@ pub use partition::{
     TurnRequest,
 };
 pub use rack_traffic::RackTraffic;
+pub use read_turn::read_turn;
 pub use remote::{RemoteLogReader, RemoteReadFailed, TierPeers, TieredEnd};
 pub use repair::{RepairService, RepairState, ReplicaDamage, ReplicaIntegrity, SkipError};
 pub use scrub::{ScrubStatus, VerifiedRange};

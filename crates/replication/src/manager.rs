@@ -274,9 +274,9 @@ impl ReplicaManager {
         }
     }
 
-    /// See [`LogManager::long_sync_shares`].
-    pub fn long_sync_shares(&self, directory: protocol::DirectoryId) -> Option<storage::LongSyncShares> {
-        self.shared.logs.long_sync_shares(directory)
+    /// See [`LogManager::volume_loads`].
+    pub fn volume_loads(&self, directory: protocol::DirectoryId) -> Option<storage::DirectoryVolumeLoads> {
+        self.shared.logs.volume_loads(directory)
     }
 
     /// The slow disks of the cluster, as the controller last listed them.

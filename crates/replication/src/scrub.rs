@@ -12,6 +12,7 @@ use std::time::Duration;
 use metadata::configs::ScrubSettings;
 use parking_lot::Mutex;
 use protocol::wall_ms;
+use storage::ReaderKind;
 use storage::format::scrub_checkpoint::ScrubCheckpoint;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -135,6 +136,14 @@ impl Scrubber {
         while pass.position().is_some() {
             let (began, manager) = (Instant::now(), self.manager.upgrade()?);
             let budget = step_bytes(*self.settings.borrow(), size);
+            let replica = pass.position().and_then(|(tp, _)| manager.partition(tp).ok());
+            let ticket = replica.and_then(|replica| replica.log().queue_read(ReaderKind::Broker, budget));
+            let turn = self
+                .shared
+                .repair
+                .stop
+                .run_until_cancelled(crate::read_turn(ticket))
+                .await?;
             let task = tokio::task::spawn_blocking(move || (scrub_step(&manager, &mut pass, budget), pass));
             let step;
             (step, pass) = match task.await {
@@ -144,6 +153,7 @@ impl Scrubber {
                     return None;
                 }
             };
+            drop(turn);
             total += step.cost;
             self.checkpoint.position = pass.position();
             {

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use crate::{
     DiskProbe,
     error::StorageError,
+    fs::volume::Volume,
     manager::DirectorySpace,
     space::{FreeSpaceMonitor, FullDisk, SpaceLevel},
     write_limit::WriteLimiter,
@@ -63,7 +64,7 @@ impl DirectoryHealth {
             path: path.to_owned(),
             failure: OnceLock::new(),
             space: FreeSpaceMonitor::default(),
-            write_limiter: Arc::default(),
+            write_limiter: Arc::new(WriteLimiter::new(Volume::register(path))),
             probe: Mutex::new(Some(DiskProbe::register(path, &[]))),
             notifier,
         }

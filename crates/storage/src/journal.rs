@@ -11,7 +11,6 @@
 //!
 //! The journal is only an optimization. If it is disabled, full or stopped, a log syncs its own segment.
 
-mod capacity;
 mod checkpoint;
 mod commit;
 mod compression;
@@ -198,6 +197,12 @@ impl Journal {
     /// The bound on the directory's unsynced bytes.
     pub(crate) fn write_limiter(&self) -> &Arc<crate::WriteLimiter> {
         &self.health.write_limiter
+    }
+
+    /// The volume that holds the journal's files.
+    pub(crate) fn disk(&self) -> &crate::fs::volume::Volume {
+        let limiter = self.write_limiter();
+        limiter.journal_volume().unwrap_or_else(|| limiter.logs_volume())
     }
 
     /// The memory budget of the directory's write buffers.

@@ -55,6 +55,7 @@
 mod append_times;
 mod compaction;
 mod damaged_ranges;
+mod disk_model;
 pub mod dump;
 mod error;
 mod flush;
@@ -84,6 +85,7 @@ pub use compaction::{
     IoThrottler, NewestOffsets, TombstoneRemovalBounds,
 };
 pub use damaged_ranges::DamagedRange;
+pub use disk_model::{VolumeLoad, VolumeTotals};
 pub use error::{CorruptionKind, StorageError};
 pub use flush::{FlushFailed, FlushListener, FlushRequest, Flusher};
 pub use format::clean_shutdown::boot_id;
@@ -96,7 +98,7 @@ pub use fs::paced_file::IncrementallySyncedFile;
 pub use fs::pending_writes::{longest_pending_write, since_slow_write};
 pub use fs::permissions::close_to_others;
 pub use fs::read::{FileContents, read_verifiable};
-pub use fs::sync_times::{DirectorySyncTotals, LongSyncShares, SyncTotals};
+pub use fs::volume::{DirectoryTotals, DirectoryVolumeLoads};
 pub use journal::kept::{KeptJournalReplay, replay_kept_journals};
 pub use journal::location::{give_up_journals, has_journal_files};
 pub use log::{
@@ -119,7 +121,9 @@ pub use producers::{
 pub use recovery::RecoveryReport;
 pub use space::FullDisk;
 pub use verify::offline::{stored_damaged_ranges, verify_closed_log};
-pub use write_limit::{PendingWrite, WriteLimitStatus, WriteLimiter, WriteTicket, WriterKind};
+pub use write_limit::{
+    PendingWrite, ReadTicket, ReaderKind, WriteLimitStatus, WriteLimiter, WriteTicket, WriterKind,
+};
 
 // Unit tests share the integration tests' support, which names this crate from outside.
 #[cfg(test)]

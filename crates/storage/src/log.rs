@@ -13,6 +13,7 @@ mod ages;
 mod append;
 mod cached_read;
 mod checkpoint_override;
+mod cold_reads;
 mod compact;
 #[cfg(test)]
 mod crash_tests;
@@ -146,6 +147,7 @@ struct ReadCaches {
     placed: verified::ChecksumVerifiedRangeCache,
     evicted: page_cache::EvictionProgress,
     last_miss: Option<cached_read::PageCacheMiss>,
+    cold: cold_reads::ColdOffsets,
 }
 
 /// The state that the writer lock protects.

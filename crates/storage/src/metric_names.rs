@@ -68,6 +68,12 @@ pub const LOG_DIRECTORY_UNSYNCED_BYTES: &str = "ottla_log_dir_unsynced_bytes";
 pub const LOG_DIRECTORY_UNSYNCED_LIMIT_BYTES: &str = "ottla_log_dir_unsynced_limit_bytes";
 /// Counter for each log directory of the seconds in which a writer waited for its disk. A rate near 1 means that the disk is saturated.
 pub const LOG_DIRECTORY_WRITE_WAIT_SECONDS_TOTAL: &str = "ottla_log_dir_write_wait_seconds_total";
+/// Counter for each log directory of the seconds in which a read of old records waited, so that writers could use the disk.
+pub const LOG_DIRECTORY_READ_WAIT_SECONDS_TOTAL: &str = "ottla_log_dir_read_wait_seconds_total";
+/// Counter for each log directory of the bytes that were read from its disk, and not from the page cache.
+pub const LOG_DIRECTORY_READ_BYTES_TOTAL: &str = "ottla_log_dir_read_bytes_total";
+/// Gauge for each log directory of the time that a small sync takes without a queue.
+pub const LOG_DIRECTORY_LATENCY_SECONDS: &str = "ottla_log_dir_latency_seconds";
 
 /// Registers the help texts with the metrics recorder.
 pub(crate) fn describe() {
@@ -155,5 +161,17 @@ pub(crate) fn describe() {
     metrics::describe_counter!(
         LOG_DIRECTORY_WRITE_WAIT_SECONDS_TOTAL,
         "Time in which a writer waited for the log directory's disk"
+    );
+    metrics::describe_counter!(
+        LOG_DIRECTORY_READ_WAIT_SECONDS_TOTAL,
+        "Time in which a cold read waited for the log directory's disk"
+    );
+    metrics::describe_counter!(
+        LOG_DIRECTORY_READ_BYTES_TOTAL,
+        "Bytes read from the log directory's disk"
+    );
+    metrics::describe_gauge!(
+        LOG_DIRECTORY_LATENCY_SECONDS,
+        "Time of a small sync without a queue"
     );
 }

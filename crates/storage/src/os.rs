@@ -18,8 +18,9 @@ use linux as selected;
 use portable as selected;
 
 pub(crate) use selected::{
-    add_thread_niceness, advise_random_reads, allocate, evict, file_system_type, highest_open_files_limit,
-    open_direct, preallocate, read_if_cached, send_file, set_direct_io, start_writeback, sync_file_system,
+    add_thread_niceness, advise_random_reads, allocate, bytes_read_by_thread, evict, file_system_type,
+    highest_open_files_limit, open_direct, preallocate, read_if_cached, send_file, set_direct_io,
+    start_writeback, sync_file_system,
 };
 pub use selected::{raise_thread_niceness_to, raw_boot_id};
 

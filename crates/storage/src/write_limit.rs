@@ -1,28 +1,43 @@
-//! The bound on a log directory's unsynced bytes, which makes writers wait instead of filling the page cache.
+//! The queue of a log directory's disk: a bound on its unsynced bytes, and a pace for its cold reads.
 //!
-//! Every sync waits for the bytes that are queued on its disk, so this bound keeps all syncs short. [`limit`] sizes it, and
-//! [`queue`] decides who may write. The bound is cooperative: a writer asks [`WriteLimiter::admits`] before it appends, and
-//! otherwise waits with a [`WriteTicket`]. The coordinators' writes are small and never ask, but they are counted too.
+//! Every sync waits for the bytes that are queued on its disk, so these two keep all syncs short. The disk's
+//! [model](crate::disk_model) sizes both, and [`schedule`] decides who may go on. The bound is cooperative: a writer asks
+//! [`WriteLimiter::admits`] before it appends, and otherwise waits with a [`WriteTicket`]. The coordinators' writes are small
+//! and never ask, but they are counted too. A reader that needs the disk waits with a [`ReadTicket`].
 
-mod latency_trial;
-mod limit;
+#[cfg(test)]
+mod closed_loop_tests;
+mod fair_queue;
+mod latency_check;
 mod queue;
+mod read_queue;
+mod read_ticket;
+mod schedule;
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
-use std::sync::Arc;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use self::limit::UnsyncedLimit;
-use self::queue::{DirectoryLoad, TicketKey, WriteQueue};
+use self::latency_check::ProbeOutcome;
+use self::queue::{DirectoryLoad, TicketKey};
 pub use self::queue::{PendingWrite, WriterKind};
+pub use self::read_queue::ReaderKind;
+pub use self::read_ticket::ReadTicket;
+use self::schedule::DiskSchedule;
+use crate::disk_model::{MIN_BOUND, MIN_REQUEST_BYTES};
+use crate::fs::{disk_probe, pending_writes, volume::Volume};
 
-/// The bound of one log directory. No method blocks on the disk.
+/// The queue of one log directory. No method blocks on the disk.
 pub struct WriteLimiter {
+    logs: Arc<Volume>,
+    /// The journal's volume, if it has its own.
+    journal: OnceLock<Arc<Volume>>,
     /// The bytes that are queued for an append, or that are appended and wait for their sync.
     unsynced: AtomicU64,
     /// The bytes of logs that acknowledge from the page cache, and for which no flush has been requested yet.
@@ -35,12 +50,13 @@ pub struct WriteLimiter {
     limit: AtomicU64,
     promised: AtomicU64,
     first_waiting: AtomicU8,
+    /// Whether only the smallest writes are admitted, because the latency is being measured.
+    is_held: AtomicBool,
     state: Mutex<LimiterState>,
 }
 
 struct LimiterState {
-    limit: UnsyncedLimit,
-    queue: WriteQueue<Waiter>,
+    schedule: DiskSchedule<Waiter>,
     stored_at: Instant,
 }
 
@@ -56,8 +72,10 @@ pub struct WriteLimitStatus {
     pub unsynced: u64,
     /// The unsynced bytes from which heavy producers wait.
     pub limit: u64,
-    /// The total time in which at least one writer was waiting.
+    /// The total time in which at least one writer was waiting while the disk was syncing.
     pub waited: Duration,
+    /// The total time in which at least one cold read was waiting.
+    pub readers_waited: Duration,
     /// The total bytes that [`WriterKind::Copy`] has written.
     pub copied: u64,
     /// The time since a writer last waited, if one ever has.
@@ -89,28 +107,48 @@ impl fmt::Debug for WriteTicket {
     }
 }
 
+/// A queue without a disk, whose bytes are released by [`WriteLimiter::on_paid`].
 impl Default for WriteLimiter {
     fn default() -> Self {
-        let now = Instant::now();
-        let limit = UnsyncedLimit::new(now);
-        Self {
-            unsynced: AtomicU64::new(0),
-            deferred: AtomicU64::new(0),
-            unflushed_logs: AtomicU64::new(0),
-            copied: AtomicU64::new(0),
-            limit: AtomicU64::new(limit.at(now)),
-            promised: AtomicU64::new(0),
-            first_waiting: AtomicU8::new(u8::MAX),
-            state: Mutex::new(LimiterState {
-                limit,
-                queue: WriteQueue::default(),
-                stored_at: now,
-            }),
-        }
+        Self::new(Volume::detached())
     }
 }
 
 impl WriteLimiter {
+    pub(crate) fn new(logs: Arc<Volume>) -> Self {
+        let now = Instant::now();
+        Self {
+            logs,
+            journal: OnceLock::new(),
+            unsynced: AtomicU64::new(0),
+            deferred: AtomicU64::new(0),
+            unflushed_logs: AtomicU64::new(0),
+            copied: AtomicU64::new(0),
+            limit: AtomicU64::new(MIN_BOUND),
+            promised: AtomicU64::new(0),
+            first_waiting: AtomicU8::new(u8::MAX),
+            is_held: AtomicBool::new(false),
+            state: Mutex::new(LimiterState {
+                schedule: DiskSchedule::new(now),
+                stored_at: now,
+            }),
+        }
+    }
+
+    pub(crate) fn logs_volume(&self) -> &Volume {
+        &self.logs
+    }
+
+    /// The journal's volume, if it has its own.
+    pub(crate) fn journal_volume(&self) -> Option<&Volume> {
+        self.journal.get().map(Arc::as_ref)
+    }
+
+    /// Begins to model the journal's own volume.
+    pub(crate) fn set_journal_folder(&self, folder: &Path) {
+        self.journal.get_or_init(|| Volume::register(folder));
+    }
+
     fn load(&self) -> DirectoryLoad {
         DirectoryLoad {
             unsynced: self.unsynced.load(SeqCst) + self.promised.load(SeqCst),
@@ -126,7 +164,9 @@ impl WriteLimiter {
     /// Whether the write may be appended now.
     pub fn admits(&self, write: PendingWrite) -> bool {
         let is_overtaking = self.first_waiting.load(SeqCst) <= write.kind as u8;
-        self.load().admits(write, is_overtaking)
+        self.load()
+            .held_if(self.is_held.load(SeqCst))
+            .admits(write, is_overtaking)
     }
 
     /// Whether to append replicated batches that have arrived although they are not [admitted](Self::admits). The
@@ -134,7 +174,7 @@ impl WriteLimiter {
     pub fn tolerates(&self, write: PendingWrite, was_granted: bool) -> bool {
         let is_tolerated = self.load().tolerates(write.kind, was_granted);
         if is_tolerated && !was_granted {
-            self.state.lock().queue.charge(write);
+            self.state.lock().schedule.writes.charge(write);
         }
         is_tolerated
     }
@@ -148,11 +188,12 @@ impl WriteLimiter {
             wake: Box::new(wake),
         };
         let key = self.update(|state, now| {
-            let key = state.queue.push(write, waiter, now);
+            let key = state.schedule.writes.push(write, waiter, now);
             // A release that misses this store has already lowered the count that the grants below will read.
             self.first_waiting.fetch_min(write.kind as u8, SeqCst);
             key
         });
+        self.check_latency_if_due();
         WriteTicket {
             limiter: Arc::clone(self),
             key,
@@ -173,17 +214,19 @@ impl WriteLimiter {
         }
     }
 
-    /// Stops counting bytes that a sync has stored in `took`.
-    pub fn on_stored(&self, bytes: u64, took: Duration) {
+    /// Stops counting bytes that a sync has stored.
+    pub(crate) fn on_stored(&self, bytes: u64) {
         let unsynced = self.subtract(bytes);
         self.update(|state, now| {
             state.stored_at = now;
-            let has_waiting_writers = state.queue.first_waiting().is_some();
-            state
-                .limit
-                .on_sync((bytes, took), unsynced, has_waiting_writers, now);
-            state.queue.on_stored(bytes.min(unsynced), now);
+            state.schedule.writes.on_stored(bytes.min(unsynced), now);
         });
+    }
+
+    /// Stops counting bytes in a queue without a disk, as if a sync had just stored them.
+    pub fn on_paid(&self, bytes: u64) {
+        self.logs.measure_sync(bytes, || ());
+        self.on_stored(bytes);
     }
 
     /// Returns the earlier count.
@@ -198,14 +241,34 @@ impl WriteLimiter {
         self.copied.fetch_add(bytes, SeqCst);
     }
 
-    /// Records the duration of a sync on the idle disk, which a directory that starts under load would never see.
-    pub(crate) fn set_latency(&self, latency: Duration) {
-        self.state.lock().limit.set_latency(latency);
+    /// Starts a thread that measures the disk's latency, if writers or readers have waited long enough since the last one.
+    fn check_latency_if_due(self: &Arc<Self>) {
+        if !self.state.lock().schedule.check.begin_if_due(Instant::now()) {
+            return;
+        }
+        let (limiter, thread) = (Arc::clone(self), std::thread::Builder::new());
+        let check = move || {
+            while limiter.probe() == ProbeOutcome::ProbeAgain {}
+            limiter.update(|state, now| state.schedule.check.end(now));
+        };
+        let thread = thread.name("ottla-disk-probe".to_owned());
+        if supervision::spawn_essential_thread(thread, "disk probe", check).is_err() {
+            self.update(|state, now| state.schedule.check.end(now));
+        }
     }
 
-    /// The duration of a sync without a queue on the disk.
-    pub(crate) fn latency(&self) -> Duration {
-        self.state.lock().limit.latency()
+    /// Runs one probe of a latency check. Blocking.
+    fn probe(&self) -> ProbeOutcome {
+        // A disk that fails this fails the next write too.
+        if pending_writes::track(|| disk_probe::touch(self.logs.root())).is_err() {
+            return ProbeOutcome::Unchanged;
+        }
+        self.update(|state, now| {
+            let unsynced = self.unsynced.load(SeqCst);
+            state
+                .schedule
+                .on_probe(&mut self.logs.model.lock(), unsynced, now)
+        })
     }
 
     /// Records that a log has begun or ceased to have bytes without a flush request.
@@ -217,9 +280,10 @@ impl WriteLimiter {
         }
     }
 
-    /// The bytes below which a log that acknowledges from the page cache is not worth a flush.
+    /// The bytes below which a log that acknowledges from the page cache is not worth a flush. Smaller flushes would make a
+    /// volume's limit on requests cap their throughput. Together such logs hide up to about two seconds of its work.
     pub(crate) fn min_deferred_bytes(&self) -> u64 {
-        limit::min_deferred_bytes(self.limit(), self.unflushed_logs.load(SeqCst))
+        (16 * self.limit() / self.unflushed_logs.load(SeqCst).max(1)).clamp(MIN_REQUEST_BYTES, 256 << 10)
     }
 
     /// Replaces a log's part of the deferred bytes, and returns whether all of them together are worth a flush.
@@ -232,10 +296,14 @@ impl WriteLimiter {
     pub fn status(&self) -> WriteLimitStatus {
         self.update(|state, now| WriteLimitStatus {
             unsynced: self.unsynced.load(SeqCst),
-            limit: state.limit.at(now),
-            waited: state.queue.waited(now),
+            limit: self.limit(),
+            waited: state.schedule.writers_waited,
+            readers_waited: state.schedule.readers_waited,
             copied: self.copied.load(SeqCst),
-            since_wait: state.queue.since_wait(now),
+            since_wait: state
+                .schedule
+                .last_write_wait
+                .map(|at| now.saturating_duration_since(at)),
             since_sync: now.saturating_duration_since(state.stored_at),
         })
     }
@@ -244,15 +312,22 @@ impl WriteLimiter {
     fn update<T>(&self, change: impl FnOnce(&mut LimiterState, Instant) -> T) -> T {
         let mut state = self.state.lock();
         let now = Instant::now();
+        let mut disk = state.schedule.view(&self.logs.model.lock(), now);
+        if let Some(journal) = self.journal.get() {
+            disk = disk.with_journal(&journal.model.lock(), now);
+        }
+        self.limit.store(disk.bound, SeqCst);
+        state.schedule.advance(disk, now);
         let result = change(&mut state, now);
         let load = DirectoryLoad {
             unsynced: self.unsynced.load(SeqCst),
-            limit: state.limit.at(now),
+            limit: disk.bound,
         };
-        let granted = state.queue.grant(load, now);
-        self.limit.store(load.limit, SeqCst);
-        self.promised.store(state.queue.promised(), SeqCst);
-        let first = state.queue.first_waiting().map_or(u8::MAX, |kind| kind as u8);
+        let schedule = &mut state.schedule;
+        let granted = schedule.grant(load, now);
+        self.is_held.store(schedule.check.holds(now), SeqCst);
+        self.promised.store(schedule.writes.promised(), SeqCst);
+        let first = schedule.writes.first_waiting().map_or(u8::MAX, |kind| kind as u8);
         self.first_waiting.store(first, SeqCst);
         drop(state);
         for waiter in granted {
@@ -277,6 +352,7 @@ impl WriteTicket {
     pub fn poll(&self) -> bool {
         if !self.is_granted() {
             self.limiter.update(|_, _| ());
+            self.limiter.check_latency_if_due();
         }
         self.is_granted()
     }
@@ -288,7 +364,7 @@ impl WriteTicket {
 
     /// For how long writers have been waiting without any sync finishing.
     pub fn stalled_for(&self) -> Duration {
-        let since = self.limiter.state.lock().queue.stalled_since();
+        let since = self.limiter.state.lock().schedule.writes.stalled_since();
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 }
@@ -298,7 +374,7 @@ impl Drop for WriteTicket {
         // The waiter's callback is dropped after the lock is released.
         drop(
             self.limiter
-                .update(|state, now| state.queue.remove(self.key, now)),
+                .update(|state, _| state.schedule.writes.remove(self.key)),
         );
     }
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::{LeaderEpoch, Offset};
-use replication::{LeaderLogView, Partition, TierPeers};
+use replication::{LeaderLogView, Partition, TierPeers, read_turn};
 use storage::format::TransactionIndexEntry;
-use storage::{Log, ProducerState, ReadRequest, SegmentSpan, StorageError};
+use storage::{Log, ProducerState, ReadRequest, ReaderKind, SegmentSpan, StorageError};
 use tokio::runtime::Handle;
 
 use crate::context::TaskError;
@@ -174,6 +174,7 @@ impl LeaderLog for ReplicaLog {
             max_bytes: READ_BYTES,
             min_one_batch: true,
         };
+        let _turn = read_turn(self.began.log.queue_if_cold(ReaderKind::Broker, &request)).await;
         let read = self
             .guarded(&Handle::current(), move |log| log.read(request))
             .await?;

@@ -27,6 +27,10 @@ pub(crate) const MAX_RESPONSE: usize = 64 * 1024 * 1024;
 /// memory is low.
 const HOLDING: Duration = Duration::from_secs(1);
 
+/// How long a fetch goes on to further partitions while it reads from the disk. On a busy disk each may wait for its turn,
+/// and all of them together could outlast the client's timeout.
+const COLD_READ_TIME: Duration = Duration::from_secs(1);
+
 static TOPIC_BYTES_OUT: LazyLock<metrics::Counter> =
     LazyLock::new(|| metrics::counter!(metric_names::TOPIC_BYTES_OUT));
 
@@ -234,6 +238,8 @@ struct FetchAccumulator<'a> {
     stale: bool,
     /// How many partitions may be read at a time. It is 1 until a read has needed the disk.
     concurrency: usize,
+    /// When the first such read ended.
+    cold_since: Option<Instant>,
 }
 
 /// The records and offsets that a fetch has read from one partition.
@@ -275,6 +281,7 @@ impl<'a> FetchAccumulator<'a> {
             urgent: false,
             stale: false,
             concurrency: 1,
+            cold_since: None,
         }
     }
 
@@ -333,10 +340,15 @@ impl<'a> FetchAccumulator<'a> {
     }
 
     fn add(&mut self, wanted: &PartitionFetchParams, part: PartitionFetchResult) {
+        self.total += part.bytes;
         if let (true, Ok(replica)) = (part.is_cold, &wanted.replica) {
             self.concurrency = replica.cold_reads_per_fetch();
+            if self.cold_since.get_or_insert_with(Instant::now).elapsed() >= COLD_READ_TIME && self.total > 0
+            {
+                // The response counts as full, so the remaining partitions go first in the next fetch.
+                (self.max_bytes, self.urgent) = (self.total, true);
+            }
         }
-        self.total += part.bytes;
         self.urgent |= part.is_urgent() || wanted.preferred_replica().is_some();
         self.parts.push(part);
     }

@@ -28,7 +28,7 @@ pub(super) struct DiskMeasurement {
     ended_at: MonotonicTime,
     /// The last mean time of a sync on the logs' volume and on the journal's, and when it was measured.
     means: [Option<(Duration, MonotonicTime)>; 2],
-    /// The bytes per second of the last period, if the disk was saturated in it.
+    /// The bytes per second that were written and read in the last period, if the disk was saturated in it.
     saturated_rate: Option<u64>,
     had_waiting_writers: bool,
     mostly_copies: bool,
@@ -105,7 +105,7 @@ impl DiskMeasurement {
         }
         let last = std::mem::replace(&mut self.totals, syncs.clone());
         let period_micros = (now.0 - std::mem::replace(&mut self.ended_at, now).0) * 1000;
-        let (mut bytes, mut busy_micros) = (0, 0);
+        let (mut bytes, mut read_bytes, mut busy_micros) = (0, 0, 0);
         for ((volume, before), mean) in volumes(syncs)
             .into_iter()
             .zip(volumes(&last))
@@ -120,6 +120,7 @@ impl DiskMeasurement {
             let busy = volume.busy_micros.saturating_sub(before.busy_micros);
             if busy > busy_micros {
                 (bytes, busy_micros) = (volume.bytes.saturating_sub(before.bytes), busy);
+                read_bytes = volume.read_bytes.saturating_sub(before.read_bytes);
             }
         }
         let is_saturated =
@@ -129,10 +130,14 @@ impl DiskMeasurement {
         let is_queueing = busy_micros >= period_micros / 10 * 9 && mean >= QUEUED_SYNC;
         let queued_bytes = (rate as f64 * mean.as_secs_f64()) as u64;
         let has_long_queue = is_queueing && mean >= SATURATED_SYNC.0 && queued_bytes >= SATURATED_SYNC.1;
-        self.saturated_rate = (is_saturated || has_long_queue).then_some(rate);
+        // Reads speak for the disk that serves them. They raise no demand on the others, because a disk may read much faster
+        // than it writes.
+        let read_rate = read_bytes.saturating_mul(1_000_000) / period_micros;
+        self.saturated_rate = (is_saturated || has_long_queue).then_some(rate.saturating_add(read_rate));
         self.had_waiting_writers = is_saturated;
         self.mostly_copies = syncs.copied_bytes.saturating_sub(last.copied_bytes) > bytes / 2;
-        if bytes > 0 && (is_saturated || is_queueing || self.shown_rate < Some(rate)) {
+        let is_at_write_limit = (is_saturated || is_queueing) && read_bytes <= bytes;
+        if bytes > 0 && (is_at_write_limit || self.shown_rate < Some(rate)) {
             self.shown_rate = Some(rate);
         }
         self.mean()

@@ -248,3 +248,20 @@ fn neither_a_backlog_nor_an_overload_demotes_a_disk() {
         assert!(world.cluster.disks.speeds.slow().directories.is_empty());
     }
 }
+
+#[test]
+fn a_disk_that_is_saturated_by_reads_is_not_slow() {
+    let isr_after_reading = |read_mb: u64| {
+        let (mut world, tp) = Syncing::new(3);
+        world.store(10, &[(40, Load::Saturated); 3]);
+        world.pass_with(60, &[read_mb, 0, 0], |syncs, &mb| {
+            let is_busy = mb > 0;
+            add_syncs(syncs, false, 10, if is_busy { 100 } else { 1 }, 3_000_000);
+            syncs.logs.get_or_insert_default().read_bytes += mb * 1_000_000;
+            syncs.write_wait_micros += u64::from(is_busy) * 1_000_000;
+        });
+        world.leader_and_isr(tp).1
+    };
+    assert_eq!(isr_after_reading(37), [1, 2, 3]);
+    assert_eq!(isr_after_reading(1), [2, 3]);
+}

@@ -168,6 +168,11 @@ impl Partition {
                 ..nothing
             });
         }
+        let _turn = if from < high_watermark {
+            read_guard.turn(storage::ReaderKind::Broker, &read).await
+        } else {
+            None
+        };
         match self.read_guarded(read_guard, move |log| log.read(read)).await {
             Err(PartitionReadError::Role(_)) => Ok(nothing),
             Err(busy) => Err(busy.code()),

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use metadata::tiering::TierPointer;
 use protocol::{BrokerId, LeaderEpoch, Offset};
 use storage::{
-    AbortedTransaction, Log, ReadCommittedResult, ReadRequest, Records, StorageError, TimestampedOffset,
-    TransferMode,
+    AbortedTransaction, Log, ReadCommittedResult, ReadRequest, ReaderKind, Records, StorageError,
+    TimestampedOffset, TransferMode,
 };
 
 use super::{Partition, read_guard::TruncationGuard};
@@ -139,7 +139,7 @@ impl Partition {
                     let read = self.read_remote(pointer, allowed.read, allowed.isolation)?;
                     read.ok_or(PartitionReadError::RemoteStorage)?
                 }
-                None => self.read_disk(allowed).await?,
+                None => self.read_disk(ReaderKind::Broker, allowed).await?,
             };
             (found.records, found.aborted) = (read.bytes, aborted);
         }
@@ -218,7 +218,7 @@ impl Partition {
                 }
                 attempt.is_cold = true;
                 zero_copy_guard = (transfer == TransferMode::ZeroCopy).then(|| allowed.read_guard.clone());
-                match self.read_disk(allowed).await {
+                match self.read_disk(ReaderKind::Client, allowed).await {
                     // The local copy was evicted during the read.
                     Err(PartitionReadError::NotAvailable) if self.is_only_remote(request.from) => {
                         self.start_download(request.from);
@@ -328,13 +328,18 @@ impl Partition {
         Some((records, aborted, next))
     }
 
-    async fn read_disk(&self, allowed: ValidatedRead) -> Result<ReadCommittedResult, PartitionReadError> {
+    async fn read_disk(
+        &self,
+        kind: ReaderKind,
+        allowed: ValidatedRead,
+    ) -> Result<ReadCommittedResult, PartitionReadError> {
         let ValidatedRead {
             read,
             isolation,
             read_guard,
             ..
         } = allowed;
+        let _turn = read_guard.turn(kind, &read).await;
         let reading = self.read_guarded(read_guard, move |log| match isolation {
             FetchIsolation::ReadCommitted => log.read_committed(read),
             FetchIsolation::ReadUncommitted => log.read(read).map(|read| ReadCommittedResult {

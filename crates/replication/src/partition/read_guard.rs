@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use storage::{FileRange, Log, PreparedLogRead, ReadOutcome, ReadRequest};
+use storage::{FileRange, Log, PreparedLogRead, ReadOutcome, ReadRequest, ReadTicket, ReaderKind};
 
 use super::Partition;
 use crate::{PartitionReadError, RoleError};
@@ -25,6 +25,11 @@ impl TruncationGuard {
     pub(super) fn cached_read(&self, request: ReadRequest) -> Option<PreparedLogRead> {
         let read = self.log.cached_read(request)?;
         (self.log.generation() == self.generation).then_some(read)
+    }
+
+    /// Waits for the read's turn on the disk, if it is cold. Keep the result until the read has ended.
+    pub(crate) async fn turn(&self, kind: ReaderKind, request: &ReadRequest) -> Option<ReadTicket> {
+        crate::read_turn(self.log.queue_if_cold(kind, request)).await
     }
 
     /// Prepares a zero-copy send of batches that were read under this guard, unless the log has been truncated since.

@@ -10,7 +10,7 @@ const DUTY_CYCLE: u32 = 5;
 const LONGEST_INTERVAL: Duration = Duration::from_hours(7 * 24);
 /// The default rate grows to at most 1 MiB/s for each GiB of memory.
 const MEMORY_PER_RATE: u64 = 1024;
-/// Above the configured rate, reads take at most one part in this many of a disk's time.
+/// Above the configured rate, and on a saturated disk, reads take at most one part in this many of a disk's time.
 const DISK_TIME_PARTS: u32 = 10;
 
 /// What the default rate follows.
@@ -47,7 +47,7 @@ impl ScrubStep {
     pub(super) fn interval(self, settings: ScrubSettings, size: BrokerSize) -> Duration {
         let configured = reading_time(self.cost, settings.bytes_per_second);
         if self.met_saturated_disk {
-            return configured;
+            return configured.max(self.took * DISK_TIME_PARTS);
         }
         reading_time(self.cost, size.rate(settings))
             .max(self.took * DISK_TIME_PARTS)
@@ -117,7 +117,7 @@ mod tests {
             bytes_per_second: 100 << 20,
             ..set
         };
-        assert_eq!(days(fast, (10, 4), 125, true), 1);
+        assert_eq!(days(fast, (10, 4), 125, false), 1);
     }
 
     #[test]
@@ -125,6 +125,7 @@ mod tests {
         assert_eq!(days(DEFAULTS, (10, 64), 125, false), 9);
         assert_eq!(days(DEFAULTS, (10, 64), 15, false), 28);
         assert_eq!(days(DEFAULTS, (10, 64), 1000, true), 28);
+        assert_eq!(days(DEFAULTS, (10, 64), 15, true), 77);
     }
 
     #[test]

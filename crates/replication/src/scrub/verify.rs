@@ -59,6 +59,7 @@ impl Partition {
         until: Offset,
         max_bytes: u64,
     ) -> Result<ScrubProgress, PartitionReadError> {
+        let _turn = crate::read_turn(self.log().queue_read(storage::ReaderKind::Broker, max_bytes)).await;
         let partition = self.this();
         let scrubbed = self
             .shared()

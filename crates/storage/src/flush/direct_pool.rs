@@ -42,6 +42,8 @@ struct PoolState {
     running: VecDeque<Instant>,
     handles: Vec<JoinHandle<()>>,
     threads: usize,
+    /// The flushes that run at once beyond the pool's size, because the disk's requests take long.
+    extra_width: usize,
     /// Whether a thread waits for the next running job to become slow.
     is_watched: bool,
     shut_down: bool,
@@ -126,7 +128,7 @@ impl DirectFlushPool {
     /// Ensures that a thread begins the first queued job, or waits until it may.
     fn attend_queue(self: &Arc<Self>, state: &mut PoolState) {
         let running = state.running.len();
-        if state.is_watched && running >= self.size {
+        if state.is_watched && running >= self.size + state.extra_width {
             return;
         }
         if state.threads > running {
@@ -178,7 +180,9 @@ impl DirectFlushPool {
                 {
                     return None;
                 }
-            } else if let Some(until) = full_until(self.size, &state.running, Instant::now) {
+            } else if let Some(until) =
+                full_until(self.size + state.extra_width, &state.running, Instant::now)
+            {
                 if std::mem::replace(&mut state.is_watched, true) {
                     self.wake.wait_for(state, IDLE_TIME);
                 } else {
@@ -192,10 +196,9 @@ impl DirectFlushPool {
     }
 
     fn flush(self: &Arc<Self>, FlushJob { log, listeners }: FlushJob, began: Instant) {
-        let key = log.serial;
         if listeners.is_empty() {
             log.write_buffered();
-            return self.ended(key, began);
+            return self.ended(&log, began);
         }
         let had_failed = log.has_failed();
         let result = log.flush();
@@ -206,7 +209,7 @@ impl DirectFlushPool {
         }
         let result = result.map_err(|error| FlushFailed::Storage(Arc::new(error)));
         // Do this before the listeners run, so that their appends and requests go into the next flush immediately.
-        self.ended(key, began);
+        self.ended(&log, began);
         self.group_scope.run(&mut || {
             for listener in &listeners {
                 listener.flushed(result.clone());
@@ -214,8 +217,12 @@ impl DirectFlushPool {
         });
     }
 
-    fn ended(self: &Arc<Self>, key: usize, began: Instant) {
-        let mut state = self.state.lock();
+    fn ended(self: &Arc<Self>, log: &Log, began: Instant) {
+        let factor = log.write_limiter().map_or(1, |limiter| {
+            limiter.logs_volume().model.lock().concurrency_factor()
+        });
+        let (key, mut state) = (log.serial, self.state.lock());
+        state.extra_width = (self.size * (factor - 1)).min(MAX_EXTRA_FLUSHES);
         if let Some(at) = state.running.iter().position(|&other| other == began) {
             state.running.remove(at);
         }

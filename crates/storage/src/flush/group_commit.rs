@@ -202,14 +202,14 @@ impl GroupCommitQueue {
         state.running -= 1;
         state.sustained.on_end(duration.end);
         if state.tuner.is_volume_the_limit() {
-            crate::fs::sync_times::record_at_limit(self.journal.folder(), began, duration.end);
+            self.journal.disk().model.lock().on_at_limit(began, duration.end);
         }
         if let Some((syncs, in_flight)) = direct_syncs {
             state.direct_syncs = Some(syncs);
             state.pacer.on_direct_syncs(duration.clone(), in_flight);
         }
         let flushed_bytes = self.journal.flushed_bytes.load(Ordering::Relaxed);
-        let latency = self.journal.write_limiter().latency();
+        let latency = self.journal.disk().model.lock().latency();
         state.tuner.on_group(duration, flushed_bytes, latency);
     }
 
@@ -227,7 +227,7 @@ impl GroupCommitQueue {
             // Direct syncs carry less than the journal, so room is worth waiting for as long as they would take.
             self.journal.wait_for_room(|| {
                 let rounds = (requests.len() - first) / flusher.pool_of(&requests[first].log).size();
-                let latency = self.journal.write_limiter().latency();
+                let latency = self.journal.write_limiter().logs_volume().model.lock().latency();
                 latency.mul_f64(rounds as f64).min(MAX_WAIT_FOR_ROOM)
             });
             let group = self

@@ -83,7 +83,7 @@ impl ProbedDirectory {
                 return Err(io::Error::other(format!("its file {name} was removed")));
             }
         }
-        super::sync_times::measure(&self.path, 0, || touch(&self.path))
+        super::volume::measure_sync(&self.path, 0, || touch(&self.path))
     }
 }
 

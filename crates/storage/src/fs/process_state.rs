@@ -1,18 +1,19 @@
 //! The state that all logs of a process share. It is found by the process id, because the simulator runs several nodes in
 //! one address space and gives each its own id.
 
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use super::sync_times::SyncTimes;
+use super::volume::Volume;
 use super::{descriptors, disk_probe::ProbedDirectory, file_cache::FileCache, pending_writes::PendingWrites};
 
 pub(super) struct ProcessState {
     process_id: u32,
     pub(super) pending_writes: PendingWrites,
     pub(super) probes: Mutex<Vec<Weak<ProbedDirectory>>>,
-    pub(super) sync_times: SyncTimes,
+    pub(super) volumes: Mutex<Vec<(PathBuf, Weak<Volume>)>>,
     pub(super) file_cache: Arc<FileCache>,
 }
 
@@ -36,7 +37,7 @@ fn find_or_create() -> &'static ProcessState {
         process_id,
         pending_writes: PendingWrites::new(),
         probes: Mutex::default(),
-        sync_times: SyncTimes::default(),
+        volumes: Mutex::default(),
         file_cache: FileCache::new(descriptors::raise_limit()),
     }));
     all.push(state);

@@ -18,6 +18,8 @@ use crate::metric_names;
 /// The number of logs from which one `syncfs` replaces an fdatasync of each. It needs one cache flush and one commit of
 /// the file system's journal in total, but cannot be paced and also writes other programs' data.
 pub(super) const SYNCFS_FROM_LOGS: usize = 4096;
+/// The default capacity grows to what a startup replays in this time.
+const REPLAY_TIME: Duration = Duration::from_secs(5);
 /// The most syncs that run at once.
 pub(super) const MAX_THREADS: usize = 32;
 
@@ -59,10 +61,26 @@ impl Journal {
         for &id in &plan.files {
             self.write_checkpoint_marker(id, plan.replay_from)?;
         }
-        self.space.lock().on_checkpointed(&plan, Instant::now());
+        let replayable_bytes = self.replayable_bytes();
+        {
+            let mut space = self.space.lock();
+            space.on_checkpointed(&plan);
+            space.set_replayable_bytes(replayable_bytes);
+        }
         self.space_changed.notify_all();
         metrics::histogram!(metric_names::JOURNAL_CHECKPOINT_SECONDS).record(began.elapsed());
         Ok(())
+    }
+
+    /// What the disks can replay in [`REPLAY_TIME`]. A replay reads each byte from the journal and writes it to a segment.
+    fn replayable_bytes(&self) -> u64 {
+        let limiter = self.write_limiter();
+        let logs = limiter.logs_volume().model.lock().best_write_rate();
+        let rate = match limiter.journal_volume() {
+            Some(journal) => logs.min(journal.model.lock().best_write_rate()),
+            None => logs / 2.0,
+        };
+        (rate * REPLAY_TIME.as_secs_f64()) as u64
     }
 
     /// Pauses, and then removes the logs that direct flushes have synced meanwhile.
@@ -83,7 +101,7 @@ impl Journal {
         let Some(dir) = self.file_system.as_ref().filter(|_| is_usable) else {
             return false;
         };
-        let open = logs.iter().filter_map(Weak::upgrade);
+        let (open, began) = (logs.iter().filter_map(Weak::upgrade), Instant::now());
         let covered: Vec<_> = open
             .filter_map(|log| Some((log.sync_target()?, Arc::downgrade(&log))))
             .collect();
@@ -95,11 +113,17 @@ impl Journal {
             tracing::warn!(%error, "syncfs failed; journal checkpoints sync each log separately until the broker restarts");
             return false;
         }
+        let mut bytes = 0;
         for (target, log) in covered {
             if let Some(log) = log.upgrade() {
+                let journaled = log.journaled_bytes();
                 log.publish_checkpointed(target);
+                bytes += journaled.saturating_sub(log.journaled_bytes());
             }
         }
+        // Its duration is not that of a sync, by which the controller compares disks.
+        let model = &mut self.write_limiter().logs_volume().model.lock();
+        model.on_written(bytes, began.elapsed(), Instant::now());
         true
     }
 

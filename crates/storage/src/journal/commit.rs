@@ -258,7 +258,7 @@ impl PreparedGroup<'_> {
                 let stored = entries
                     .iter()
                     .map(|&(at, entry)| logs[at].release_unsynced(entry.mark));
-                journal.write_limiter().on_stored(stored.sum(), took);
+                journal.write_limiter().on_stored(stored.sum());
                 COMMITS.increment(1);
                 WRITTEN_BYTES.increment(bytes);
                 journal.record_sequence(&mut writer.sequence, slot.sequence, write)

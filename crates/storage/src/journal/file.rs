@@ -105,7 +105,7 @@ impl JournalFile {
     pub(super) fn write_group(&self, group: &GroupBuffer, position: u64) -> Result<u64, StorageError> {
         let blocks = group.blocks();
         // A direct write waits for the device, so it is part of the sync's time.
-        crate::fs::sync_times::measure(&self.path, blocks.len() as u64, || {
+        crate::fs::volume::measure_sync(&self.path, blocks.len() as u64, || {
             self.write(blocks, position)?;
             disk::sync_data(&self.file, &self.path)
         })?;

@@ -11,7 +11,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::capacity::JournalCapacity;
 use super::format::{BLOCK, JournalFileId};
 
 /// The size of the smallest file.
@@ -89,7 +88,9 @@ pub(super) enum Resize {
 /// The files of one journal. `L` refers to a log.
 #[derive(Debug)]
 pub(super) struct JournalSpaceAllocator<L> {
-    capacity: JournalCapacity,
+    capacity_range: RangeInclusive<u64>,
+    /// The bytes that the disks have shown that they can replay in a short time.
+    replayable_bytes: u64,
     /// Whether the last attempt to add a file has failed, so that the existing files must do.
     cannot_grow: bool,
     spare: VecDeque<SpareJournalFile>,
@@ -110,7 +111,8 @@ pub(super) struct JournalSpaceAllocator<L> {
 impl<L: Clone> JournalSpaceAllocator<L> {
     pub(super) fn new() -> Self {
         Self {
-            capacity: JournalCapacity::default(),
+            capacity_range: 0..=0,
+            replayable_bytes: 0,
             cannot_grow: false,
             spare: VecDeque::new(),
             live: VecDeque::new(),
@@ -127,8 +129,19 @@ impl<L: Clone> JournalSpaceAllocator<L> {
     /// Returns whether the capacity changed.
     pub(super) fn set_capacity(&mut self, bytes: RangeInclusive<u64>) -> bool {
         let usable = |&bytes: &u64| if bytes == 0 { 0 } else { bytes.max(MIN_CAPACITY) };
-        self.capacity
-            .set_range(usable(bytes.start()), usable(bytes.end()))
+        let range = usable(bytes.start())..=usable(bytes.end());
+        std::mem::replace(&mut self.capacity_range, range.clone()) != range
+    }
+
+    /// Lets the capacity rise to `bytes`, within its range.
+    pub(super) fn set_replayable_bytes(&mut self, bytes: u64) {
+        self.replayable_bytes = bytes;
+    }
+
+    /// The limit on the total size of the files. 0 disables the journal.
+    fn capacity(&self) -> u64 {
+        let (&least, &most) = (self.capacity_range.start(), self.capacity_range.end());
+        self.replayable_bytes.max(least).min(most)
     }
 
     /// The size of all files.
@@ -148,7 +161,7 @@ impl<L: Clone> JournalSpaceAllocator<L> {
         } else {
             u64::MAX
         };
-        self.capacity.bytes().min(limit)
+        self.capacity().min(limit)
     }
 
     fn live_bytes(&self) -> u64 {
@@ -283,26 +296,24 @@ impl<L: Clone> JournalSpaceAllocator<L> {
     }
 
     /// Makes the files of a checkpoint reusable, once its logs are synced and its markers are durable.
-    pub(super) fn on_checkpointed(&mut self, plan: &CheckpointPlan<L>, now: Instant) {
+    pub(super) fn on_checkpointed(&mut self, plan: &CheckpointPlan<L>) {
         assert!(
             plan.replay_from <= self.synced_below,
             "a checkpoint covers only synced groups"
         );
         for live in self.live.drain(..plan.files.len()) {
-            self.capacity.on_checkpointed(live.position, live.activated);
             self.spare.push_back(SpareJournalFile {
                 file: live.file,
                 next_sequence: live.next_sequence,
             });
         }
-        self.capacity.measure(now);
         self.replay_from = plan.replay_from;
     }
 
     /// Decides on the next file to allocate or remove. A file to remove is forgotten immediately.
     pub(super) fn resize(&mut self, now: Instant) -> Option<Resize> {
         let is_idle = self.live.is_empty() && self.shrink_due().is_none_or(|due| due <= now);
-        let capacity = self.capacity.bytes();
+        let capacity = self.capacity();
         let limit = if is_idle {
             capacity.min(MIN_CAPACITY)
         } else {

@@ -138,6 +138,7 @@ impl Journal {
                     dir = %self.dir.display(), folder = %folder.display(), is_on_logs_device = volume.is_on_logs_device,
                     "the journal is in ottla.journal.dir"
                 );
+                self.write_limiter().set_journal_folder(&volume.folder);
                 self.volume.set(volume).expect("is opened only at startup");
                 self.mode.apply(JournalEvent::VolumeOpened);
             }

@@ -121,11 +121,13 @@ impl Log {
         let request = self.stop_at_damage(request).ok()?;
         let at = Self::segment_index(&segments, request.from)?;
         let segment = Arc::clone(&segments[at]);
-        let hint = self
-            .caches
-            .lock()
-            .positions
-            .find(generation, segment.id(), request.from);
+        let hint = {
+            let caches = self.caches.lock();
+            if caches.cold.contains(request.from) {
+                return None;
+            }
+            caches.positions.find(generation, segment.id(), request.from)
+        };
         let (first, position) = match hint.or_else(|| (request.from == segment.base()).then_some(0)) {
             Some(position) => (FirstBatch::Follows(request.from), position),
             None => {
@@ -164,8 +166,19 @@ impl PreparedLogRead {
             return None;
         }
         let file = self.segment.file_if_open()?;
-        let in_file = (transfer == TransferMode::ZeroCopy).then(|| self.locate(&file));
-        let found = in_file.flatten().or_else(|| self.copy(&file))?;
+        let read = || {
+            let in_file = (transfer == TransferMode::ZeroCopy).then(|| self.locate(&file));
+            in_file.flatten().or_else(|| self.copy(&file))
+        };
+        // A miss starts to load the pages, and a hit may start the kernel's read-ahead. Neither matters at a segment's end.
+        let found = if self.left() < FILE_BYTES_MIN {
+            read()
+        } else {
+            let next = |found: &Option<(Records, Offset)>| {
+                Some(found.as_ref().map_or(self.request.from, |found| found.1))
+            };
+            self.log.counting_disk_reads(read, next)
+        }?;
         self.is_current().then_some(found)
     }
 

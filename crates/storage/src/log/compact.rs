@@ -5,6 +5,7 @@
 //! flushes continue, and a concurrent truncation or deletion aborts it.
 
 mod cleaning;
+mod disk_turns;
 mod first_dirty;
 mod output;
 mod removal_checkpoint;

@@ -131,7 +131,11 @@ impl FileRange {
     pub fn read(&mut self, max: usize) -> io::Result<Bytes> {
         let file = self.segment.file().map_err(io::Error::other)?;
         let mut buffer = vec![0; self.remaining().min(max)];
-        let verified = self.verify(&file, self.bytes.start + VERIFY_BYTES.max(buffer.len() as u64));
+        let (log, until) = (
+            Arc::clone(&self.log),
+            self.bytes.start + VERIFY_BYTES.max(buffer.len() as u64),
+        );
+        let verified = log.counting_disk_reads(|| self.verify(&file, until), |_| None);
         let read = verified.and_then(|()| file.read_exact_at(&mut buffer, self.bytes.start));
         // A truncation also explains what looks like damage.
         self.check_generation()?;

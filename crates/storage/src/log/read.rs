@@ -178,7 +178,11 @@ impl Log {
         let end = segments
             .get(at + 1)
             .map_or(log_end, |next| next.base().min(log_end));
-        self.read_segment(&segments[at], &self.stop_at_damage(*request)?, end, generation)
+        let request = self.stop_at_damage(*request)?;
+        self.counting_disk_reads(
+            || self.read_segment(&segments[at], &request, end, generation),
+            |read| read.as_ref().ok().map(|read| read.next_offset),
+        )
     }
 
     /// Where to begin a read at `from`: at the offset index's `entry`, unless damaged bytes lie in between.

@@ -52,7 +52,8 @@ impl Log {
         self.check_open()?;
         let progress = loop {
             let id = self.segment_at(from).0.id();
-            match self.retry_if_log_rewritten(|_| self.scrub_segment(from, max_bytes)) {
+            let scrub = || self.retry_if_log_rewritten(|_| self.scrub_segment(from, max_bytes));
+            match self.counting_disk_reads(scrub, |_| None) {
                 // The file was opened by its name, which compaction has given to another segment.
                 Err(_) if self.segment_at(from).0.id() != id => {}
                 progress => break progress?,

@@ -1,6 +1,6 @@
 //! Flushing: runs fdatasync on dirty files outside the writer lock, and advances the durable offset.
 
-use std::{path::Path, sync::Arc, time::Instant};
+use std::{path::Path, sync::Arc};
 
 use protocol::Offset;
 
@@ -51,10 +51,9 @@ impl Log {
                 }
             }
         };
-        let began = Instant::now();
         let synced = self.sync(&work);
         if synced.is_ok() {
-            self.on_flushed(mark, began.elapsed());
+            self.on_flushed(mark);
         }
         let mut writer = self.writer.lock();
         match synced {

@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use parking_lot::Mutex;
 
@@ -163,10 +162,10 @@ impl Log {
         released
     }
 
-    /// Records that a flush has synced the bytes below `mark` in `took`.
-    pub(super) fn on_flushed(&self, mark: AppendedMark, took: Duration) {
+    /// Records that a flush has synced the bytes below `mark`.
+    pub(super) fn on_flushed(&self, mark: AppendedMark) {
         if let Some(limiter) = self.write_limiter() {
-            limiter.on_stored(self.release_unsynced(mark), took);
+            limiter.on_stored(self.release_unsynced(mark));
         }
     }
 

@@ -149,6 +149,14 @@ impl LogManager {
                 .set(writes.limit as f64);
             metrics::counter!(metric_names::LOG_DIRECTORY_WRITE_WAIT_SECONDS_TOTAL, "directory" => label.clone())
                 .absolute(writes.waited.as_secs());
+            metrics::counter!(metric_names::LOG_DIRECTORY_READ_WAIT_SECONDS_TOTAL, "directory" => label.clone())
+                .absolute(writes.readers_waited.as_secs());
+            let volume = home.health().write_limiter.logs_volume();
+            metrics::counter!(metric_names::LOG_DIRECTORY_READ_BYTES_TOTAL, "directory" => label.clone())
+                .absolute(volume.totals().read);
+            let latency = volume.model.lock().latency();
+            metrics::gauge!(metric_names::LOG_DIRECTORY_LATENCY_SECONDS, "directory" => label.clone())
+                .set(latency);
             let Ok(space) = space_of(home) else {
                 continue;
             };

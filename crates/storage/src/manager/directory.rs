@@ -301,7 +301,8 @@ impl DataDirectory {
         let began = std::time::Instant::now();
         // A disk that fails this fails the next write too.
         if crate::fs::disk_probe::touch(path).is_ok() {
-            self.health.write_limiter.set_latency(began.elapsed());
+            let volume = self.health.write_limiter.logs_volume();
+            volume.model.lock().set_latency(began.elapsed());
         }
         let found = DirectoryStartupState {
             new: self.new,

@@ -3,7 +3,7 @@
 use protocol::{DirectoryId, TopicPartition};
 
 use super::{DirectorySpace, LogManager, describe::space_of, directory::DataDirectory};
-use crate::fs::sync_times;
+use crate::fs::volume::{DirectoryTotals, DirectoryVolumeLoads, Volume};
 
 impl LogManager {
     /// Sets the disk reserve of every log directory: the free bytes below which produce requests are rejected. `None`
@@ -48,16 +48,16 @@ impl LogManager {
         space.collect()
     }
 
-    /// The syncs of each online log directory. Not blocking.
-    pub fn sync_totals(&self) -> Vec<(DirectoryId, crate::DirectorySyncTotals)> {
+    /// The syncs and reads of each online log directory. Not blocking.
+    pub fn sync_totals(&self) -> Vec<(DirectoryId, DirectoryTotals)> {
         let online = self.directories.iter().filter(|home| !home.is_offline());
         online
             .map(|home| {
-                let volume = home.journal().used_volume();
-                let totals = crate::DirectorySyncTotals {
-                    logs: sync_times::totals(home.path()),
-                    journal: volume.map(|volume| sync_times::totals(&volume.folder)),
-                    writes: home.health().write_limiter.status(),
+                let limiter = &home.health().write_limiter;
+                let totals = DirectoryTotals {
+                    logs: limiter.logs_volume().totals(),
+                    journal: limiter.journal_volume().map(Volume::totals),
+                    writes: limiter.status(),
                 };
                 (home.id(), totals)
             })
@@ -65,12 +65,11 @@ impl LogManager {
     }
 
     /// Shows whether the volumes of an online log directory are at their limits. Not blocking.
-    pub fn long_sync_shares(&self, directory: DirectoryId) -> Option<crate::LongSyncShares> {
-        let home = &self.directories[self.online(directory)?];
-        let volume = home.journal().used_volume();
-        Some(crate::LongSyncShares {
-            logs: sync_times::long_share(home.path()),
-            journal: volume.map(|volume| sync_times::long_share(&volume.folder)),
+    pub fn volume_loads(&self, directory: DirectoryId) -> Option<DirectoryVolumeLoads> {
+        let limiter = &self.directories[self.online(directory)?].health().write_limiter;
+        Some(DirectoryVolumeLoads {
+            logs: limiter.logs_volume().load(),
+            journal: limiter.journal_volume().map(Volume::load),
         })
     }
 

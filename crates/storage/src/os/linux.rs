@@ -25,6 +25,19 @@ pub(crate) fn read_if_cached(file: &File, position: u64, buffer: &mut [u8]) -> O
     (read == Ok(buffer.len())).then_some(())
 }
 
+/// The bytes that the calling thread has ever requested from a device, including the kernel's read-ahead for it. It stays 0
+/// on a kernel without I/O accounting.
+#[expect(unsafe_code, reason = "no dependency wraps getrusage")]
+pub(crate) fn bytes_read_by_thread() -> u64 {
+    // SAFETY: `rusage` consists of integers, and the call writes only to it.
+    let blocks = unsafe {
+        let mut usage: libc::rusage = std::mem::zeroed();
+        libc::getrusage(libc::RUSAGE_THREAD, &raw mut usage);
+        usage.ru_inblock
+    };
+    blocks as u64 * 512
+}
+
 /// Advises the kernel to drop a range's clean pages from the page cache. Without `len`, the range ends with the file.
 pub(crate) fn evict(file: &File, start: u64, len: Option<NonZeroU64>) {
     let _ = fadvise(file, start, len, Advice::DontNeed);

@@ -12,6 +12,10 @@ pub(crate) fn read_if_cached(_file: &File, _position: u64, _buffer: &mut [u8]) -
     None
 }
 
+pub(crate) fn bytes_read_by_thread() -> u64 {
+    0
+}
+
 pub(crate) fn evict(_file: &File, _start: u64, _len: Option<NonZeroU64>) {}
 
 pub(crate) fn advise_random_reads(_file: &File) {}

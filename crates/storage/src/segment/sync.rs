@@ -89,7 +89,7 @@ impl Segment {
         self.write_buffered()?;
         let path = self.path(FileKind::Log);
         let bytes = size.saturating_sub(before.synced);
-        crate::fs::sync_times::measure(&path, bytes, || disk::sync_data(&file, &path))?;
+        crate::fs::volume::measure_sync(&path, bytes, || disk::sync_data(&file, &path))?;
         let checked = if closes == before.closes {
             Ok(())
         } else {

@@ -9,8 +9,10 @@
 //! Waiting writes are granted in the order of [`WriterKind`], except that each kind has a share of what the disk stores.
 //! Within a kind, the logs get equal numbers of bytes, so a log that writes rarely goes to the front.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
+
+use super::fair_queue::{FairQueue, RequestKey};
 
 /// A log may always have this many unsynced bytes.
 const ALWAYS_ADMITTED: u64 = 4 << 10;
@@ -71,6 +73,14 @@ pub(super) struct DirectoryLoad {
 }
 
 impl DirectoryLoad {
+    /// A directory that is held admits only the writes that it always admits.
+    pub(super) fn held_if(self, is_held: bool) -> Self {
+        Self {
+            limit: if is_held { 0 } else { self.limit },
+            ..self
+        }
+    }
+
     /// `is_overtaking` says whether a write of the same or a higher priority is waiting.
     pub(super) fn admits(self, write: PendingWrite, is_overtaking: bool) -> bool {
         let light = (3 * self.limit).saturating_sub(self.unsynced) / LIGHT_FRACTION;
@@ -92,37 +102,15 @@ impl DirectoryLoad {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct TicketKey {
     kind: WriterKind,
-    log: usize,
-    serial: u64,
+    request: RequestKey,
 }
 
-/// The waiting writes of one kind. Only a log's oldest write has a position, so one that is cancelled leaves no debt.
+/// The waiting writes of one kind.
 #[derive(Debug)]
 struct KindQueue<T> {
-    /// The serial number, the size and the waiter of each log's writes, oldest first.
-    logs: BTreeMap<usize, VecDeque<(u64, u64, T)>>,
-    /// The logs with waiting writes, by the position at which their oldest would end and by their arrival there.
-    order: BTreeMap<(u64, u64), usize>,
-    arrivals: u64,
-    /// The position at which the last granted write began.
-    position: u64,
-    /// The position at which each log's last granted write ended.
-    finishes: BTreeMap<usize, u64>,
+    waiting: FairQueue<T>,
     /// The bytes of its share that it has not used. It is negative after a write that exceeded them.
     due: i64,
-}
-
-impl<T> Default for KindQueue<T> {
-    fn default() -> Self {
-        Self {
-            logs: BTreeMap::new(),
-            order: BTreeMap::new(),
-            arrivals: 0,
-            position: 0,
-            finishes: BTreeMap::new(),
-            due: 0,
-        }
-    }
 }
 
 /// The waiting writes of a log directory, each with a `T` that wakes its writer.
@@ -133,25 +121,21 @@ pub(super) struct WriteQueue<T> {
     /// The granted writes whose room is still reserved: their expiry, their ticket and their size.
     promises: VecDeque<(Instant, TicketKey, u64)>,
     promised: u64,
-    waiting_since: Option<Instant>,
     /// When a write first waited after the last sync or grant. It outlasts the writes that give up.
     stalled_since: Option<Instant>,
-    last_wait_end: Option<Instant>,
-    /// The time with waiting writers before `waiting_since`.
-    waited: Duration,
 }
 
 impl<T> Default for WriteQueue<T> {
     fn default() -> Self {
         Self {
-            kinds: Default::default(),
+            kinds: std::array::from_fn(|_| KindQueue {
+                waiting: FairQueue::default(),
+                due: 0,
+            }),
             serial: 0,
             promises: VecDeque::new(),
             promised: 0,
-            waiting_since: None,
             stalled_since: None,
-            last_wait_end: None,
-            waited: Duration::ZERO,
         }
     }
 }
@@ -159,36 +143,32 @@ impl<T> Default for WriteQueue<T> {
 impl<T> WriteQueue<T> {
     pub(super) fn push(&mut self, write: PendingWrite, waiter: T, now: Instant) -> TicketKey {
         self.serial += 1;
-        let key = TicketKey {
-            kind: write.kind,
-            log: write.log,
-            serial: self.serial,
-        };
-        self.kinds[write.kind as usize].push(key, write.bytes, waiter);
+        let (kind, log, serial) = (write.kind, write.log, self.serial);
+        let request = RequestKey { log, serial };
+        self.kinds[kind as usize]
+            .waiting
+            .push(request, write.bytes, waiter);
         self.stalled_since.get_or_insert(now);
-        self.waiting_since.get_or_insert(now);
-        key
+        TicketKey { kind, request }
     }
 
     /// Removes a waiting write, or frees the room of a granted one.
-    pub(super) fn remove(&mut self, key: TicketKey, now: Instant) -> Option<T> {
+    pub(super) fn remove(&mut self, key: TicketKey) -> Option<T> {
         if let Some(at) = self.promises.iter().position(|&(_, other, _)| other == key) {
             self.promised -= self.promises.remove(at).map_or(0, |(.., bytes)| bytes);
         }
-        let removed = self.kinds[key.kind as usize].remove(key);
-        self.note_empty_queues(now);
+        let removed = self.kinds[key.kind as usize].waiting.remove(key.request);
+        self.forfeit_unused_shares();
         removed
     }
 
     /// Gives each waiting kind its share of the bytes that a sync has stored.
     pub(super) fn on_stored(&mut self, bytes: u64, now: Instant) {
-        self.stalled_since = self.waiting_since.map(|_| now);
+        self.stalled_since = self.first_waiting().map(|_| now);
         for (kind, queue) in WriterKind::ALL.into_iter().zip(&mut self.kinds) {
             queue.due += kind.share_of(bytes);
-            if queue.order.is_empty() {
-                queue.due = queue.due.min(0);
-            }
         }
+        self.forfeit_unused_shares();
     }
 
     /// Takes a write that had no ticket out of its kind's share, if there is anything to take.
@@ -204,13 +184,16 @@ impl<T> WriteQueue<T> {
         }
         let mut granted = Vec::new();
         while let Some(kind) = self.next_kind(load) {
-            let (key, bytes, waiter) = self.kinds[kind as usize].pop(kind);
+            let queue = &mut self.kinds[kind as usize];
+            let (request, bytes, waiter) = queue.waiting.pop().expect("the kind is waiting");
+            queue.charge(bytes);
+            let key = TicketKey { kind, request };
             self.stalled_since = self.first_waiting().map(|_| now);
             self.promises.push_back((now + PROMISE_TIME, key, bytes));
             self.promised += bytes;
             granted.push(waiter);
         }
-        self.note_empty_queues(now);
+        self.forfeit_unused_shares();
         granted
     }
 
@@ -225,20 +208,13 @@ impl<T> WriteQueue<T> {
     }
 
     fn waiting_kinds(&self) -> impl Iterator<Item = WriterKind> {
-        let is_waiting = |kind: &WriterKind| !self.kinds[*kind as usize].order.is_empty();
+        let is_waiting = |kind: &WriterKind| !self.kinds[*kind as usize].waiting.is_empty();
         WriterKind::ALL.into_iter().filter(is_waiting)
     }
 
-    fn note_empty_queues(&mut self, now: Instant) {
-        for queue in self.kinds.iter_mut().filter(|queue| queue.order.is_empty()) {
-            queue.finishes.clear();
+    fn forfeit_unused_shares(&mut self) {
+        for queue in self.kinds.iter_mut().filter(|queue| queue.waiting.is_empty()) {
             queue.due = queue.due.min(0);
-        }
-        if self.first_waiting().is_none()
-            && let Some(since) = self.waiting_since.take()
-        {
-            self.waited += now.saturating_duration_since(since);
-            self.last_wait_end = Some(now);
         }
     }
 
@@ -253,62 +229,9 @@ impl<T> WriteQueue<T> {
     pub(super) fn stalled_since(&self) -> Option<Instant> {
         self.stalled_since
     }
-
-    /// The total time in which any write was waiting.
-    pub(super) fn waited(&self, now: Instant) -> Duration {
-        let since = self.waiting_since.unwrap_or(now);
-        self.waited + now.saturating_duration_since(since)
-    }
-
-    pub(super) fn since_wait(&self, now: Instant) -> Option<Duration> {
-        let end = self.waiting_since.map(|_| now).or(self.last_wait_end);
-        end.map(|end| now.saturating_duration_since(end))
-    }
 }
 
 impl<T> KindQueue<T> {
-    fn push(&mut self, key: TicketKey, bytes: u64, waiter: T) {
-        let writes = self.logs.entry(key.log).or_default();
-        writes.push_back((key.serial, bytes, waiter));
-        if writes.len() == 1 {
-            self.place(key.log);
-        }
-    }
-
-    /// Gives the log's oldest write its position, or forgets a log that has none.
-    fn place(&mut self, log: usize) {
-        let Some(&(_, bytes, _)) = self.logs[&log].front() else {
-            self.logs.remove(&log);
-            return;
-        };
-        let start = self.position.max(self.finishes.get(&log).copied().unwrap_or(0));
-        self.arrivals += 1;
-        self.order.insert((start + bytes, self.arrivals), log);
-    }
-
-    fn pop(&mut self, kind: WriterKind) -> (TicketKey, u64, T) {
-        let ((finish, _), log) = self.order.pop_first().expect("the kind is waiting");
-        let oldest = self.logs.get_mut(&log).and_then(VecDeque::pop_front);
-        let (serial, bytes, waiter) = oldest.expect("a log with a position has a write");
-        self.position = self.position.max(finish.saturating_sub(bytes));
-        self.finishes.insert(log, finish);
-        self.charge(bytes);
-        self.place(log);
-        (TicketKey { kind, log, serial }, bytes, waiter)
-    }
-
-    /// The log keeps its position for its next write.
-    fn remove(&mut self, key: TicketKey) -> Option<T> {
-        let writes = self.logs.get_mut(&key.log)?;
-        let at = writes.binary_search_by_key(&key.serial, |&(serial, ..)| serial);
-        let (.., waiter) = writes.remove(at.ok()?)?;
-        if writes.is_empty() {
-            self.logs.remove(&key.log);
-            self.order.retain(|_, log| *log != key.log);
-        }
-        Some(waiter)
-    }
-
     /// A kind that has had the disk to itself owes no more than one write, so its share applies as soon as others compete.
     fn charge(&mut self, bytes: u64) {
         self.due = (self.due - bytes as i64).max(self.due.min(-(bytes as i64)));

@@ -3,7 +3,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use super::limit::{MIN_LIMIT, UnsyncedLimit};
 use super::queue::{DirectoryLoad, WriteQueue};
 use super::{PendingWrite, WriteLimiter, WriterKind};
 
@@ -23,64 +22,6 @@ fn load(unsynced: u64) -> DirectoryLoad {
         unsynced,
         limit: 2 * MB,
     }
-}
-
-/// One log that always has the limit's bytes unsynced. Returns its last throughput in MB/s and its last sync's duration.
-fn saturate(mb_per_second: u64, latency_ms: u64, startup_latency_ms: u64) -> (f64, Duration) {
-    let (mut now, latency) = (Instant::now(), Duration::from_millis(latency_ms));
-    let mut limit = UnsyncedLimit::new(now);
-    limit.set_latency(Duration::from_millis(startup_latency_ms));
-    let (mut syncing, mut waiting) = (MIN_LIMIT / 2, MIN_LIMIT / 2);
-    let (mut bytes, mut time, mut longest) = (0, Duration::ZERO, Duration::ZERO);
-    for round in 0..400 {
-        let took = latency + Duration::from_micros(syncing / mb_per_second);
-        now += took;
-        limit.on_sync((syncing, took), syncing + waiting, true, now);
-        if round >= 300 {
-            (bytes, time, longest) = (bytes + syncing, time + took, longest.max(took));
-        }
-        // The next sync begins before the woken writers have appended.
-        (syncing, waiting) = (waiting, limit.at(now).saturating_sub(waiting));
-    }
-    (bytes as f64 / time.as_secs_f64() / 1e6, longest)
-}
-
-#[test]
-fn the_limit_fills_slow_and_fast_disks_and_keeps_their_syncs_short() {
-    for (capacity, latency_ms) in [(15, 2), (125, 3), (1000, 1)] {
-        let (stored, longest) = saturate(capacity, latency_ms, latency_ms);
-        assert!(stored > 0.9 * capacity as f64, "{stored} of {capacity} MB/s");
-        assert!(
-            longest < Duration::from_millis(300),
-            "{longest:?} at {capacity} MB/s"
-        );
-    }
-}
-
-#[test]
-fn a_disk_with_slow_syncs_still_gets_large_ones() {
-    for (latency_ms, at_startup) in [(500, 500), (500, 1), (130, 1)] {
-        let (stored, _) = saturate(1000, latency_ms, at_startup);
-        assert!(stored > 50.0, "{stored} MB/s with syncs of {latency_ms} ms");
-    }
-}
-
-#[test]
-fn a_long_queue_is_not_taken_for_slow_syncs() {
-    let (stored, longest) = saturate(5, 1, 1);
-    assert!(
-        stored > 4.5 && longest < Duration::from_millis(400),
-        "{stored} MB/s, {longest:?}"
-    );
-}
-
-#[test]
-fn the_limit_of_a_disk_that_has_stopped_falls_to_the_minimum() {
-    let now = Instant::now();
-    let mut limit = UnsyncedLimit::new(now);
-    limit.on_sync((50 * MB, Duration::from_millis(10)), 50 * MB, false, now);
-    assert!(limit.at(now) > 40 * MB);
-    assert_eq!(limit.at(now + Duration::from_secs(2)), MIN_LIMIT);
 }
 
 #[test]
@@ -121,7 +62,7 @@ fn writes_that_time_out_do_not_cost_their_log_its_share() {
     for _ in 0..100 {
         crowded.extend((0..5).map(|_| queue.push(write(WriterKind::Producer, 0, MB), 0, now)));
         for key in crowded.drain(..crowded.len().saturating_sub(10)) {
-            queue.remove(key, now);
+            queue.remove(key);
         }
         for log in queue.grant(load(MB), now) {
             granted[log] += 1;
@@ -173,7 +114,6 @@ fn a_writer_that_does_not_use_its_grant_loses_its_room() {
     assert!(queue.grant(load(0), now).is_empty());
     let later = now + Duration::from_millis(100);
     assert_eq!(queue.grant(load(0), later), ["next"]);
-    assert_eq!(queue.waited(later + Duration::from_secs(1)), later - now);
 }
 
 #[test]
@@ -189,7 +129,7 @@ fn a_sync_wakes_a_waiting_writer_and_a_dropped_ticket_leaves_the_queue() {
     let (cancelled, ticket) = (wait(), wait());
     drop(cancelled);
     assert!(!ticket.poll());
-    limiter.on_stored(2 * MB, Duration::from_millis(1));
+    limiter.on_stored(2 * MB);
     assert!(ticket.is_granted());
     assert_eq!(woken.load(Ordering::SeqCst), 1);
     drop(ticket);

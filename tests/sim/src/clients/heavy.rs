@@ -35,6 +35,8 @@ pub(crate) struct HeavyLoad {
     pub(crate) segment_bytes: usize,
     /// What all producers send together, unless the brokers make them wait.
     pub(crate) bytes_per_second: u64,
+    /// Whether consumers read the topic from its beginning meanwhile, again and again.
+    pub(crate) is_replayed: bool,
     /// The bytes that were acknowledged, or sent with `acks=0`.
     pub(crate) accepted: Cell<u64>,
     pub(crate) last_error: RefCell<Option<String>>,
@@ -56,6 +58,7 @@ impl HeavyLoad {
             batch_bytes,
             segment_bytes: [4 << 20, 1 << 30][rng.random_range(0..2)],
             bytes_per_second,
+            is_replayed: false,
             accepted: Cell::new(0),
             last_error: RefCell::new(None),
         }
@@ -79,26 +82,36 @@ impl HeavyLoad {
         command(cluster, &line).await;
     }
 
-    /// Produces until the future is dropped.
-    pub(crate) async fn offer(&self, cluster: &Cluster, mut rng: StdRng) {
+    pub(super) fn shared(&self, cluster: &Cluster) -> Arc<Shared> {
         let topic = Topic {
             name: self.topic.to_owned(),
             partitions: self.partitions,
             configs: Vec::new(),
             kind: TopicKind::Plain,
         };
-        let shared = Arc::new(Shared::new(&cluster.bootstrap_servers(), &[topic]));
+        Arc::new(Shared::new(&cluster.bootstrap_servers(), &[topic]))
+    }
+
+    /// Produces until the future is dropped.
+    pub(crate) async fn offer(&self, cluster: &Cluster, mut rng: StdRng) {
+        let (shared, read) = (self.shared(cluster), Cell::new(0));
+        let replay = self.replay(
+            cluster,
+            usize::from(self.is_replayed),
+            &read,
+            StdRng::seed_from_u64(rng.random()),
+        );
         // A batch recurs only after more bytes than LZ4 looks back.
         let batches = [(); IN_FLIGHT].map(|()| self.random_batch(&mut rng));
         let round_bytes = (self.producers * IN_FLIGHT * self.batch_bytes) as f64;
         let interval = Duration::from_secs_f64(round_bytes / self.bytes_per_second as f64);
         let producers = shared.all().cycle().take(self.producers).enumerate();
-        join_all(producers.map(|(number, partition)| {
+        let producers = join_all(producers.map(|(number, partition)| {
             let name = format!("{}-producer-{number}", self.topic);
             let client = Client::new(&name, &shared, StdRng::seed_from_u64(rng.random()));
             self.produce(client, partition, &batches, interval)
-        }))
-        .await;
+        }));
+        tokio::join!(producers, replay);
     }
 
     fn random_batch(&self, rng: &mut StdRng) -> Batch {

@@ -15,6 +15,7 @@ mod offsets;
 mod probe;
 mod producer;
 mod records;
+mod replay;
 mod retention;
 mod rows;
 mod share;

@@ -108,6 +108,7 @@ pub(crate) const OVERLOAD: &[(&str, Episode)] = &episodes![
     overload::move_busy_replicas_between_disks,
     overload::outrun_disks,
     overload::overload_during_random_faults,
+    overload::replay_old_records,
     overload::reassign_busy_partitions,
     overload::replace_busy_broker,
     overload::return_with_backlog,

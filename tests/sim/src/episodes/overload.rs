@@ -1,6 +1,6 @@
 //! Episodes in which producers offer more than the disks store. [`Overload`] has the checks that they share.
 
-use std::{path::Path, time::Duration};
+use std::{cell::Cell, path::Path, time::Duration};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::{Instant, sleep, timeout};
@@ -36,7 +36,60 @@ const EXCESS: u64 = 3;
 /// Makes the disks slow enough that an overload takes few bytes, and chooses a load for them.
 fn choose_load(cluster: &Cluster, rng: &mut StdRng) -> HeavyLoad {
     overload::limit_throughput(cluster, THROUGHPUT, rng);
-    HeavyLoad::choose(TOPIC, EXCESS * THROUGHPUT, rng)
+    HeavyLoad {
+        is_replayed: rng.random_bool(0.3),
+        ..HeavyLoad::choose(TOPIC, EXCESS * THROUGHPUT, rng)
+    }
+}
+
+/// Consumers want more old records than the disks can read. A moderate producer keeps its rate, and they get the rest.
+pub(super) async fn replay_old_records(cluster: &Cluster, probe: &mut Probe, rng: &mut StdRng) {
+    let old = HeavyLoad {
+        partitions: 24,
+        producers: 24,
+        acks: -1,
+        batch_bytes: 256 << 10,
+        ..HeavyLoad::choose("old", 8 * THROUGHPUT, rng)
+    };
+    old.create_topic(cluster).await;
+    let _ = timeout(
+        Duration::from_secs(2),
+        old.offer(cluster, StdRng::seed_from_u64(rng.random())),
+    )
+    .await;
+    recovery::expect_healthy(cluster).await;
+    overload::limit_throughput(cluster, THROUGHPUT, rng);
+    let load = HeavyLoad {
+        partitions: 6,
+        producers: 6,
+        batch_bytes: 16 << 10,
+        ..HeavyLoad::choose(TOPIC, THROUGHPUT / 8, rng)
+    };
+    let script = async |rng: &mut StdRng| {
+        sleep(LEAD_TIME).await;
+        let (before, read) = (load.accepted.get(), Cell::new(0));
+        let replay = old.replay(cluster, 1, &read, StdRng::seed_from_u64(rng.random()));
+        let _ = timeout(STEADY_TIME, replay).await;
+        let [written, read] =
+            [load.accepted.get() - before, read.get()].map(|bytes| bytes / STEADY_TIME.as_secs());
+        tracing::warn!("the clients wrote {written} and read {read} bytes per second");
+        if written < load.bytes_per_second / 10 * 8 {
+            let detail = format_args!(
+                "the brokers took {written} of {} bytes per second",
+                load.bytes_per_second
+            );
+            report::fail("heavy-client-starves", detail);
+        }
+        // Three brokers serve the reads.
+        if read < THROUGHPUT / 2 {
+            report::fail(
+                "reader-starves",
+                format_args!("the consumers got {read} bytes per second"),
+            );
+        }
+    };
+    let overload = Overload::new(cluster, shuffled_brokers(rng));
+    overload.run(&load, probe, rng, script).await;
 }
 
 /// Nothing else happens. The producers get no error, and a good part of what the disks can store.

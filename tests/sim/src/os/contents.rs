@@ -9,6 +9,10 @@ use rand::{RngExt, rngs::StdRng};
 
 /// The unit that a disk writes atomically.
 const SECTOR: usize = 512;
+/// The unit in which the page cache loads and evicts a file.
+const CHUNK: usize = 64 << 10;
+/// The bytes at the end of a file that are never evicted.
+const RECENT_BYTES: usize = 256 << 10;
 
 #[derive(Clone, Default)]
 pub(super) struct Contents {
@@ -25,6 +29,8 @@ pub(super) struct Contents {
     durable_change: Option<Range<usize>>,
     /// The bytes that cannot be read until they are overwritten or cut off.
     bad_sector: Range<usize>,
+    /// The numbers of the chunks that are not in the page cache.
+    evicted: BTreeSet<usize>,
 }
 
 #[derive(Clone, Default)]
@@ -81,6 +87,25 @@ impl Contents {
         count
     }
 
+    /// Drops the durable bytes from the page cache, except for the last ones.
+    pub(super) fn evict(&mut self) {
+        let end = self.durable.len.min(self.len()).saturating_sub(RECENT_BYTES);
+        self.evicted.extend(0..end / CHUNK);
+    }
+
+    pub(super) fn is_cached(&self, at: usize, len: usize) -> bool {
+        self.evicted
+            .range(at / CHUNK..(at + len).div_ceil(CHUNK))
+            .next()
+            .is_none()
+    }
+
+    /// Brings a range into the page cache, and returns the bytes that the device must transfer for that.
+    pub(super) fn load(&mut self, at: usize, len: usize) -> usize {
+        let chunks = at / CHUNK..(at + len).div_ceil(CHUNK);
+        self.evicted.extract_if(chunks, |_| true).count() * CHUNK
+    }
+
     pub(super) fn overwrites_one_sector(&self, at: usize, len: usize) -> bool {
         at + len <= self.len() && at % SECTOR + len <= SECTOR
     }
@@ -103,6 +128,7 @@ impl Contents {
     pub(super) fn set_len(&mut self, len: usize) {
         self.reserved = self.reserved.min(len);
         self.dirty = self.dirty.min(len);
+        self.evicted.retain(|&chunk| chunk < len / CHUNK);
         self.change(Change::SetLen(len));
     }
 
@@ -240,6 +266,21 @@ mod tests {
         cut.set_len(512);
         file.write(512, vec![3; 512]);
         assert_eq!([file.readable(0), cut.readable(0)], [None, None]);
+    }
+
+    #[test]
+    fn evicted_bytes_are_loaded_once() {
+        let mut file = Contents::default();
+        file.write(0, vec![1; 3 * CHUNK + RECENT_BYTES]);
+        file.evict();
+        assert!(file.is_cached(0, file.len()), "dirty pages stay");
+        file.sync(file.version(), false);
+        file.evict();
+        assert_eq!([file.load(1, CHUNK), file.load(0, CHUNK)], [2 * CHUNK, 0]);
+        assert_eq!(
+            [0, 2, 3].map(|chunk| file.is_cached(chunk * CHUNK, 1)),
+            [true, false, true]
+        );
     }
 
     #[test]

@@ -242,6 +242,14 @@ impl Disk {
         self.files.values_mut().map(File::take_dirty).sum()
     }
 
+    /// Drops the old bytes of all files from the page cache.
+    pub(super) fn evict(&mut self) {
+        let files = self.files.values_mut();
+        files
+            .filter_map(|file| file.contents.as_mut())
+            .for_each(Contents::evict);
+    }
+
     pub(super) fn truncate(&mut self, inode: Inode, len: usize) -> Result<(), Errno> {
         self.note_cut(inode, len);
         self.contents(inode).map(|contents| contents.set_len(len))

@@ -16,6 +16,8 @@ pub(crate) const DRIVER: ProcessId = 0;
 pub(super) const DRIVER_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 100);
 /// Holds every path that is on no other disk. It never fails.
 pub(super) const ROOT_DISK: DiskId = 0;
+/// The requests that a disk with a limited throughput serves, if they are small.
+const REQUESTS_PER_SECOND: u64 = 3_000;
 /// The wall-clock time at which every run starts: 2026-01-01.
 const START: Duration = Duration::from_hours(490_896);
 
@@ -128,11 +130,23 @@ impl Kernel {
         self.machines[machine].disk_throughput = bytes_per_second;
     }
 
-    /// Adds bytes to a disk's queue, and returns the time until the device has stored them.
+    /// Drops the old bytes of a machine's files from the page cache, as if it had too little memory for them.
+    pub(crate) fn evict_page_cache(&mut self, machine: MachineId) {
+        let disks = self.disks.iter_mut().filter(|disk| disk.machine == machine);
+        disks.for_each(Disk::evict);
+    }
+
+    /// Adds a read or a write to a disk's queue, and returns the time until the device has transferred its bytes.
     pub(super) fn submit_to_disk(&mut self, id: DiskId, bytes: usize) -> Duration {
         let disk = &mut self.disks[id];
         let throughput = self.machines[disk.machine].disk_throughput;
-        disk.queue.submit(bytes, throughput, self.now)
+        let request_bytes = if throughput < GENEROUS_THROUGHPUT {
+            throughput / REQUESTS_PER_SECOND
+        } else {
+            0
+        };
+        disk.queue
+            .submit(bytes.max(request_bytes as usize), throughput, self.now)
     }
 
     pub(crate) fn address(&self, machine: MachineId) -> Ipv4Addr {

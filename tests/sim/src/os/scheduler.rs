@@ -34,6 +34,8 @@ pub(super) struct Thread {
     pub(super) handle: libc::pthread_t,
     /// Whether the thread has polled sockets, which makes it a worker of a tokio runtime.
     pub(super) is_worker: bool,
+    /// The bytes that it has read from devices.
+    pub(super) read_bytes: usize,
     /// 1 when it is the thread's turn. The thread waits for that on a real futex.
     turn: &'static AtomicU32,
     state: State,
@@ -107,6 +109,7 @@ impl Scheduler {
             process,
             handle: 0,
             is_worker: false,
+            read_bytes: 0,
             turn,
             state: State::Runnable,
             was_woken: false,

@@ -109,7 +109,7 @@ impl BrokerDiagnostics {
             .max_by_key(|&(topic, bytes)| (is_user_topic(topic), bytes));
         let slow = self.replicas.slow_disks();
         let slow_sync = slow.directories.get(&(self.config.node_id, directory.id?));
-        let long_syncs = self.replicas.long_sync_shares(directory.id?);
+        let loads = self.replicas.volume_loads(directory.id?);
         let stalled = self.replicas.stalled_moves(directory.id?).into_iter();
         let stalled = stalled.map(|moving| StalledMove {
             topic: moving.topic.to_string(),
@@ -119,9 +119,10 @@ impl BrokerDiagnostics {
         Some(DiskDiagnosis {
             stalled_moves: stalled.collect(),
             slow_sync_ms: slow_sync.map(|time| time.as_millis() as u64),
-            long_sync_share: long_syncs.map(|shares| shares.logs),
+            long_sync_share: loads.map(|loads| loads.logs.long_sync_share),
+            read_share: loads.map(|loads| loads.logs.read_share),
             journal_volume_unused: directory.is_journal_volume_unused,
-            journal_long_sync_share: long_syncs.and_then(|shares| shares.journal),
+            journal_long_sync_share: loads.and_then(|loads| Some(loads.journal?.long_sync_share)),
             path: directory.path.display().to_string(),
             usable_bytes: directory.space.as_ref().ok()?.usable_bytes,
             growth_bytes_per_second: self

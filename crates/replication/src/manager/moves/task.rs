@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::{DirectoryId, ErrorCode};
-use storage::{Log, WriteTicket, WriterKind};
+use storage::{Log, ReadRequest, ReadTicket, ReaderKind, WriteTicket, WriterKind};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -166,6 +166,7 @@ impl LogDirMoveTask {
                 return Err(LogDirMoveError::Full(remaining));
             }
             self.wait_for_throttle().await;
+            let _read_turn = self.wait_for_source_disk().await;
             let (bytes, _ticket) = self.wait_for_disk().await;
             if self.signals.cancel.is_cancelled() {
                 return Ok(());
@@ -189,6 +190,14 @@ impl LogDirMoveTask {
                 FutureLogCopyProgress::Same => return Ok(()),
             }
         }
+    }
+
+    /// Waits for the move's turn on the source disk, unless its records are in the page cache or it is cancelled.
+    async fn wait_for_source_disk(&self) -> Option<ReadTicket> {
+        let source = self.replica.log();
+        let read = ReadRequest::new(self.future.log_end_offset()..source.log_end_offset(), CHUNK);
+        let turn = crate::read_turn(source.queue_if_cold(ReaderKind::Broker, &read));
+        self.signals.cancel.run_until_cancelled(turn).await?
     }
 
     /// Waits for the move's turn on the target disk, or until the move is cancelled. Returns the bytes that it may copy.

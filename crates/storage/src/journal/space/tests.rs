@@ -31,7 +31,7 @@ fn write(space: &mut JournalSpaceAllocator<u32>, now: Instant) -> bool {
 
 fn checkpoint(space: &mut JournalSpaceAllocator<u32>) {
     let plan = space.begin_checkpoint().expect("has entries");
-    space.on_checkpointed(&plan, Instant::now());
+    space.on_checkpointed(&plan);
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn a_file_that_a_checkpoint_did_not_cover_is_not_reused() {
     (0..5).for_each(|_| _ = write(&mut space, now));
     let mut plan = space.begin_checkpoint().expect("has entries");
     plan.replay_from -= 1;
-    space.on_checkpointed(&plan, now);
+    space.on_checkpointed(&plan);
     while write(&mut space, now) {}
 }
 
@@ -170,4 +170,15 @@ fn filling_a_new_file_pauses_only_while_groups_have_room() {
     assert!(space.may_pause_filling(size, size / 2));
     space.on_prepared(size / 4, std::iter::empty());
     assert!(!space.may_pause_filling(size, 0));
+}
+
+#[test]
+fn the_capacity_is_what_the_disks_can_replay_within_its_range() {
+    let mut space = space(0);
+    space.set_capacity(250 << 20..=2000 << 20);
+    let capacities = [75, 1000, 4500].map(|mib| {
+        space.set_replayable_bytes(mib << 20);
+        space.capacity() >> 20
+    });
+    assert_eq!(capacities, [250, 1000, 2000]);
 }

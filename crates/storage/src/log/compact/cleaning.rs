@@ -1,7 +1,7 @@
 //! One compaction run: builds the key map of the dirty part and rewrites the segments with it.
 
 use std::{
-    cell::Cell,
+    cell::{Cell, RefCell},
     collections::HashMap,
     ops::ControlFlow,
     sync::{Arc, atomic::Ordering},
@@ -15,6 +15,7 @@ use protocol::{
 
 use super::{
     CompactError, CompactionRunOptions, CompactionStats,
+    disk_turns::DiskTurns,
     output::{CleanedSegment, CleanedSegmentWriter},
     unread,
 };
@@ -70,6 +71,7 @@ struct CompactionRun<'a> {
     removal: TombstoneRemovalBounds,
     done: CompactionStats,
     slice_began: Cell<Instant>,
+    disk_turns: RefCell<DiskTurns>,
 }
 
 /// The state carried from batch to batch while segments are rewritten.
@@ -116,6 +118,7 @@ pub(super) fn run(
         removal: dirtiness.removal,
         done: CompactionStats::default(),
         slice_began: Cell::new(Instant::now()),
+        disk_turns: RefCell::new(DiskTurns::new()),
     };
     let (map, survivors) = cleaning.build_map(&segments, &aborted, dirtiness)?;
     segments.retain(|sealed| sealed.segment.base() < map.end());
@@ -159,10 +162,11 @@ impl CompactionRun<'_> {
         }
     }
 
-    /// Accounts for bytes read or written, and waits as long as the throttle demands.
+    /// Accounts for bytes read or written, and waits as long as the throttle and the directory's queue demand.
     fn pace(&self, bytes: u64) -> Result<(), CompactError> {
         self.yield_if_due();
         let mut pause = self.resources.throttle.take(bytes, Instant::now());
+        let ticket = self.disk_turns.borrow_mut().on_processed(self.log, bytes);
         loop {
             let log = self.log;
             let interrupted = self.resources.stopping.load(Ordering::Acquire)
@@ -174,7 +178,10 @@ impl CompactionRun<'_> {
                 return Err(CompactError::Interrupted);
             }
             if pause.is_zero() {
-                return Ok(());
+                let Some(wait) = ticket.as_ref().and_then(crate::ReadTicket::retry_in) else {
+                    return Ok(());
+                };
+                pause = wait;
             }
             let poll_interval = pause.min(POLL_INTERVAL);
             std::thread::sleep(poll_interval);
@@ -421,6 +428,7 @@ impl CompactionRun<'_> {
                 let written = (output.buffer.len() - begin) as u64;
                 output.apply_batch(begin).map_err(failed)?;
                 output.write_if_full()?;
+                self.disk_turns.borrow_mut().on_written(written);
                 self.pace(written)?;
                 Ok(ControlFlow::Continue(()))
             })?;

@@ -3,6 +3,7 @@
 use super::*;
 use crate::journal::CommitOutcome;
 use crate::segment::FileWrite;
+use crate::{ReadRequest, ReaderKind};
 
 fn unsynced(log: &Log) -> u64 {
     log.write_limiter().expect("a managed log").status().unsynced
@@ -69,4 +70,35 @@ fn a_log_that_acknowledges_from_the_page_cache_counts_once_it_is_worth_a_flush()
     assert_eq!(unsynced(&log), log.size_bytes());
     log.flush().expect("flushed");
     assert_eq!((unsynced(&log), log.flush_due(1_000)), (0, false));
+}
+
+#[test]
+fn only_a_reader_whose_last_read_needed_the_disk_joins_the_queue() {
+    // The default temporary directory may be a tmpfs, which has no disk.
+    let dir = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).expect("a directory");
+    let (manager, _) = open(dir.path());
+    let log = create(&manager, partition(0), "orders");
+    for _ in 0..8 {
+        append(&log, &"x".repeat(600_000));
+    }
+    log.flush().expect("flushed");
+    let request = |from| ReadRequest::new(Offset(from)..log.log_end_offset(), 700_000);
+    let is_queued = |from| log.queue_if_cold(ReaderKind::Client, &request(from)).is_some();
+    let read_from_disk = || manager.sync_totals()[0].1.logs.read;
+    assert_eq!(log.read(request(0)).expect("read").next_offset, Offset(1));
+    assert_eq!((read_from_disk(), is_queued(1)), (0, false));
+
+    log.evict_behind(0);
+    let before = crate::os::bytes_read_by_thread();
+    log.read(request(0)).expect("read");
+    if crate::os::bytes_read_by_thread() == before {
+        // This system does not count reads.
+        return assert!(!is_queued(1));
+    }
+    assert!(read_from_disk() >= 600_000);
+    assert!(
+        log.cached_read(request(1)).is_none(),
+        "it would not wait for its turn"
+    );
+    assert_eq!([7, 1, 1].map(is_queued), [false, true, false]);
 }

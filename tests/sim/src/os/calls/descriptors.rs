@@ -30,8 +30,8 @@ replace! {
         if flags & libc::RWF_NOWAIT == 0 {
             return read_into(fd, first_slice(slices, count), Some(at as usize));
         }
-        // The seed decides whether the pages are cached.
-        if kernel(|kernel| kernel.rng.random_bool(0.2)) {
+        // The seed also lets reads of cached pages fail, which then cost no transfer.
+        if kernel(|kernel| kernel.rng.random_bool(0.2)) || !files::is_cached(fd, at as usize, first_slice(slices, count).len())? {
             return Err(libc::EAGAIN);
         }
         // A bad sector is never cached.

@@ -159,7 +159,8 @@ pub(super) fn operate(target: (DiskId, Inode), operation: DiskOperation) -> Resu
     transfer(target, operation, None)
 }
 
-/// Like [`operate`]. With `bytes`, it first waits until the device has stored them and everything that was queued before.
+/// Like [`operate`]. With `bytes`, it is a request to the device. That waits until its bytes and everything that was queued
+/// before are transferred, and then takes the device's latency.
 fn transfer(
     (disk, inode): (DiskId, Inode),
     operation: DiskOperation,
@@ -174,6 +175,7 @@ fn transfer(
         let disk = &mut kernel.disks[disk];
         let longest = match operation {
             DiskOperation::Sync => disk.sync_time + disk.faults.delay,
+            _ if bytes.is_some() => disk.sync_time / 2 + disk.faults.delay / 10,
             _ => Duration::from_micros(20) + disk.faults.delay / 10,
         };
         let mut stall = disk.faults.stall(operation);
@@ -236,8 +238,26 @@ fn sync(fd: c_int) -> Result<c_int, Errno> {
 
 pub(super) fn read(fd: c_int, buffer: &mut [u8], at: Option<usize>) -> Result<isize, Errno> {
     let file = describe(fd)?;
-    operate((file.disk, file.inode), DiskOperation::Read)?;
+    let loaded = kernel(|kernel| {
+        let (start, is_driver) = (at.unwrap_or(file.position), kernel.thread().process == DRIVER);
+        let contents = kernel
+            .disk(file.disk)
+            .contents(file.inode)
+            .ok()
+            .filter(|_| !is_driver)?;
+        let len = buffer.len().min(contents.len().saturating_sub(start));
+        let is_direct = file.flags & libc::O_DIRECT != 0;
+        let bytes = if is_direct { len } else { contents.load(start, len) };
+        kernel.thread().read_bytes += bytes;
+        (bytes > 0).then_some(bytes)
+    });
+    transfer((file.disk, file.inode), DiskOperation::Read, loaded)?;
     read_cached(fd, buffer, at)
+}
+
+pub(super) fn is_cached(fd: c_int, at: usize, len: usize) -> Result<bool, Errno> {
+    let file = describe(fd)?;
+    kernel(|kernel| Ok(kernel.disk(file.disk).contents(file.inode)?.is_cached(at, len)))
 }
 
 pub(super) fn read_cached(fd: c_int, buffer: &mut [u8], at: Option<usize>) -> Result<isize, Errno> {

@@ -75,6 +75,12 @@ replace! {
         Ok(getrlimit64(resource, limit))
     }
 
+    fn getrusage(who: c_int, usage: *mut libc::rusage) -> c_int {
+        *usage = std::mem::zeroed();
+        (*usage).ru_inblock = kernel(|kernel| kernel.thread().read_bytes / 512) as c_long;
+        Ok(0)
+    }
+
     fn sysconf(name: c_int) -> c_long {
         match name {
             libc::_SC_PHYS_PAGES => Ok(1 << 21),

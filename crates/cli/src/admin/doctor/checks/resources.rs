@@ -18,6 +18,8 @@ const EXPIRES_WITHIN_SECONDS: i64 = 14 * DAY_SECONDS;
 const OPEN_FILES_SHARE: f64 = 0.8;
 /// A volume that is saturated without a pause reaches this after about 40 s.
 const LONG_SYNC_SHARE: f64 = 0.5;
+/// The share of a volume's traffic from which reads are named as a cause of that.
+const NOTABLE_READ_SHARE: f64 = 0.25;
 
 pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) {
     disk_problems(cluster, report);
@@ -184,17 +186,33 @@ fn volume_limit_note(node: NodeRole, disk: &DiskDiagnosis) -> Option<Finding> {
             "give the journal its own volume with ottla.journal.dir",
         ),
     };
+    let is_of_logs = disk
+        .journal_long_sync_share
+        .is_none_or(|of_journal| of_journal <= of_logs);
+    let (reads, advice) = match disk
+        .read_share
+        .filter(|&reads| is_of_logs && reads >= NOTABLE_READ_SHARE)
+    {
+        Some(reads) => (
+            format!(" Reads of old records are {:.0} % of its traffic.", reads * 100.0),
+            "The readers get what the writers leave, so this ends when they have caught up. More memory keeps more \
+             records in the page cache.",
+        ),
+        None => (
+            String::new(),
+            "Producers need less of it with compression.type, and with a larger batch.size and linger.ms.",
+        ),
+    };
     (share >= LONG_SYNC_SHARE && disk.slow_sync_ms.is_none()).then(|| Finding {
         level: FindingSeverity::Note,
         check: CheckKind::Disk,
         subject: format!("the load on {path} of {node}"),
         problem: format!(
-            "The {volume} {path} of {node} is at its limit: writes have recently queued for it {:.0} % of the time.",
+            "The {volume} {path} of {node} is at its limit: writes have recently queued for it {:.0} % of the time.{reads}",
             share * 100.0
         ),
         next_step: format!(
-            "Raise its throughput or its requests per second (`iostat -x` shows both), or {alternative}. Producers need \
-             less of it with compression.type, and with a larger batch.size and linger.ms."
+            "Raise its throughput or its requests per second (`iostat -x` shows both), or {alternative}. {advice}"
         ),
     })
 }

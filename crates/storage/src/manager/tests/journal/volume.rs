@@ -399,7 +399,7 @@ fn a_full_volume_only_delays_the_growth_and_its_syncs_are_counted() {
             .1
             .journal
             .expect("a volume")
-            .count
+            .syncs
     };
     assert_eq!((syncs(), fixture.write("counted"), syncs()), (0, 0, 1));
     for _ in 0..12 {

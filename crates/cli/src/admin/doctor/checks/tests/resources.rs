@@ -10,6 +10,7 @@ fn low_resources_are_reported_at_their_thresholds() {
         growth_bytes_per_second: Some(1.0),
         slow_sync_ms: None,
         long_sync_share: None,
+        read_share: None,
         journal_long_sync_share: None,
         journal_volume_unused: false,
         stalled_moves: Vec::new(),
@@ -44,6 +45,7 @@ fn an_internal_topic_is_not_offered_for_shrinking() {
             growth_bytes_per_second: Some(1.0),
             slow_sync_ms: None,
             long_sync_share: None,
+            read_share: None,
             journal_long_sync_share: None,
             journal_volume_unused: false,
             stalled_moves: Vec::new(),
@@ -114,4 +116,27 @@ fn a_volume_at_its_limit_is_a_note() {
             "The volume under /data of broker 3 is at its limit: writes have recently queued for it 86 % of the time.",
         ]
     );
+}
+
+#[test]
+fn the_note_on_a_volume_at_its_limit_names_heavy_reads() {
+    let note = |read_share| {
+        let mut report = report(|cluster| {
+            diagnosis(cluster, 1).disks = vec![DiskDiagnosis {
+                path: "/data".to_owned(),
+                long_sync_share: Some(0.9),
+                read_share: Some(read_share),
+                ..DiskDiagnosis::default()
+            }];
+        });
+        report.notes.remove(0)
+    };
+    let (reading, writing) = (note(0.7), note(0.1));
+    assert!(
+        reading
+            .problem
+            .ends_with("90 % of the time. Reads of old records are 70 % of its traffic.")
+    );
+    assert!(!reading.next_step.contains("compression.type"));
+    assert!(writing.problem.ends_with("90 % of the time.") && writing.next_step.contains("compression.type"));
 }

@@ -1,0 +1,105 @@
+//! Paces a log directory's cold reads at the rate that its model allows. This module does no I/O.
+//!
+//! Only the kernel knows which bytes a read takes from the disk, including those that it reads ahead. So they are charged
+//! afterwards, and the next reads wait until that debt is paid. A granted read counts with its expected size until it has ended.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::fair_queue::{FairQueue, RequestKey};
+
+/// The reads of this time may begin at once, because no timer is exact.
+const BURST: Duration = Duration::from_millis(5);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Who reads. While both kinds wait, each gets half of what the writers leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReaderKind {
+    /// A consumer, a search or a table's backfill.
+    Client,
+    /// The broker's own work: copies of replicas, coordinators' loads, uploads, compaction and the scrubber.
+    Broker,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ReadKey {
+    kind: ReaderKind,
+    request: RequestKey,
+    bytes: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ReadQueue {
+    kinds: [FairQueue<()>; 2],
+    /// The serial numbers of the waiting reads.
+    waiting: BTreeSet<u64>,
+    serial: u64,
+    /// The bytes by which clients are ahead of the broker's own work, since both have been waiting.
+    client_lead: i64,
+    /// The bytes that the allowance has not covered yet.
+    debt: f64,
+    /// In bytes per second.
+    allowance: f64,
+}
+
+impl ReadQueue {
+    pub(super) fn push(&mut self, kind: ReaderKind, log: usize, bytes: u64) -> ReadKey {
+        self.serial += 1;
+        let request = RequestKey {
+            log,
+            serial: self.serial,
+        };
+        self.kinds[kind as usize].push(request, bytes, ());
+        self.waiting.insert(self.serial);
+        ReadKey { kind, request, bytes }
+    }
+
+    /// Removes a waiting read, or stops counting the expected size of a granted one.
+    pub(super) fn remove(&mut self, key: ReadKey) {
+        if self.waiting.remove(&key.request.serial) {
+            self.kinds[key.kind as usize].remove(key.request);
+        } else {
+            self.debt = (self.debt - key.bytes as f64).max(0.0);
+        }
+    }
+
+    pub(super) fn charge(&mut self, bytes: u64) {
+        self.debt += bytes as f64;
+    }
+
+    /// Pays off the debt for `elapsed` at `allowance` bytes per second.
+    pub(super) fn pay(&mut self, allowance: f64, elapsed: Duration) {
+        self.allowance = allowance;
+        self.debt = (self.debt - allowance * elapsed.as_secs_f64()).max(0.0);
+    }
+
+    /// Grants the reads that may begin now.
+    pub(super) fn grant(&mut self) {
+        while self.debt <= self.allowance * BURST.as_secs_f64() {
+            let [clients, broker] = &mut self.kinds;
+            if clients.is_empty() || broker.is_empty() {
+                // A kind with one reader has no waiting read between two of them, so its place outlasts that.
+                self.client_lead /= 2;
+            }
+            let is_client = broker.is_empty() || (!clients.is_empty() && self.client_lead < 0);
+            let Some((request, bytes, ())) = if is_client { clients } else { broker }.pop() else {
+                return;
+            };
+            self.client_lead += if is_client { bytes as i64 } else { -(bytes as i64) };
+            self.waiting.remove(&request.serial);
+            self.charge(bytes);
+        }
+    }
+
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// When a read should ask again, or `None` if it is granted. All waiting reads together ask about once for each grant.
+    pub(super) fn retry_in(&self, key: ReadKey) -> Option<Duration> {
+        self.waiting.contains(&key.request.serial).then(|| {
+            let wait = Duration::try_from_secs_f64(self.debt / self.allowance * self.waiting.len() as f64);
+            wait.map_or(MAX_POLL_INTERVAL, |wait| wait.clamp(BURST, MAX_POLL_INTERVAL))
+        })
+    }
+}
