@@ -34,6 +34,7 @@ pub(super) struct SelectedBatch<'a> {
 #[derive(Debug)]
 pub(super) struct RecordSelection {
     filter: RecordFilter,
+    is_unfiltered: bool,
     decoder: Option<RecordDecoder>,
     includes_undecoded: bool,
 }
@@ -116,10 +117,12 @@ fn truncated(mut decoded: DecodedPayload, limit: usize) -> Box<DecodedPayload> {
 
 impl RecordSelection {
     pub(super) fn new(filter: &str, decoder: Option<RecordDecoder>) -> Result<Self, Status> {
+        let is_unfiltered = filter.trim().is_empty();
         let filter = RecordFilter::parse(filter, wall_ms())
             .map_err(|error| status::refused(ErrorCode::InvalidRequest, error.to_string()))?;
         Ok(Self {
             filter,
+            is_unfiltered,
             decoder,
             includes_undecoded: false,
         })
@@ -171,6 +174,10 @@ impl RecordSelection {
     /// Guesses that the filter does not say what was meant.
     pub(super) fn hints(&self) -> &[String] {
         self.filter.hints()
+    }
+
+    pub(super) fn is_unfiltered(&self) -> bool {
+        self.is_unfiltered
     }
 
     pub(super) fn decodes(&self) -> bool {

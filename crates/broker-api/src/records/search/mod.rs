@@ -51,8 +51,6 @@ const INITIAL_SCAN_OFFSETS: i64 = 1000;
 const MAX_CONCURRENT_SCANS: usize = 4;
 /// The number of partitions that one search scans concurrently.
 const MAX_CONCURRENT_PARTITIONS: usize = 4;
-/// The size limit of one read. A larger batch is still read.
-const READ_BYTES: usize = 1 << 20;
 /// The maximum bytes of matching records that a search buffers before it sends them. It then resumes scanning where it
 /// stopped.
 const MAX_BUFFERED_MATCH_BYTES: usize = 32 << 20;
@@ -114,7 +112,7 @@ impl RecordsService {
         let left = find_ranges(&service, &request, &topic, deadline).await?;
         selection.refresh().await;
         let limit = request.limit.unwrap_or(RECORDS.0).clamp(1, RECORDS.1) as usize;
-        let first = if request.filter.trim().is_empty() {
+        let first = if selection.is_unfiltered() {
             limit as i64
         } else {
             INITIAL_SCAN_OFFSETS
@@ -202,7 +200,10 @@ impl RecordSearch {
         let room = MAX_BUFFERED_MATCH_BYTES / self.left.len().max(1);
         let parts = self.left.iter().map(|left| {
             let part = left.next_part(order, self.pace.offsets());
-            (*left, RangeMatches::new(order, part, missing, room))
+            // The first round of a search without a filter takes exactly the records that it needs.
+            let is_exact = self.progress.scanned == 0 && self.wanted.selection.is_unfiltered();
+            let bounds = if is_exact { part } else { *left };
+            (*left, RangeMatches::new(order, part, bounds, missing, room))
         });
         let this = &*self;
         let scans = stream::iter(parts.collect::<Vec<_>>()).map(|(left, part)| this.scan_range(left, part));
@@ -263,7 +264,7 @@ impl RecordSearch {
                 tp,
                 from: Offset(next),
                 isolation: self.isolation,
-                max_bytes: READ_BYTES,
+                max_bytes: gathered.read_size(next),
             };
             let read = match leaders::read(&self.service, grant, read).await {
                 Ok(read) => read,
@@ -286,7 +287,7 @@ impl RecordSearch {
             let wanted = Arc::clone(&self.wanted);
             let place = Arc::clone(&self.searches.scan_permits).acquire_owned().await;
             let scan_permits = tokio::task::spawn_blocking(move || {
-                let reached = gathered.scan_batches(read, &wanted);
+                let reached = gathered.scan_batches(next, read, &wanted);
                 drop(place);
                 (gathered, reached)
             });

@@ -74,9 +74,11 @@ impl From<OffsetRange> for SearchRange {
     }
 }
 
-/// The approximate number of bytes that a search reads, across all partitions, before it sends the matches found so
-/// far.
-const ROUND_BYTES: f64 = (16 << 20) as f64;
+/// The approximate number of bytes that a search reads from each partition before it sends the matches found so far.
+/// Smaller parts would cost more to begin than to scan.
+const PARTITION_BYTES: usize = 256 << 10;
+/// The least and the most of those bytes across all partitions.
+const ROUND_BYTES: (usize, usize) = (16 << 20, 128 << 20);
 /// The maximum factor by which the number of offsets that a search scans at a time can grow in one step. It is limited
 /// because one read predicts the record size of the next poorly.
 const GROWTH: i64 = 8;
@@ -102,7 +104,8 @@ impl AdaptiveOffsetsPerScan {
             return Self(limit);
         }
         let each = bytes as f64 / offsets as f64 * partitions.max(1) as f64;
-        Self(((ROUND_BYTES / each) as i64).clamp(1, limit))
+        let round_bytes = (partitions * PARTITION_BYTES).clamp(ROUND_BYTES.0, ROUND_BYTES.1);
+        Self(((round_bytes as f64 / each) as i64).clamp(1, limit))
     }
 }
 

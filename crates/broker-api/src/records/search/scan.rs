@@ -15,6 +15,9 @@ use super::ranges::{OffsetRange, ResultOrder};
 use crate::records::selection::{RecordSelection, SelectedBatch};
 use broker::partitions::aborted::AbortedTransactionFilter;
 
+/// The size limit of one read. A larger batch is still read.
+const READ_BYTES: u64 = 1 << 20;
+
 /// The filter, time range and truncation length of a record search.
 #[derive(Debug)]
 pub(super) struct SearchCriteria {
@@ -31,8 +34,11 @@ pub(super) struct SearchCriteria {
 #[derive(Debug)]
 pub(super) struct RangeMatches {
     order: ResultOrder,
-    /// The range to scan. It shrinks if there are too many matches.
+    /// The range to scan. It grows to whole batches, so that the next round need not read them again, and shrinks if there
+    /// are too many matches.
     part: OffsetRange,
+    /// The range within which `part` may grow.
+    bounds: OffsetRange,
     /// The maximum number of records and bytes to keep.
     limit: (usize, usize),
     /// The matches, in offset order.
@@ -45,16 +51,24 @@ pub(super) struct RangeMatches {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct SearchScanCounters {
     pub(super) bytes: u64,
+    /// The offsets that those bytes span, including the gaps that compaction has left.
     pub(super) offsets: u64,
     /// The number of batches that are corrupt or have an oversized record.
     pub(super) unreadable: u64,
 }
 
 impl RangeMatches {
-    pub(super) fn new(order: ResultOrder, part: OffsetRange, records: usize, bytes: usize) -> Self {
+    pub(super) fn new(
+        order: ResultOrder,
+        part: OffsetRange,
+        bounds: OffsetRange,
+        records: usize,
+        bytes: usize,
+    ) -> Self {
         Self {
             order,
             part,
+            bounds,
             limit: (records.max(1), bytes),
             records: VecDeque::new(),
             bytes: 0,
@@ -65,6 +79,20 @@ impl RangeMatches {
     /// The next offset to read, or `None` if the range is finished.
     pub(super) fn next(&self, reached: i64) -> Option<i64> {
         (reached < self.part.until).then_some(reached.max(self.part.from))
+    }
+
+    /// The size of the read at `next` that reaches the end of the range, as far as the batches so far predict it. The first
+    /// read takes one batch, because partitions can differ widely.
+    pub(super) fn read_size(&self, next: i64) -> usize {
+        let missing = OffsetRange {
+            from: next,
+            ..self.part
+        }
+        .offsets();
+        let bytes = missing
+            .saturating_mul(self.cost.bytes)
+            .div_ceil(self.cost.offsets.max(1));
+        bytes.clamp(1, READ_BYTES) as usize
     }
 
     /// The scanned range and its matches, in the requested order.
@@ -98,7 +126,9 @@ impl RangeMatches {
         self.records.push_back(record);
         let is_full = |this: &Self| this.records.len() >= this.limit.0 || this.bytes >= this.limit.1;
         match self.order {
-            ResultOrder::OldestFirst if is_full(self) => self.part.until = offset + 1,
+            ResultOrder::OldestFirst if is_full(self) => {
+                (self.part.until, self.bounds.until) = (offset + 1, offset + 1);
+            }
             ResultOrder::OldestFirst => {}
             ResultOrder::NewestFirst => {
                 while self.records.len() > 1
@@ -115,19 +145,25 @@ impl RangeMatches {
     /// Scans fetched batches and returns the next offset. Fails if the batch framing is corrupt, or decoding is given up.
     pub(super) fn scan_batches(
         &mut self,
+        from: i64,
         read: FetchedRecords,
         wanted: &SearchCriteria,
     ) -> Result<i64, BatchDecodeError> {
-        let (mut next, began) = (self.part.from, Instant::now());
+        let (mut next, began) = (from, Instant::now());
         let mut aborted = AbortedTransactionFilter::new(read.aborted);
         for batch in BatchIterator::new(read.records) {
             let (header, batch) = batch?;
             if header.base_offset.get() >= self.part.until {
                 return Ok(self.part.until);
             }
+            let start = next.min(header.base_offset.get());
             next = header.next_offset().get();
+            if self.cost.bytes == 0 {
+                self.part.from = self.part.from.min(start.max(self.bounds.from));
+            }
+            self.part.until = self.part.until.max(next.min(self.bounds.until));
             self.cost.bytes += batch.len() as u64;
-            self.cost.offsets += (next - header.base_offset.get()) as u64;
+            self.cost.offsets += next.abs_diff(start);
             if aborted.hides(&header) {
                 continue;
             }
@@ -234,21 +270,27 @@ mod tests {
         }
     }
 
+    fn criteria(filter: &str, order: ResultOrder) -> SearchCriteria {
+        SearchCriteria {
+            selection: RecordSelection::new(filter, None).expect("a filter"),
+            order,
+            from_ms: i64::MIN,
+            until_ms: i64::MAX,
+            cut_to: 2,
+        }
+    }
+
     fn search(
         filter: &str,
         order: ResultOrder,
         within: OffsetRange,
         limit: usize,
     ) -> (OffsetRange, Vec<i64>, SearchScanCounters) {
-        let wanted = SearchCriteria {
-            selection: RecordSelection::new(filter, None).expect("a filter"),
-            order,
-            from_ms: i64::MIN,
-            until_ms: i64::MAX,
-            cut_to: 2,
-        };
-        let mut gathered = RangeMatches::new(order, within, limit, 1 << 20);
-        let reached = gathered.scan_batches(log(), &wanted).expect("sound framing");
+        let wanted = criteria(filter, order);
+        let mut gathered = RangeMatches::new(order, within, within, limit, 1 << 20);
+        let reached = gathered
+            .scan_batches(within.from, log(), &wanted)
+            .expect("sound framing");
         assert_eq!(gathered.next(reached), None);
         let cost = gathered.cost;
         let (part, records) = gathered.into_found();
@@ -282,6 +324,50 @@ mod tests {
             ((47, 100), vec![47, 48, 49])
         );
         assert_eq!(found("none", newest, part(0, 100), 3), ((0, 100), vec![]));
+    }
+
+    /// The batches of [`log`] that a leader returns for this offset and size limit.
+    fn read(from: i64, max_bytes: usize) -> FetchedRecords {
+        let whole = log();
+        let size = whole.records.len() / 10;
+        let start = from as usize / 10 * size;
+        let end = whole.records.len().min(start + (max_bytes / size).max(1) * size);
+        FetchedRecords {
+            records: whole.records.slice(start..end),
+            ..whole
+        }
+    }
+
+    #[test]
+    fn rounds_of_any_size_read_each_batch_once_and_find_each_match_once() {
+        for order in [ResultOrder::NewestFirst, ResultOrder::OldestFirst] {
+            for offsets_per_round in [1, 7, 10, 25, 1000] {
+                let wanted = criteria("value ~ ^v.5$", order);
+                let (mut left, mut bytes, mut found) = (part(6, 95), 0, Vec::new());
+                while left.offsets() > 0 {
+                    let next_part = left.next_part(order, offsets_per_round);
+                    let mut gathered = RangeMatches::new(order, next_part, left, 100, 1 << 20);
+                    let mut reached = i64::MIN;
+                    while let Some(next) = gathered.next(reached) {
+                        let read = read(next, gathered.read_size(next));
+                        bytes += read.records.len();
+                        reached = gathered.scan_batches(next, read, &wanted).unwrap();
+                    }
+                    let (scanned, records) = gathered.into_found();
+                    found.extend(records.iter().map(|record| record.offset));
+                    left = left.after(order, scanned);
+                }
+                if order == ResultOrder::NewestFirst {
+                    found.reverse();
+                }
+                assert_eq!(
+                    found,
+                    [15, 25, 35, 45, 55, 65, 75, 85],
+                    "{order:?} {offsets_per_round}"
+                );
+                assert_eq!(bytes, log().records.len(), "{order:?} {offsets_per_round}");
+            }
+        }
     }
 
     #[test]
