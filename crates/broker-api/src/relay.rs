@@ -18,11 +18,11 @@ use protocol::grpc::v1::{
 use protocol::grpc::v1::{
     RedriveGivenUpResponse, RelayConfirmLeaderReply, RelayConfirmLeaderRequest, RelayCutReply,
     RelayCutRequest, RelayRedriveShareRecordsRequest, RelaySkipShareRecordRequest, RelayTieredFollowerReply,
-    RelayTieredFollowerRequest, SkipRecordResponse,
+    RelayTieredFollowerRequest, RelayWatchReply, RelayWatchRequest, SkipRecordResponse,
 };
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicId};
 use tokio::time::Instant;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 use broker::clients::caller::Caller;
 use broker::context::BrokerContext;
@@ -30,7 +30,7 @@ use broker::control_plane::identity::NodeIdentity;
 use broker::partitions::append::AppendError;
 use broker::partitions::read::FetchLimits;
 use broker::relay::wire::topic_partition;
-use broker::relay::{PartitionReadRequest, local, share, transactions, wire};
+use broker::relay::{PartitionReadRequest, local, share, transactions, watch, wire};
 use broker::service::CallerScopedBrokerService;
 use broker::service::schemas::RawSchemaRequest;
 
@@ -85,14 +85,17 @@ fn after(ms: u32) -> Instant {
     Instant::now() + Duration::from_millis(ms.into()).min(MAX_TIMEOUT)
 }
 
+type WatchStream = BoxStream<'static, Result<RelayWatchReply, Status>>;
 type WriteMarkersStream = BoxStream<'static, Result<RelayWriteMarkersReply, Status>>;
 
 protocol::grpc::implement_service! {
     impl Relay for InterBrokerForwardingService {
+        type WatchStream = WatchStream;
         type WriteMarkersStream = WriteMarkersStream;
 
         fn append(RelayAppendRequest) -> RelayAppendReply;
         fn read(RelayReadRequest) -> RelayReadReply;
+        fn watch(Streaming<RelayWatchRequest>) -> WatchStream;
         fn commit(RelayCommitRequest) -> RelayCommitReply;
         fn sync_share_windows(RelaySyncShareWindowsRequest) -> RelaySyncShareWindowsReply;
         fn inspect_share_windows(RelayInspectShareWindowsRequest) -> RelayInspectShareWindowsReply;
@@ -161,6 +164,17 @@ impl InterBrokerForwardingService {
         let found = local::read(&self.broker, &reads, limits).await;
         let partitions = found.into_iter().map(wire::records_to_wire).collect();
         Ok(Response::new(RelayReadReply { partitions }))
+    }
+
+    async fn watch(
+        &self,
+        request: Request<Streaming<RelayWatchRequest>>,
+    ) -> Result<Response<WatchStream>, Status> {
+        let mut requests = request.into_inner();
+        let first = requests.message().await?.unwrap_or_default();
+        self.check_hello(first.hello.as_ref())?;
+        let replies = watch::serve(&self.broker, &first.partitions, requests)?;
+        Ok(Response::new(Box::pin(replies)))
     }
 
     async fn commit(

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use broker::service::{CallerScopedBrokerService, TopicRef, mismatch};
+use broker::service::{CallerScopedBrokerService, ReadSession, TopicRef, mismatch};
 use coordinator::group::{GroupEpoch, GroupReply, GroupRequest, REST_MEMBER_PREFIX};
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupId};
 use kafka_protocol::protocol::StrBytes;
-use protocol::{Backoff, ErrorCode, PartitionIndex, TopicId, TopicPartition};
+use protocol::{Backoff, BrokerId, ErrorCode, PartitionIndex, TopicId, TopicPartition};
 use security::acl::Operation;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -65,8 +65,10 @@ pub(super) struct Consumer {
     highest_request_id: Option<u64>,
     /// How long a leader that does not respond may delay the end of a request for records.
     pub(super) leader_grace: Backoff,
-    /// The number of reads, which selects the partition that goes first.
-    pub(super) reads: usize,
+    /// The partitions that are read, by their leader.
+    pub(super) sessions: BTreeMap<BrokerId, ReadSession>,
+    /// The number of rounds that have found records.
+    pub(super) rounds: u64,
     pub(super) last_request: Instant,
     pub(super) last_response: Instant,
     /// Whether the last [`Self::maintain`] failed or was cancelled.
@@ -103,7 +105,8 @@ impl Consumer {
             latest_numbered: None,
             highest_request_id: None,
             leader_grace: LEADER_GRACE,
-            reads: 0,
+            sessions: BTreeMap::new(),
+            rounds: 0,
             last_request: Instant::now(),
             last_response: Instant::now(),
             has_failed: false,
@@ -245,6 +248,7 @@ impl Consumer {
     fn forget_assignment(&mut self) {
         self.member_epoch = GroupEpoch::JOINING;
         self.positions.clear();
+        self.sessions.clear();
         self.revoked.clear();
     }
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use broker::partitions::read::FetchLimits;
 use broker::relay::PartitionReadRequest;
-use broker::service::{AuthorizationGrant, CallerScopedBrokerService, TopicRef};
+use broker::service::{AuthorizationGrant, CallerScopedBrokerService, ReadSession, SessionRead, TopicRef};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use protocol::{Backoff, BrokerId, ErrorCode, TopicPartition};
+use protocol::{Backoff, BrokerId, ErrorCode};
 use replication::FetchedRecords;
 use schemas::JsonStyle;
 use security::acl::Operation;
@@ -32,13 +32,11 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest round that makes no progress.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-type ReadResults = BTreeMap<TopicPartition, Result<FetchedRecords, ErrorCode>>;
+/// The partitions that have something to report, each with the authorization to read it.
+type ReadResults = Vec<(AuthorizationGrant, SessionRead)>;
 
-struct PlannedRead {
-    grant: AuthorizationGrant,
-    leader: BrokerId,
-    request: PartitionReadRequest,
-}
+/// The positions to read from at each leader, and the authorization for them.
+type PlannedReads = BTreeMap<BrokerId, (AuthorizationGrant, Vec<PartitionReadRequest>)>;
 
 enum RoundOutcome {
     Records(Bytes),
@@ -97,17 +95,25 @@ fn has_news(result: &Result<FetchedRecords, ErrorCode>) -> bool {
 }
 
 impl Consumer {
-    /// Authorizes the partitions that can be read now. Another one goes first each time, so that none starves.
-    fn plan_reads(&mut self) -> RestResult<Vec<PlannedRead>> {
-        let (view, mut reads) = (self.service.view(), Vec::new());
+    /// Authorizes the partitions that can be read now, and brings their leaders' sessions up to date.
+    fn plan_reads(&mut self) -> RestResult<PlannedReads> {
+        let (view, mut planned) = (self.service.view(), PlannedReads::new());
+        let mut last_topic = None;
         for (&tp, position) in self.positions.iter().filter(|(tp, _)| !self.revoked.contains(tp)) {
-            let topic = match view.topic(&TopicRef::Id(tp.topic_id), Operation::Read) {
+            last_topic.take_if(|(id, _)| *id != tp.topic_id);
+            let authorize = || {
+                (
+                    tp.topic_id,
+                    view.topic(&TopicRef::Id(tp.topic_id), Operation::Read),
+                )
+            };
+            let topic = match &last_topic.get_or_insert_with(authorize).1 {
                 Ok(topic) => topic,
                 // The group is about to revoke the partitions of a deleted topic.
                 Err(ErrorCode::UnknownTopicId) if self.subscription.is_some() => continue,
                 Err(code) => {
                     return Err(topics::topic_error(
-                        code,
+                        *code,
                         position.topic.as_str(),
                         Operation::Read,
                     ));
@@ -118,59 +124,79 @@ impl Consumer {
                 .get(&tp.partition)
                 .and_then(|partition| partition.leader);
             if let Some((leader, cursor)) = leader.zip(position.returned) {
-                let request = PartitionReadRequest {
+                let (_, positions) = planned.entry(leader).or_insert((topic.grant, Vec::new()));
+                positions.push(PartitionReadRequest {
                     tp,
                     from: cursor.offset,
                     last_epoch: cursor.epoch,
-                };
-                reads.push(PlannedRead {
-                    grant: topic.grant,
-                    leader,
-                    request,
                 });
             }
         }
-        let first = self.reads % reads.len().max(1);
-        reads.rotate_left(first);
-        self.reads = self.reads.wrapping_add(1);
-        Ok(reads)
+        self.sessions.retain(|leader, session| {
+            planned
+                .get(leader)
+                .is_some_and(|(_, positions)| session.seek_all(positions))
+        });
+        for (&leader, (_, positions)) in &planned {
+            let open = || ReadSession::new(&self.service, leader, self.settings.isolation, positions);
+            self.sessions.entry(leader).or_insert_with(open);
+        }
+        Ok(planned)
     }
 
     /// Reads from all leaders at once, until one has records. Every leader first gets to return its existing records, or the
     /// fastest one would always win. While one of them does not respond, the others are asked again. Also returns whether
     /// all of them have responded.
-    async fn fetch(&self, reads: &[PlannedRead], max_bytes: usize, deadline: Instant) -> (ReadResults, bool) {
-        let mut by_leader = BTreeMap::new();
-        for read in reads {
-            by_leader
-                .entry(read.leader)
-                .or_insert_with(|| (read.grant, Vec::new()))
-                .1
-                .push(read.request);
-        }
-        let read = |leader: BrokerId, waits: bool| {
-            let ((grant, requests), began) = (&by_leader[&leader], Instant::now());
-            let limits = FetchLimits {
-                isolation: self.settings.isolation,
-                min_bytes: self.settings.min_bytes,
-                max_bytes: max_bytes.div_ceil(by_leader.len()),
-                wait_until: waits.then(|| deadline.min(began + FETCH_WAIT)),
+    async fn fetch(
+        &mut self,
+        planned: &PlannedReads,
+        max_bytes: usize,
+        deadline: Instant,
+    ) -> (ReadResults, bool) {
+        let (service, settings) = (&self.service, &self.settings);
+        let max_bytes = max_bytes.div_ceil(planned.len().max(1));
+        let read = |leader: BrokerId, session, waits: bool| {
+            let (session, began): (&mut ReadSession, _) = (session, Instant::now());
+            let (grant, _) = &planned[&leader];
+            let until = if waits {
+                deadline.min(began + FETCH_WAIT)
+            } else {
+                began
             };
             async move {
-                let found = self.service.read_at(*grant, leader, requests, limits).await;
-                let results = requests.iter().map(|request| request.tp).zip(found);
-                let news: ReadResults = results.filter(|(_, result)| has_news(result)).collect();
-                (leader, news, waits.then(|| began.elapsed()))
+                let mut news = ReadResults::new();
+                while news.is_empty() && session.wait(until).await {
+                    let found = if settings.min_bytes > 1 {
+                        // The bytes may come from any partition, so the leader has to wait for all of them.
+                        let limits = FetchLimits {
+                            isolation: settings.isolation,
+                            min_bytes: settings.min_bytes,
+                            max_bytes,
+                            wait_until: Some(until),
+                        };
+                        session.read_all(service, *grant, limits).await
+                    } else {
+                        session.read(service, *grant, max_bytes).await
+                    };
+                    let has_failed = found.iter().any(|(_, result)| result.is_err());
+                    let found = found.into_iter().filter(|(_, result)| has_news(result));
+                    news.extend(found.map(|read| (*grant, read)));
+                    if has_failed || Instant::now() >= until {
+                        break;
+                    }
+                }
+                (leader, session, news, waits.then(|| began.elapsed()))
             }
         };
-        let mut silent: BTreeSet<BrokerId> = by_leader.keys().copied().collect();
-        let mut pending: FuturesUnordered<_> = silent
-            .iter()
-            .map(|&leader| read(leader, self.settings.min_bytes > 1))
+        let mut silent: BTreeSet<BrokerId> = planned.keys().copied().collect();
+        let mut pending: FuturesUnordered<_> = self
+            .sessions
+            .iter_mut()
+            .map(|(&leader, session)| read(leader, session, settings.min_bytes > 1))
             .collect();
         let (mut results, now) = (ReadResults::new(), Instant::now());
         let mut give_up_at = (deadline.max(now) + self.leader_grace.delay()).min(now + LEADER_TIMEOUT);
-        while let Ok(Some((leader, news, waited))) = timeout_at(give_up_at, pending.next()).await {
+        while let Ok(Some((leader, session, news, waited))) = timeout_at(give_up_at, pending.next()).await {
             results.extend(news);
             silent.remove(&leader);
             // A read that should wait returns at once if a partition has an error. Repeating it would spin.
@@ -181,7 +207,7 @@ impl Consumer {
                 }
                 give_up_at = give_up_at.min(Instant::now() + LEADER_GRACE.delay());
             } else if asks_again && Instant::now() < deadline {
-                pending.push(read(leader, true));
+                pending.push(read(leader, session, true));
             }
         }
         (results, silent.is_empty())
@@ -193,8 +219,8 @@ impl Consumer {
         deadline: Instant,
         max_bytes: usize,
     ) -> RestResult<RoundOutcome> {
-        let reads = self.plan_reads()?;
-        let (mut results, all_responded) = self.fetch(&reads, max_bytes, deadline).await;
+        let planned = self.plan_reads()?;
+        let (mut results, all_responded) = self.fetch(&planned, max_bytes, deadline).await;
         if all_responded {
             self.leader_grace = LEADER_GRACE;
         } else if results.is_empty() {
@@ -202,11 +228,12 @@ impl Consumer {
             self.leader_grace.advance();
         }
         let (format, mut partitions) = (self.settings.format, Vec::new());
-        for PlannedRead { grant, request, .. } in reads {
-            let Some((result, position)) = results
-                .remove(&request.tp)
-                .zip(self.positions.get_mut(&request.tp))
-            else {
+        results.sort_by_cached_key(|(_, (request, _))| {
+            let served_in = self.positions.get(&request.tp).map(|position| position.served_in);
+            (served_in, request.tp)
+        });
+        for (grant, (request, result)) in results {
+            let Some(position) = self.positions.get_mut(&request.tp) else {
                 continue;
             };
             match result {
@@ -252,10 +279,13 @@ impl Consumer {
         if self.commit_starts(&rendered.with_records).await.is_err() {
             return Ok(RoundOutcome::Nothing);
         }
+        self.rounds += 1;
         for (tp, cursor) in rendered.cursors {
-            self.positions
-                .entry(tp)
-                .and_modify(|position| position.returned = Some(cursor));
+            if let Some(position) = self.positions.get_mut(&tp)
+                && position.returned.replace(cursor) != Some(cursor)
+            {
+                position.served_in = self.rounds;
+            }
         }
         Ok(rendered
             .json

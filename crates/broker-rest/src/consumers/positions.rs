@@ -36,6 +36,8 @@ pub(super) struct Position {
     pub(super) is_new_to_group: bool,
     /// A start at the log's end that has yet to be committed. No record of the partition is returned until then.
     pub(super) start_to_commit: Option<Cursor>,
+    /// The number of the round that last moved `returned`. The partition that has waited longest goes first in a response.
+    pub(super) served_in: u64,
 }
 
 impl Position {
@@ -49,6 +51,7 @@ impl Position {
             needs_reset: false,
             is_new_to_group: false,
             start_to_commit: None,
+            served_in: 0,
         }
     }
 

@@ -2,7 +2,7 @@
 
 pub mod aborted;
 pub mod append;
-mod change_queue;
+pub(crate) mod change_queue;
 pub mod fetch_request;
 pub mod fetch_session;
 pub(crate) mod first_record;

@@ -11,6 +11,7 @@ pub mod local;
 mod markers;
 pub mod share;
 pub mod transactions;
+pub mod watch;
 pub mod wire;
 
 use std::sync::Arc;

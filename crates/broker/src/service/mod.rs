@@ -46,6 +46,7 @@ pub use records::partition_offsets::LeaderOffsetLookup;
 pub use records::produce::{
     CooperativeYieldBudget, PartitionRecordsToProduce, ProduceOptions, ProducerTransaction,
 };
+pub use records::session::{ReadSession, SessionRead};
 pub use share_consumption::{ShareFetchParams, SharePartitionResult, ShareRequest, ShareResponse};
 pub use topics::topic_ids::TopicNames;
 pub use topics::topic_ref::TopicRef;

@@ -77,7 +77,7 @@ impl RecordsService {
             stop_at_end: request.stop_at_end,
             isolation,
             // A slow client keeps this much of the budget for each leader.
-            max_bytes: (max_bytes as usize).min(Share::GrpcFetches.bytes() / 32),
+            max_bytes: (max_bytes as usize).min(Share::GrpcFetches.bytes() / 64),
             cut_to: request.cut_to_bytes.map(|bytes| bytes as usize),
             selection,
             ahead: self.ahead.clone(),

@@ -26,8 +26,6 @@ pub(super) struct PrefetchReservation {
     /// The permits for the reserved bytes. `None` only if the semaphore is closed, which never happens and would merely
     /// lift the limit.
     permit: Option<OwnedSemaphorePermit>,
-    /// Whether the stream had to wait for this memory, which means that other streams compete for it.
-    pub(super) waited: bool,
 }
 
 impl PrefetchBudget {
@@ -43,36 +41,11 @@ impl PrefetchBudget {
         }
     }
 
-    /// Whether a stream may keep its reservation while it waits for new records, without delaying other streams.
-    pub(super) fn is_plentiful(&self) -> bool {
-        self.bytes.available_permits() >= Share::GrpcFetches.bytes() / 2
-    }
-
     /// Reserves `bytes`, capped at the whole budget. Waiters are served in FIFO order.
     pub(super) async fn take(&self, bytes: usize) -> PrefetchReservation {
-        if let Some(reserved) = self.try_take(bytes) {
-            return reserved;
-        }
-        PrefetchReservation {
-            permit: Arc::clone(&self.bytes)
-                .acquire_many_owned(Self::permits(bytes))
-                .await
-                .ok(),
-            waited: true,
-        }
-    }
-
-    /// Like [`Self::take`], if the memory is free now.
-    pub(super) fn try_take(&self, bytes: usize) -> Option<PrefetchReservation> {
-        let permit = Arc::clone(&self.bytes).try_acquire_many_owned(Self::permits(bytes));
-        Some(PrefetchReservation {
-            permit: Some(permit.ok()?),
-            waited: false,
-        })
-    }
-
-    fn permits(bytes: usize) -> u32 {
-        bytes.clamp(1, Share::GrpcFetches.bytes()) as u32
+        let permits = bytes.clamp(1, Share::GrpcFetches.bytes()) as u32;
+        let permit = Arc::clone(&self.bytes).acquire_many_owned(permits).await;
+        PrefetchReservation { permit: permit.ok() }
     }
 }
 
@@ -94,7 +67,6 @@ mod tests {
     async fn unused_reserved_memory_is_released_to_other_streams() {
         let ahead = PrefetchBudget::of(100);
         let mut first = ahead.take(80).await;
-        assert!(!first.waited);
         let second = ahead.take(50);
         tokio::pin!(second);
         assert!(
@@ -103,7 +75,6 @@ mod tests {
         );
         first.shrink_to(50);
         let second = second.await;
-        assert!(second.waited);
         drop((first, second));
         assert_eq!(ahead.bytes.available_permits(), 100);
     }

@@ -8,3 +8,4 @@ pub(crate) mod offset_search;
 pub(crate) mod partition_offsets;
 pub(crate) mod partitions;
 pub(crate) mod produce;
+pub(crate) mod session;

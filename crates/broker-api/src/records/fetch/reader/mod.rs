@@ -1,32 +1,29 @@
 //! One fetch stream. It polls the partitions' leaders and sends records as fast as the client accepts them.
 //!
-//! ```text
-//! idle ──▶ polled at its leader ──▶ its records are sent ──▶ idle
-//!   ▲                │ leader change, no response or retriable error: retry after a delay
-//!   └────────────────┘
-//! ```
-//! A partition's next offset advances only when its records are handed to the stream, and a partition is in at most one
-//! poll. Records are therefore never repeated or skipped, even across leader changes. If the client stops reading,
+//! Each leader has one [`ReadSession`], which is either in a poll or has its records sent. A partition's next offset advances
+//! only when its records are handed to the stream, and a session is replaced when its partitions or their leader epochs
+//! change. Records are therefore never repeated or skipped, even across leader changes. If the client stops reading,
 //! polling stops and the buffered records are soon dropped. They are fetched again when it resumes.
 
 mod sending;
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::stream::FuturesUnordered;
+use futures::stream::{Once, once};
 use metadata::ClusterImage;
 use protocol::grpc::v1::FetchResponse;
 use protocol::{
     BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition,
 };
-use replication::{FetchIsolation, FetchedRecords};
+use replication::FetchIsolation;
 use security::acl::Operation;
 use security::quota::QuotaKey;
-use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_stream::StreamMap;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
@@ -34,17 +31,13 @@ use tonic::Status;
 use super::prefetch::{PrefetchBudget, PrefetchReservation};
 use super::status;
 use crate::records::selection::RecordSelection;
-use broker::partitions::read::FetchLimits;
 use broker::relay::PartitionReadRequest;
-use broker::service::{AuthorizationGrant, CallerScopedBrokerService};
+use broker::service::{AuthorizationGrant, CallerScopedBrokerService, ReadSession, SessionRead};
 
-/// The maximum time for which a fetch from a partition leader waits for records if none are available.
+/// The longest that one request to a partition leader waits for a change. A leader that hangs is noticed some time after it.
 const WAIT: Duration = Duration::from_secs(1);
-/// The delay before retrying a partition after an error from its leader.
+/// The delay before the next read from a leader that returned errors and no records.
 const PAUSE: Duration = Duration::from_millis(50);
-/// The maximum number of concurrent fetches that one stream sends to a leader. It is above one so that a partition that
-/// is ready for its next fetch need not wait for a running long poll.
-const POLLS_PER_LEADER: usize = 2;
 /// How long a read of corrupt records is retried. Another replica, if there is one, takes over in that time.
 const CORRUPT_READ_RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -78,16 +71,13 @@ struct PartitionCursor {
     epoch: Option<LeaderEpoch>,
     /// The offset at which to stop, once it is known.
     end: Option<Offset>,
-    /// The earliest time at which the partition may be fetched from its leader again.
-    not_before: Option<Instant>,
     damaged_since: Option<Instant>,
 }
 
 /// The result of one fetch from a partition leader.
 struct LeaderFetchResult {
-    leader: BrokerId,
-    partitions: Vec<PartitionIndex>,
-    found: Vec<Result<FetchedRecords, ErrorCode>>,
+    session: ReadSession,
+    found: Vec<SessionRead>,
     /// The memory reservation for the records, held until they are sent.
     _held: PrefetchReservation,
     /// The size of the records in bytes.
@@ -101,12 +91,13 @@ pub(super) struct FetchStreamReader {
     reading: FetchStreamOptions,
     /// The positions of the partitions that have not reached their end.
     cursors: BTreeMap<PartitionIndex, PartitionCursor>,
-    /// The partitions that are not being polled. Those that returned no records come first.
-    idle: VecDeque<PartitionIndex>,
+    /// The partitions of each leader's session, with their leader epochs.
+    led: BTreeMap<BrokerId, Vec<(PartitionIndex, LeaderEpoch)>>,
     /// The running fetches from partition leaders. Each is its own task, so that a slow client cannot leave data unread
     /// on a shared inter-broker connection.
-    polls: FuturesUnordered<AbortOnDropHandle<LeaderFetchResult>>,
-    polls_at: HashMap<BrokerId, usize>,
+    polls: StreamMap<BrokerId, Once<AbortOnDropHandle<LeaderFetchResult>>>,
+    /// The partition at which the client last stopped reading. A new session reads it last.
+    stalled_at: Option<PartitionIndex>,
     /// The size in bytes of the largest fetch result to expect from a leader, based on those seen so far. It can exceed
     /// the requested size, because a batch is never split.
     largest_poll: usize,
@@ -124,13 +115,13 @@ impl FetchStreamReader {
     ) -> Self {
         let seen = offsets.len();
         let mut reader = Self {
-            largest_poll: (reading.max_bytes / POLLS_PER_LEADER).max(1),
+            largest_poll: reading.max_bytes,
             service,
             reading,
             cursors: BTreeMap::new(),
-            idle: VecDeque::new(),
-            polls: FuturesUnordered::new(),
-            polls_at: HashMap::new(),
+            led: BTreeMap::new(),
+            polls: StreamMap::new(),
+            stalled_at: None,
             seen,
             out,
         };
@@ -145,11 +136,9 @@ impl FetchStreamReader {
             next,
             epoch: None,
             end: None,
-            not_before: None,
             damaged_since: None,
         };
         self.cursors.insert(partition, cursor);
-        self.idle.push_back(partition);
     }
 
     /// Runs until the stream ends or the client disconnects.
@@ -175,40 +164,39 @@ impl FetchStreamReader {
 
     async fn read(&mut self) -> Result<(), Status> {
         let mut images = self.service.images();
+        let mut needs_sessions = true;
         loop {
-            let image = Arc::clone(&images.borrow_and_update());
+            let image = {
+                let latest = images.borrow_and_update();
+                needs_sessions |= latest.has_changed();
+                Arc::clone(&latest)
+            };
             self.on_metadata_change(&image)?;
             self.recheck_authorization(&image)?;
             if self.cursors.is_empty() {
                 return Ok(());
             }
-            let again = self.poll_idle(&image);
+            if std::mem::take(&mut needs_sessions) {
+                self.open_sessions(&image);
+            }
             tokio::select! {
-                Some(polled) = self.polls.next() => match polled {
-                    Ok(polled) => if let Some(stalled) = self.take(polled).await? {
-                        self.cancel_fetches(stalled);
-                        // Wait until the client has taken the queued message.
+                Some((leader, polled)) = self.polls.next() => {
+                    let polled = polled.map_err(|error| Status::internal(format!("a partition read failed: {error}")))?;
+                    if let Some(stalled) = self.take(leader, polled).await? {
+                        // Free the memory of all fetches, and wait until the client has taken the queued message.
+                        self.polls.clear();
+                        self.led.clear();
+                        (self.stalled_at, needs_sessions) = (Some(stalled), true);
                         let room = self.out.reserve().await;
                         room.map_err(|_| Status::cancelled("the client disconnected"))?;
-                    },
-                    Err(error) => return Err(Status::internal(format!("a partition read failed: {error}"))),
+                    }
                 },
-                () = reached(again) => {}
-                changed = images.changed() => if changed.is_err() {
-                    return Err(Status::unavailable("the broker is shutting down"));
-                },
+                changed = images.changed() => {
+                    changed.map_err(|_| Status::unavailable("the broker is shutting down"))?;
+                    needs_sessions = true;
+                }
             }
         }
-    }
-
-    /// Cancels all running fetches from leaders and frees their memory, because the client has stopped reading.
-    /// `partition` is fetched last when the stream resumes.
-    fn cancel_fetches(&mut self, partition: PartitionIndex) {
-        self.polls.clear();
-        self.polls_at.clear();
-        let (first, last): (Vec<_>, Vec<_>) =
-            self.cursors.keys().copied().partition(|other| *other > partition);
-        self.idle = first.into_iter().chain(last).collect();
     }
 
     /// Checks authorization again, because ACLs can change while a stream runs.
@@ -245,145 +233,110 @@ impl FetchStreamReader {
         Ok(())
     }
 
-    /// Starts fetches from the leaders of partitions that have none running. Returns the time at which the next
-    /// partition's retry delay ends.
-    fn poll_idle(&mut self, image: &Arc<ClusterImage>) -> Option<Instant> {
-        let now = Instant::now();
-        let mut later = None;
-        let mut by_leader: BTreeMap<BrokerId, Vec<(PartitionIndex, LeaderEpoch)>> = BTreeMap::new();
-        self.idle.retain(|partition| {
-            let due = self.cursors.get(partition).and_then(|cursor| cursor.not_before);
-            if let Some(due) = due.filter(|due| *due > now) {
-                later = Some(later.map_or(due, |later: Instant| later.min(due)));
-                return true;
+    /// Replaces the sessions whose partitions have changed, which also ends a read that hangs on a former leader. A
+    /// leaderless partition waits for the next metadata change.
+    fn open_sessions(&mut self, image: &ClusterImage) {
+        let mut led: BTreeMap<BrokerId, Vec<_>> = BTreeMap::new();
+        for &partition in self.cursors.keys() {
+            if let Some(known) = image.partition(TopicPartition::new(self.reading.topic, partition))
+                && let Some(leader) = known.leader
+            {
+                led.entry(leader)
+                    .or_default()
+                    .push((partition, known.leader_epoch));
             }
-            let tp = TopicPartition::new(self.reading.topic, *partition);
-            let known = image
-                .partition(tp)
-                .and_then(|known| Some((known.leader?, known.leader_epoch)));
-            // A leaderless partition waits for the next metadata change.
-            let Some((leader, epoch)) = known else { return true };
-            if self.polls_at.get(&leader).copied().unwrap_or(0) >= POLLS_PER_LEADER {
-                return true;
-            }
-            by_leader.entry(leader).or_default().push((*partition, epoch));
-            false
-        });
-        for (leader, partitions) in by_leader {
-            *self.polls_at.entry(leader).or_default() += 1;
-            self.polls.push(self.poll(leader, partitions));
         }
-        later
+        for former in self.led.keys().filter(|former| !led.contains_key(former)) {
+            self.polls.remove(former);
+        }
+        for (&leader, partitions) in &led {
+            if self.led.get(&leader) == Some(partitions) {
+                continue;
+            }
+            let position = |&(partition, _): &_| self.position(partition, &self.cursors[&partition]);
+            let mut positions: Vec<_> = partitions.iter().map(position).collect();
+            let served = partitions.partition_point(|&(partition, _)| Some(partition) <= self.stalled_at);
+            positions.rotate_left(served);
+            let session = ReadSession::new(&self.service, leader, self.reading.isolation, &positions);
+            self.poll(leader, session, None);
+        }
+        self.led = led;
     }
 
-    fn poll(
-        &self,
-        leader: BrokerId,
-        partitions: Vec<(PartitionIndex, LeaderEpoch)>,
-    ) -> AbortOnDropHandle<LeaderFetchResult> {
-        let reads: Vec<PartitionReadRequest> = partitions
-            .iter()
-            .filter_map(|(partition, _)| {
-                let cursor = self.cursors.get(partition)?;
-                Some(PartitionReadRequest {
-                    tp: TopicPartition::new(self.reading.topic, *partition),
-                    from: cursor.next,
-                    last_epoch: cursor.epoch,
-                })
-            })
-            .collect();
-        let mut limits = FetchLimits {
-            isolation: self.reading.isolation,
-            min_bytes: 1,
-            max_bytes: (self.reading.max_bytes / POLLS_PER_LEADER).max(1),
-            wait_until: None,
-        };
+    fn position(&self, partition: PartitionIndex, cursor: &PartitionCursor) -> PartitionReadRequest {
+        PartitionReadRequest {
+            tp: TopicPartition::new(self.reading.topic, partition),
+            from: cursor.next,
+            last_epoch: cursor.epoch,
+        }
+    }
+
+    /// Starts a session's next fetch. It takes memory only when there is something to read.
+    fn poll(&mut self, leader: BrokerId, mut session: ReadSession, pause: Option<Duration>) {
         let (ahead, at_most) = (self.reading.ahead.clone(), self.largest_poll);
-        let (service, images) = (self.service.clone(), self.service.images());
-        let (topic, grant) = (self.reading.topic, self.reading.grant);
+        let (service, grant, max_bytes) = (self.service.clone(), self.reading.grant, self.reading.max_bytes);
         let poll = async move {
+            if let Some(pause) = pause {
+                sleep(pause).await;
+            }
             service.wait_for_quota(QuotaKey::ConsumerByteRate).await;
+            while !session.wait(Instant::now() + WAIT).await {}
             let mut held = ahead.take(at_most).await;
-            let wait_until = Some(Instant::now() + WAIT);
-            limits.wait_until = wait_until.filter(|_| !held.waited && ahead.is_plentiful());
-            let read = async {
-                let found = service.read_at(grant, leader, &reads, limits).await;
-                let is_idle = found
-                    .iter()
-                    .all(|found| found.as_ref().is_ok_and(|found| found.records.is_empty()));
-                if is_idle && limits.wait_until.is_none() {
-                    // Memory is short, so wait without any. If the new records do not fit, the next poll reads them again.
-                    held.shrink_to(0);
-                    let arrived = service
-                        .read_at(grant, leader, &reads, FetchLimits { wait_until, ..limits })
-                        .await;
-                    let bytes = arrived.iter().flatten().map(|found| found.records.len()).sum();
-                    if let Some(reserved) = ahead.try_take(bytes) {
-                        held = reserved;
-                        return arrived;
-                    }
-                }
-                found
-            };
-            let found = tokio::select! {
-                found = read => found,
-                // The read may hang on a former leader.
-                () = replaced(images, topic, &partitions) => {
-                    vec![Err(ErrorCode::NotLeaderOrFollower); reads.len()]
-                }
-            };
-            let bytes = found.iter().flatten().map(|found| found.records.len()).sum();
+            let found = session.read(&service, grant, max_bytes).await;
+            let results = found.iter().flat_map(|(_, found)| found);
+            let bytes = results.map(|found| found.records.len()).sum();
             held.shrink_to(bytes);
             LeaderFetchResult {
-                leader,
-                partitions: partitions.into_iter().map(|(partition, _)| partition).collect(),
+                session,
                 found,
                 _held: held,
                 bytes,
             }
         };
-        AbortOnDropHandle::new(supervision::spawn_contained("gRPC fetch", poll))
+        let task = AbortOnDropHandle::new(supervision::spawn_contained("gRPC fetch", poll));
+        self.polls.insert(leader, once(task));
     }
 
-    /// Sends the records of one leader fetch to the client. If the client stops reading, returns the partition at which
-    /// it stopped.
-    async fn take(&mut self, polled: LeaderFetchResult) -> Result<Option<PartitionIndex>, Status> {
+    /// Sends the records of one leader fetch to the client, and starts the next fetch. If the client stops reading, returns
+    /// the partition at which it stopped.
+    async fn take(
+        &mut self,
+        leader: BrokerId,
+        mut polled: LeaderFetchResult,
+    ) -> Result<Option<PartitionIndex>, Status> {
         self.largest_poll = self.largest_poll.max(polled.bytes);
-        if let Some(polls) = self.polls_at.get_mut(&polled.leader) {
-            *polls -= 1;
-        }
-        for (partition, found) in polled.partitions.into_iter().zip(polled.found) {
-            // A partition is in at most one poll, and its cursor is removed only here.
-            let Some(mut cursor) = self.cursors.remove(&partition) else {
+        let mut pause = None;
+        for (PartitionReadRequest { tp, .. }, found) in polled.found {
+            // A partition is in one session, and its cursor is removed only here.
+            let Some(mut cursor) = self.cursors.remove(&tp.partition) else {
                 continue;
             };
-            let before = cursor.next;
             let mut taken = true;
             match found {
                 Ok(found) => {
-                    cursor.not_before = None;
                     cursor.damaged_since = None;
-                    taken = self.send(partition, &mut cursor, found).await?;
+                    taken = self.send(tp.partition, &mut cursor, found).await?;
                 }
-                Err(error) => self.failed(partition, &mut cursor, error)?,
+                Err(error) => {
+                    self.failed(tp.partition, &mut cursor, error)?;
+                    pause = (polled.bytes == 0).then_some(PAUSE);
+                }
             }
             if cursor.end.is_some_and(|end| cursor.next >= end) {
+                polled.session.finish(tp);
                 continue;
             }
-            if cursor.next == before {
-                self.idle.push_front(partition);
-            } else {
-                self.idle.push_back(partition);
-            }
-            self.cursors.insert(partition, cursor);
+            polled.session.seek(self.position(tp.partition, &cursor));
+            self.cursors.insert(tp.partition, cursor);
             if !taken {
-                return Ok(Some(partition));
+                return Ok(Some(tp.partition));
             }
         }
+        self.poll(leader, polled.session, pause);
         Ok(None)
     }
 
-    /// Schedules a retry after a read error, or fails the stream.
+    /// Fails the stream after a read error, unless a retry may succeed.
     fn failed(
         &self,
         partition: PartitionIndex,
@@ -403,7 +356,6 @@ impl FetchStreamReader {
             return Err(status::refused(error, why));
         }
         tracing::debug!(topic = %self.reading.name, %partition, %error, "reading again");
-        cursor.not_before = Some(now + PAUSE);
         Ok(())
     }
 }
@@ -413,24 +365,5 @@ async fn reached(moment: Option<Instant>) {
     match moment {
         Some(moment) => sleep_until(moment).await,
         None => std::future::pending().await,
-    }
-}
-
-/// Waits until one of the partitions has a different leader epoch or is deleted.
-async fn replaced(
-    mut images: watch::Receiver<Arc<ClusterImage>>,
-    topic: TopicId,
-    partitions: &[(PartitionIndex, LeaderEpoch)],
-) {
-    let other = |image: &Arc<ClusterImage>| {
-        partitions.iter().any(|(partition, epoch)| {
-            image
-                .partition(TopicPartition::new(topic, *partition))
-                .is_none_or(|known| known.leader_epoch != *epoch)
-        })
-    };
-    if images.wait_for(other).await.is_err() {
-        // The image store was dropped, so the broker is shutting down.
-        std::future::pending::<()>().await;
     }
 }
