@@ -1,6 +1,7 @@
 //! The transaction coordinator's interface for request handlers and partition leaders: routes a request to the
 //! transactional id's shard (the coordinator state for its `__transaction_state` partition) and awaits the response.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,8 +15,8 @@ use metadata::ClusterImage;
 use metadata::configs::{node_keys, topic_keys};
 use protocol::{BrokerId, ErrorCode, TRANSACTION_STATE};
 use replication::ReplicaManager;
-use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::sync::{Notify, mpsc};
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::groups::CoordinatorLookupResult;
@@ -29,6 +30,8 @@ use crate::peers::confirmation::LeaderConfirmation;
 
 /// The timeout for committing a transaction state change. The client then gets a retriable error.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The number of signals over which the transactional ids are spread. Ids that share one only cause each other a retry.
+const MARKER_SIGNALS: usize = 1024;
 
 /// The dependencies of the transaction coordinator.
 #[derive(Debug)]
@@ -60,6 +63,10 @@ pub struct TransactionCoordinator {
     shards: ShardRegistry<TransactionShard>,
     topic: InternalTopic,
     leadership: LeadershipCheck,
+    /// Notified when the coordinator has learned of written markers.
+    marker_signals: Arc<[Notify]>,
+    /// How long a request waits for the markers of its id's previous transaction.
+    marker_wait: Duration,
 }
 
 impl TransactionCoordinator {
@@ -97,6 +104,8 @@ impl TransactionCoordinator {
             shards,
             topic,
             leadership,
+            marker_signals: (0..MARKER_SIGNALS).map(|_| Notify::new()).collect(),
+            marker_wait: parts.settings.join_backoff.limit,
         };
         (coordinator, orders)
     }
@@ -119,7 +128,10 @@ impl TransactionCoordinator {
         let reply = self.shards.ask(&image, transactional_id, request).await?;
         let kind = match &reply {
             // The marker writer is on this broker, and partitions fence the markers of a deposed coordinator.
-            _ if is_report => return reply,
+            _ if is_report => {
+                self.marker_signal(transactional_id).notify_waiters();
+                return reply;
+            }
             Err(error) if error.is_retriable() => return reply,
             Err(_) => StaleCoordinatorResponseSeverity::FinalError,
             Ok(TransactionReply::Missing(missing)) if !missing.is_empty() => {
@@ -129,6 +141,41 @@ impl TransactionCoordinator {
         };
         self.leadership.confirm(&image, transactional_id, kind).await?;
         reply
+    }
+
+    /// Like [`Self::ask`], for a producer's request. One that would begin a transaction or an epoch while the previous
+    /// transaction is ending proceeds as soon as the markers are written, instead of after the client's backoff.
+    ///
+    /// EndTxn is never held. Under transaction protocol V1, a late one would end the next transaction.
+    pub(crate) async fn ask_after_markers(
+        &self,
+        transactional_id: &str,
+        request: TransactionRequest,
+    ) -> Result<TransactionReply, ErrorCode> {
+        if !matches!(
+            request,
+            TransactionRequest::Add(_) | TransactionRequest::Initialize(_)
+        ) {
+            return self.ask(transactional_id, request).await;
+        }
+        let give_up = Instant::now() + self.marker_wait;
+        loop {
+            // Created before the request, so that no report is missed.
+            let reported = self.marker_signal(transactional_id).notified();
+            let reply = self.ask(transactional_id, request.clone()).await;
+            if reply != Err(ErrorCode::ConcurrentTransactions)
+                || Instant::now() >= give_up
+                || timeout_at(give_up, reported).await.is_err()
+            {
+                return reply;
+            }
+        }
+    }
+
+    fn marker_signal(&self, transactional_id: &str) -> &Notify {
+        let mut hasher = DefaultHasher::new();
+        transactional_id.hash(&mut hasher);
+        &self.marker_signals[hasher.finish() as usize % MARKER_SIGNALS]
     }
 
     /// Sends a request about all transactional ids to the coordinator of each `__transaction_state` partition that this

@@ -111,7 +111,11 @@ pub async fn add_or_verify_locally(
             version,
         }),
     };
-    match broker.transactions.ask(id.as_str(), request).await? {
+    match broker
+        .transactions
+        .ask_after_markers(id.as_str(), request)
+        .await?
+    {
         TransactionReply::Missing(missing) => Ok(missing),
         TransactionReply::Done => Ok(TransactionPartitions::default()),
         other => {

@@ -89,6 +89,15 @@ impl Writer {
 
     /// Produces one record in the transaction, and returns the error code and the offset.
     pub(crate) fn write(&mut self, version: i16, topic: &Topic) -> (i16, i64) {
+        let mut result = (0, 0);
+        wait_for("the previous transaction's end", || {
+            result = self.write_once(version, topic);
+            result.0 != ErrorCode::ConcurrentTransactions.code()
+        });
+        result
+    }
+
+    fn write_once(&mut self, version: i16, topic: &Topic) -> (i16, i64) {
         let header = BatchBuilder {
             attributes: TRANSACTIONAL,
             producer_id: self.producer_id.0,
@@ -98,14 +107,9 @@ impl Writer {
         };
         let request = produce_request(version, topic, -1, batch_with(&header, &[b"x"]))
             .with_transactional_id(Some(self.id.clone()));
-        let mut result = (0, 0);
-        wait_for("the previous transaction's end", || {
-            let response = only_partition(self.client.call(version, &request));
-            result = (response.error_code, response.base_offset);
-            response.error_code != ErrorCode::ConcurrentTransactions.code()
-        });
-        self.next_sequence += i32::from(result.0 == 0);
-        result
+        let response = only_partition(self.client.call(version, &request));
+        self.next_sequence += i32::from(response.error_code == 0);
+        (response.error_code, response.base_offset)
     }
 
     /// Commits or aborts, and adopts the producer id and epoch from the response.
@@ -220,6 +224,33 @@ pub(crate) fn end(node: &DevNode, version: i16) {
         writer.end(version, true) != ErrorCode::ConcurrentTransactions.code()
     });
     assert_eq!(writer.end(version, true), fenced.code());
+}
+
+#[test]
+fn the_next_transaction_waits_for_the_markers_and_not_for_a_backoff() {
+    // A retry after the backoff would come too late, so each request succeeds only if the coordinator holds it.
+    let node = DevNode::start(&[
+        "add.partitions.to.txn.retry.backoff.max.ms=60000",
+        "add.partitions.to.txn.retry.backoff.ms=600000",
+    ]);
+    let topic = topic(&node, "back-to-back");
+    let mut writer = Writer::new(&node, 4, "back-to-back");
+    for _ in 0..20 {
+        assert_eq!(writer.add(3, &[(&topic.name, 0)]), [0]);
+        assert_eq!(writer.write_once(FIRST_PROTOCOL, &topic).0, 0);
+        assert_eq!(writer.end(4, true), 0);
+    }
+    let mut writer = Writer::new(&node, 4, "back-to-back");
+    for _ in 0..20 {
+        assert_eq!(writer.write_once(ADDS_PARTITIONS, &topic).0, 0);
+        assert_eq!(writer.end(5, true), 0);
+    }
+    assert_eq!(writer.write_once(ADDS_PARTITIONS, &topic), (0, 80));
+    let successor = InitProducerIdRequest::default()
+        .with_transactional_id(Some(writer.id.clone()))
+        .with_transaction_timeout_ms(60_000);
+    assert_eq!(writer.client.call(4, &successor).error_code, 0);
+    assert_eq!(stable(&node, 17, &topic), (82, Some(vec![80])));
 }
 
 pub(crate) fn add_offsets(node: &DevNode, version: i16) {

@@ -151,6 +151,9 @@ impl CallerScopedBrokerService {
         request: TransactionRequest,
     ) -> Result<TransactionReply, ErrorCode> {
         let grant = self.authorize_transactional_id(Operation::Write, id.as_str())?;
-        self.broker(grant).transactions.ask(id.as_str(), request).await
+        self.broker(grant)
+            .transactions
+            .ask_after_markers(id.as_str(), request)
+            .await
     }
 }

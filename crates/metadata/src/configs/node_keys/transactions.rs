@@ -7,12 +7,12 @@ use crate::configs::key::{NodeKey, config_keys};
 config_keys! {
     NodeKey, ReadOnly;
 
-    /// How long a partition leader retries a request to the transaction coordinator before the producer must resend. It
-    /// retries while the previous transaction's markers are being written or the coordinator is moving.
+    /// How long a request to the transaction coordinator waits before the producer must resend. It waits while the
+    /// previous transaction's markers are being written or the coordinator is moving.
     ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MAX_MS: u64 =
         int("add.partitions.to.txn.retry.backoff.max.ms").default("100").valid(AtLeast(0));
 
-    /// How long a partition leader waits before it retries a request to the transaction coordinator.
+    /// How long a partition leader waits before it retries a request to a transaction coordinator that is unavailable.
     ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MS: u64 =
         int("add.partitions.to.txn.retry.backoff.ms").default("20").valid(AtLeast(1));
 
