@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::direct_syncs::DirectSyncs;
-use super::pacing::{CommittedGroup, GroupCommitPacer, SingleActiveLogDetector, SustainedLoadDetector};
+use super::pacing::{
+    Arrivals, CommittedGroup, GroupCommitPacer, SingleActiveLogDetector, SustainedLoadDetector,
+};
 use super::write_policy::WritePolicyTuner;
 use super::{FLUSH_REQUESTS, FlushRequest, FlusherInner, NoopFlushListener};
 use crate::journal::{CommitOutcome, FULL_GROUP_BYTES, Journal, PerLog};
@@ -36,8 +38,8 @@ struct QueueState {
     requests: PerLog<FlushRequest>,
     /// The new bytes of the logs in `carried` and `requests`, at least up to those of a full group.
     bytes: u64,
-    /// The number of calls that added to `requests`.
-    submissions: usize,
+    /// What has been added to `requests`.
+    arrivals: Arrivals,
     /// The number of threads that are committing requests.
     running: usize,
     pacer: GroupCommitPacer,
@@ -101,6 +103,8 @@ impl GroupCommitQueue {
                 && !state.lone.on_request(log.serial, now);
             if is_journaled {
                 state.bytes += log.take_unqueued_bytes();
+                state.arrivals.requests += 1;
+                state.arrivals.records += log.take_unqueued_records();
                 state.requests.push(request);
             } else {
                 requests.push(request);
@@ -109,11 +113,11 @@ impl GroupCommitQueue {
         if state.requests.len() == queued {
             return;
         }
-        state.submissions += 1;
+        state.arrivals.submissions += 1;
         let was_parked = std::mem::take(&mut state.is_parked);
         if Self::may_overlap(state, state.bytes) {
             self.wake_for_full_group(state);
-        } else if state.running == 0 && (was_parked || state.pacer.is_complete(state.submissions)) {
+        } else if state.running == 0 && (was_parked || state.pacer.is_complete(state.arrivals)) {
             drop(guard);
             self.wake_first.notify_one();
         }
@@ -127,7 +131,7 @@ impl GroupCommitQueue {
                 self.commit(&mut state, flusher);
             } else if state.running > 0 {
                 self.wake_first.wait(&mut state);
-            } else if let Some(until) = state.pacer.wait_until(state.submissions, Instant::now()) {
+            } else if let Some(until) = state.pacer.wait_until(state.arrivals, Instant::now()) {
                 // Under load this also waits with an empty queue, so that the next request need not wake the thread.
                 self.wake_first.wait_until(&mut state, until);
             } else if !state.requests.is_empty() || !state.carried.is_empty() {
@@ -160,7 +164,7 @@ impl GroupCommitQueue {
             std::mem::take(&mut state.carried),
             std::mem::take(&mut state.requests),
         );
-        let submissions = std::mem::take(&mut state.submissions);
+        let arrivals = std::mem::take(&mut state.arrivals);
         (state.bytes, state.running) = (0, state.running + 1);
         let began = Instant::now();
         let is_sustained = state.sustained.on_event(began) >= DEFER_AFTER_GROUPS;
@@ -181,8 +185,7 @@ impl GroupCommitQueue {
             requests.splice(0..0, carried);
             let (outcomes, bytes) = self.write_groups(&mut requests, is_sustained, flusher);
             let group = CommittedGroup {
-                submissions,
-                requests: submitted,
+                arrivals,
                 logs: requests.len(),
                 bytes,
                 duration: began..Instant::now(),
@@ -190,8 +193,8 @@ impl GroupCommitQueue {
             let in_flight = {
                 // This precedes the journal's acknowledgements, so that a client's next request does not count as well as its last.
                 let state = &mut *self.state.lock();
-                state.pacer.on_group(&group, state.submissions);
-                submissions + state.submissions
+                state.pacer.on_group(&group, state.arrivals);
+                arrivals.submissions + state.arrivals.submissions
             };
             self.complete(requests, outcomes, flusher);
             direct_syncs

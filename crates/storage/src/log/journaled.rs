@@ -54,6 +54,8 @@ pub(super) struct LogJournalState {
     unflushed_bytes: AtomicU64,
     /// The part of them that the queue of group commits has counted.
     queued_bytes: AtomicU64,
+    /// The log end offset when that queue last counted the log's records.
+    queued_end: AtomicU64,
     /// An estimate of the bytes that are durable only in the journal.
     journaled_bytes: AtomicU64,
 }
@@ -139,6 +141,12 @@ impl Log {
     pub(crate) fn take_unqueued_bytes(&self) -> u64 {
         let bytes = self.unflushed_bytes();
         bytes.saturating_sub(self.journal.queued_bytes.swap(bytes, Ordering::Relaxed))
+    }
+
+    /// Returns the number of records that were appended since the last call. Not blocking.
+    pub(crate) fn take_unqueued_records(&self) -> u64 {
+        let end = self.log_end_offset().get() as u64;
+        end.saturating_sub(self.journal.queued_end.swap(end, Ordering::Relaxed))
     }
 
     fn reset_unflushed_bytes(&self) {
