@@ -6,74 +6,148 @@ use serde_json::Value;
 
 use crate::limits::JSON_DEPTH;
 
-/// Calls `visit` with each character, and with whether it belongs to a string.
-fn scan(text: &str, mut visit: impl FnMut(char, bool)) {
-    let (mut in_string, mut is_escaped) = (false, false);
-    for character in text.chars() {
-        visit(character, in_string || character == '"');
-        in_string ^= character == '"' && !is_escaped;
-        is_escaped = in_string && character == '\\' && !is_escaped;
-    }
+/// Splits text into its strings, with their quotes, and the runs between them. Each piece says whether it is a string.
+fn pieces(mut rest: &str) -> impl Iterator<Item = (&str, bool)> {
+    std::iter::from_fn(move || {
+        let bytes = rest.as_bytes();
+        let is_string = *bytes.first()? == b'"';
+        let length = if is_string {
+            string_length(bytes)
+        } else {
+            bytes.iter().position(|&byte| byte == b'"').unwrap_or(bytes.len())
+        };
+        let piece;
+        (piece, rest) = rest.split_at(length);
+        Some((piece, is_string))
+    })
 }
 
-/// Fails if objects and arrays are nested too deeply.
-pub(crate) fn check_depth(text: &str) -> Result<(), String> {
-    let (mut depth, mut deepest) = (0_usize, 0);
-    scan(text, |character, in_string| match character {
-        '{' | '[' if !in_string => {
-            depth += 1;
-            deepest = deepest.max(depth);
+/// The length of the string at the start of `json`, or of all of it if the string does not end.
+fn string_length(json: &[u8]) -> usize {
+    let mut end = 1;
+    while let Some(found) = json
+        .get(end..)
+        .and_then(|rest| memchr::memchr2(b'"', b'\\', rest))
+    {
+        end += found + 1;
+        if json[end - 1] == b'"' {
+            return end;
         }
-        '}' | ']' if !in_string => depth = depth.saturating_sub(1),
-        _ => {}
-    });
-    if deepest > JSON_DEPTH {
-        return Err(format!(
-            "it is nested {deepest} levels deep, and the limit is {JSON_DEPTH}"
-        ));
+        end += 1;
     }
-    Ok(())
+    json.len()
 }
 
-/// The number of objects, arrays and further members in a document, which determines its size in memory.
-pub(crate) fn count_parts(text: &str) -> usize {
-    let mut parts = 0;
-    scan(text, |character, in_string| {
-        parts += usize::from(!in_string && matches!(character, '{' | '[' | ','));
-    });
-    parts
+/// The runs of text outside of strings.
+fn unquoted(text: &str) -> impl Iterator<Item = &str> {
+    pieces(text).filter_map(|(piece, is_string)| (!is_string).then_some(piece))
+}
+
+/// What one look at the text outside of the strings shows about a document, which need not be valid.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Outline {
+    depth: usize,
+    /// The number of objects, arrays and further members, which determines the document's size in memory.
+    pub(crate) parts: usize,
+    /// The number of members of all objects.
+    pub(crate) members: usize,
+    /// Whether a number has an exponent, or more digits than every double keeps.
+    pub(crate) may_round: bool,
+}
+
+impl Outline {
+    pub(crate) fn of(text: &str) -> Self {
+        let (mut outline, mut depth) = (Self::default(), 0_usize);
+        for run in unquoted(text) {
+            let mut digits = 0;
+            for byte in run.bytes() {
+                match byte {
+                    b'{' | b'[' => {
+                        depth += 1;
+                        outline.depth = outline.depth.max(depth);
+                        outline.parts += 1;
+                    }
+                    b'}' | b']' => depth = depth.saturating_sub(1),
+                    b',' => outline.parts += 1,
+                    b':' => outline.members += 1,
+                    b'e' | b'E' => outline.may_round |= digits > 0,
+                    b'0'..=b'9' => {
+                        digits += 1;
+                        outline.may_round |= digits > f64::DIGITS;
+                        continue;
+                    }
+                    b'.' => continue,
+                    _ => {}
+                }
+                digits = 0;
+            }
+        }
+        outline
+    }
+
+    /// Fails if objects and arrays are nested too deeply.
+    pub(crate) fn check_depth(self) -> Result<(), String> {
+        let depth = self.depth;
+        if depth > JSON_DEPTH {
+            return Err(format!(
+                "it is nested {depth} levels deep, and the limit is {JSON_DEPTH}"
+            ));
+        }
+        Ok(())
+    }
 }
 
 /// Parses a document of limited depth.
 pub(crate) fn parse(text: &str) -> Result<Value, String> {
-    check_depth(text)?;
+    Outline::of(text).check_depth()?;
     serde_json::from_str(text).map_err(not_json)
 }
 
-/// Fails if an object in valid JSON has a key twice. [`parse`] keeps only the last value, and other readers the first.
-pub(crate) fn check_unique_keys(text: &str) -> Result<(), String> {
-    let (mut objects, mut string, mut repeated) = (Vec::<HashSet<String>>::new(), String::new(), None);
-    scan(text, |character, in_string| match character {
-        _ if in_string => string.push(character),
-        '{' => objects.push(HashSet::new()),
-        '}' => drop(objects.pop()),
-        ',' => string.clear(),
-        ':' => {
-            if let (Some(keys), Ok(key)) = (objects.last_mut(), serde_json::from_str(&string))
-                && repeated.is_none()
-            {
-                repeated = keys.replace(key);
-            }
-            string.clear();
+/// Like [`parse`], for a key or a value with this outline. It fails if an object has a key twice, because the parser keeps only
+/// the last value, and other readers the first.
+pub(crate) fn parse_unambiguous(text: &str, outline: Outline) -> Result<Value, String> {
+    outline.check_depth()?;
+    let value = serde_json::from_str(text).map_err(not_json)?;
+    if count_members(&value) != outline.members
+        && let Some(key) = repeated_key(text)
+    {
+        let key = excerpt(&Value::String(key));
+        return Err(format!("an object has the key {key} twice; keep one of them"));
+    }
+    Ok(value)
+}
+
+/// The number of members of all objects in a value.
+pub(crate) fn count_members(value: &Value) -> usize {
+    match value {
+        Value::Object(members) => members.len() + members.values().map(count_members).sum::<usize>(),
+        Value::Array(items) => items.iter().map(count_members).sum(),
+        _ => 0,
+    }
+}
+
+/// The first key that an object in valid JSON repeats.
+fn repeated_key(text: &str) -> Option<String> {
+    let (mut objects, mut string) = (Vec::<HashSet<String>>::new(), "");
+    for (piece, is_string) in pieces(text) {
+        if is_string {
+            string = piece;
+            continue;
         }
-        _ => {}
-    });
-    repeated.map_or(Ok(()), |key| {
-        Err(format!(
-            "an object has the key {} twice; keep one of them",
-            excerpt(&Value::String(key))
-        ))
-    })
+        for byte in piece.bytes() {
+            match byte {
+                b'{' => objects.push(HashSet::new()),
+                b'}' => drop(objects.pop()),
+                b':' => {
+                    if let Some(key) = objects.last_mut()?.replace(serde_json::from_str(string).ok()?) {
+                        return Some(key);
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+    None
 }
 
 pub(crate) fn not_json(error: serde_json::Error) -> String {
@@ -82,15 +156,16 @@ pub(crate) fn not_json(error: serde_json::Error) -> String {
 
 /// The bits of the doubles to which [`parse`] rounds the numbers that have too many digits for one.
 pub(crate) fn rounded_numbers(text: &str) -> HashSet<u64> {
-    let mut unquoted = String::new();
-    scan(text, |character, in_string| {
-        unquoted.extend((!in_string).then_some(character));
-    });
+    if !Outline::of(text).may_round {
+        return HashSet::new();
+    }
     let digits = |number: &str| {
         let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
         mantissa.replace(['-', '.'], "").trim_matches('0').to_owned()
     };
-    let tokens = unquoted.split(['[', ']', '{', '}', ',', ':']).map(str::trim);
+    let tokens = unquoted(text)
+        .flat_map(|run| run.split(['[', ']', '{', '}', ',', ':']))
+        .map(str::trim);
     tokens
         .filter_map(|token| {
             let number: f64 = token.parse().ok()?;
@@ -101,21 +176,24 @@ pub(crate) fn rounded_numbers(text: &str) -> HashSet<u64> {
 
 /// Turns the chosen numbers and literals of valid JSON into strings.
 pub(crate) fn quote_tokens(text: &str, is_chosen: impl Fn(&str) -> bool) -> String {
-    let (mut quoted, mut start) = (String::with_capacity(text.len()), 0);
-    let end_token = |output: &mut String, from: usize| {
-        if from < output.len() && is_chosen(&output[from..]) {
-            output.insert(from, '"');
-            output.push('"');
+    let mut quoted = String::with_capacity(text.len());
+    let ends_token =
+        |character: char| !(character.is_ascii_alphanumeric() || matches!(character, '+' | '-' | '.'));
+    for (piece, is_string) in pieces(text) {
+        if is_string {
+            quoted.push_str(piece);
+            continue;
         }
-    };
-    scan(text, |character, in_string| {
-        if in_string || !(character.is_ascii_alphanumeric() || matches!(character, '+' | '-' | '.')) {
-            end_token(&mut quoted, start);
-            start = quoted.len() + character.len_utf8();
+        for part in piece.split_inclusive(ends_token) {
+            let (token, end) = part.split_at(part.trim_end_matches(ends_token).len());
+            let quote = if !token.is_empty() && is_chosen(token) {
+                "\""
+            } else {
+                ""
+            };
+            quoted.extend([quote, token, quote, end]);
         }
-        quoted.push(character);
-    });
-    end_token(&mut quoted, start);
+    }
     quoted
 }
 
@@ -144,11 +222,13 @@ pub(crate) fn heap_bytes(value: &Value) -> usize {
 /// Removes the whitespace between the tokens of valid JSON, and keeps the order of its members.
 pub(crate) fn minify(text: &str) -> String {
     let mut minified = String::with_capacity(text.len());
-    scan(text, |character, in_string| {
-        if in_string || !character.is_ascii_whitespace() {
-            minified.push(character);
+    for (piece, is_string) in pieces(text) {
+        if is_string {
+            minified.push_str(piece);
+        } else {
+            minified.extend(piece.split_ascii_whitespace());
         }
-    });
+    }
     minified
 }
 
@@ -202,8 +282,27 @@ mod tests {
         assert!(parse(&"[".repeat(101)).unwrap_err().contains("the limit is 100"));
     }
 
+    #[test]
+    fn the_outline_counts_only_what_is_outside_of_strings() {
+        let outline = Outline::of(r#"{"a:\"{":[true,false,{"b":"1e5\\"}],"é":-12345.6789012345} "\é"#);
+        assert_eq!((outline.depth, outline.parts, outline.members), (3, 6, 3));
+        assert!(!outline.may_round);
+        for number in ["1e5", "[1.5E-400]", "1234567890.123456"] {
+            assert!(Outline::of(number).may_round, "{number}");
+        }
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+        #[test]
+        fn a_number_that_may_not_round_keeps_its_digits(digits in 0..10_u64.pow(14), places in 1..15_usize) {
+            let mut text = format!("{digits:0width$}", width = places + 1);
+            text.insert(text.len() - places, '.');
+            prop_assert!(!Outline::of(&text).may_round);
+            let decimal = crate::json_schema::numbers::decimal;
+            prop_assert_eq!(decimal(&parse(&text).unwrap().to_string()), decimal(&text));
+        }
+
         #[test]
         fn doubles_keep_every_bit(number in proptest::num::f64::NORMAL) {
             let parsed = parse(&format!(" [{number:?}]")).unwrap();

@@ -199,7 +199,7 @@ impl ParsedSchema {
             Format::Json(_) => {
                 let text: &serde_json::value::RawValue =
                     serde_json::from_slice(body).map_err(json::not_json)?;
-                json::check_depth(text.get())?;
+                json::Outline::of(text.get()).check_depth()?;
                 Ok(json::minify(text.get()))
             }
         }
@@ -244,8 +244,7 @@ impl ParsedSchema {
 
     /// Converts JSON to a Protobuf message that has neither a schema id nor message indexes.
     pub fn encode_unframed(&self, message: Option<&str>, text: &str) -> Result<Vec<u8>, String> {
-        let value = json::parse(text)?;
-        json::check_unique_keys(text)?;
+        let value = json::parse_unambiguous(text, json::Outline::of(text))?;
         self.unframed()?.encode_unframed(message, value, text)
     }
 
@@ -299,10 +298,15 @@ impl ParsedSchema {
         text: &str,
         style: JsonStyle,
     ) -> Result<Vec<u8>, String> {
-        let value = json::parse(text)?;
-        json::check_unique_keys(text)?;
-        let mut payload = vec![0];
+        let (outline, mut payload) = (json::Outline::of(text), Vec::with_capacity(5 + text.len()));
+        payload.push(0);
         payload.extend(id.to_be_bytes());
+        if let (Format::Avro(schema), None) = (&self.format, message)
+            && schema.encode_while_parsing(text, outline, style, &mut payload)
+        {
+            return Ok(payload);
+        }
+        let value = json::parse_unambiguous(text, outline)?;
         match &self.format {
             Format::Protobuf(schema) => schema.encode(message, value, text, &mut payload)?,
             _ if message.is_some() => {

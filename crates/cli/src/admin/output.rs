@@ -1,6 +1,6 @@
 //! Prints rows as a table or as JSON.
 
-use comfy_table::{Table, presets};
+use ratatui::text::Span;
 use serde_json::{Map, Value};
 
 use super::units;
@@ -89,7 +89,7 @@ impl OutputTable {
     /// Prints to standard output.
     pub(crate) fn print(self, format: OutputFormat) {
         let text = match format {
-            OutputFormat::Table => self.table().to_string(),
+            OutputFormat::Table => self.table(),
             OutputFormat::Json => printable_json(&self.json()),
         };
         crate::standard_output::print(&text);
@@ -102,25 +102,54 @@ impl OutputTable {
         }
     }
 
-    fn table(self) -> Table {
-        let mut table = Table::new();
-        table
-            .load_style(presets::NOTHING)
-            .set_header(self.headings.iter().map(|heading| heading.to_uppercase()));
-        for row in self.rows {
-            table.add_row(row.into_iter().map(|cell| {
-                printable(&match cell {
-                    Value::String(text) => text,
-                    Value::Null => "-".to_owned(),
-                    Value::Array(items) => items
-                        .iter()
-                        .map(ToString::to_string)
-                        .collect::<Vec<_>>()
-                        .join(","),
-                    other => other.to_string(),
-                })
-            }));
+    /// Each cell has a space on either side, and is padded to the width of its column.
+    fn table(self) -> String {
+        let text = |cell| match cell {
+            Value::String(text) => printable(&text),
+            Value::Null => "-".to_owned(),
+            Value::Array(items) => printable(
+                &items
+                    .iter()
+                    .map(ToString::to_string)
+                    .collect::<Vec<_>>()
+                    .join(","),
+            ),
+            Value::Number(number) => number.to_string(),
+            other => printable(&other.to_string()),
+        };
+        let width = |cell: &String| {
+            if cell.is_ascii() {
+                cell.len()
+            } else {
+                Span::raw(cell).width()
+            }
+        };
+        let mut rows: Vec<Vec<String>> = vec![
+            self.headings
+                .iter()
+                .map(|heading| heading.to_uppercase())
+                .collect(),
+        ];
+        rows.extend(
+            self.rows
+                .into_iter()
+                .map(|row| row.into_iter().map(text).collect()),
+        );
+        let mut widths = vec![1; self.headings.len()];
+        for row in &rows {
+            for (widest, cell) in widths.iter_mut().zip(row) {
+                *widest = width(cell).max(*widest);
+            }
         }
+        let mut table = String::new();
+        for row in &rows {
+            for (widest, cell) in widths.iter().zip(row) {
+                table.extend([" ", cell]);
+                table.extend(std::iter::repeat_n(' ', widest - width(cell) + 1));
+            }
+            table.push('\n');
+        }
+        table.pop();
         table
     }
 
@@ -156,13 +185,21 @@ mod tests {
     fn control_characters_in_names_are_escaped() {
         let mut rows = OutputTable::new(["group"]);
         rows.push(["app\x1b[2J\n".into()]);
-        let text = rows.table().to_string();
+        let text = rows.table();
         assert!(text.contains(r"app\u{1b}[2J\n"), "{text}");
     }
 
     #[test]
+    fn columns_are_aligned_by_their_width_in_a_terminal() {
+        let mut rows = OutputTable::new(["id", "n"]);
+        rows.push(["日本".into(), 123.into()]);
+        rows.push(["é".into(), Value::Null]);
+        assert_eq!(rows.table(), " ID    N   \n 日本  123 \n é     -   ");
+    }
+
+    #[test]
     fn table_output_is_human_readable() {
-        let text = rows().table().to_string();
+        let text = rows().table();
         assert!(text.contains("LEADER EPOCH") && text.contains("1,2"), "{text}");
     }
 }

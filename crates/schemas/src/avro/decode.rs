@@ -36,7 +36,7 @@ impl AvroSchema {
             schema: self,
             style,
             input: body,
-            json: Vec::new(),
+            json: Vec::with_capacity(128 + 2 * body.len()),
             times: Vec::new(),
             limit: decoded_bytes(body.len()),
         };

@@ -1,5 +1,7 @@
 //! Converts JSON to Avro's binary encoding.
 
+mod streaming;
+
 use serde_json::Value;
 
 use super::{AvroField, AvroSchema, AvroType, LogicalUnit, TypeIndex, decimal};
@@ -103,16 +105,16 @@ fn raw_bytes(value: &Value) -> Result<Vec<u8>, String> {
 fn rounding(target: &AvroType, number: &Value) -> u8 {
     let wide = number.as_f64().unwrap_or_default();
     let narrow = wide as f32;
-    let is_kept = |stored: f64, shortest: String| {
+    let is_kept = |stored: f64, shortest: &dyn ToString| {
         if number.is_f64() {
-            stored.to_bits() == wide.to_bits() || shortest == wide.to_string()
+            stored.to_bits() == wide.to_bits() || shortest.to_string() == wide.to_string()
         } else {
             number.as_number().and_then(serde_json::Number::as_i128) == Some(stored as i128)
         }
     };
     match target {
-        AvroType::Double if !is_kept(wide, wide.to_string()) => 1,
-        AvroType::Float if !is_kept(narrow.into(), narrow.to_string()) => 2,
+        AvroType::Double if !is_kept(wide, &wide) => 1,
+        AvroType::Float if !is_kept(narrow.into(), &narrow) => 2,
         _ => 0,
     }
 }
@@ -382,13 +384,18 @@ impl AvroEncoder<'_> {
             named.is_some() || self.schema.is_wrapped(branches),
         );
         for (position, value) in before.into_iter().chain(plain).chain(after) {
+            let is_null = matches!(types[branches[position]], AvroType::Null) && branches.len() > 1;
+            // Most unions begin with null, and the reason why that does not fit is never shown.
+            if is_null && !value.is_null() {
+                continue;
+            }
             write_zigzag(self.out, position as i64);
             self.is_lenient &= !is_choice || named.is_some_and(|(_, inner)| std::ptr::eq(inner, value));
             let encoded = self.value(branches[position], value, depth);
             self.is_lenient = is_lenient;
             match encoded {
                 Ok(()) => return Ok(()),
-                Err(_) if matches!(types[branches[position]], AvroType::Null) && branches.len() > 1 => {}
+                Err(_) if is_null => {}
                 Err(reason) => reasons.push(reason),
             }
             self.out.truncate(start);

@@ -49,6 +49,9 @@ fn is_rounded(text: &str) -> bool {
 
 /// Finds the rounded numbers of `value`, which was parsed from `text`.
 pub(crate) fn find_rounded(text: &str, value: &Value) -> Result<RoundedNumbers, String> {
+    if !json::Outline::of(text).may_round {
+        return Ok(RoundedNumbers::new());
+    }
     let (quoted, mut found) = (json::quote_tokens(text, is_rounded), RoundedNumbers::new());
     if quoted == text {
         return Ok(found);

@@ -156,7 +156,7 @@ fn fields(body: &[u8]) -> Result<Map<String, Value>, RegistryError> {
     let malformed =
         |reason| RegistryErrorCode::BadRequest.error(format!("The request's body is invalid: {reason}"));
     let text = str::from_utf8(body).map_err(|error| malformed(error.to_string()))?;
-    if crate::json::count_parts(text) > MAX_BODY_PARTS {
+    if crate::json::Outline::of(text).parts > MAX_BODY_PARTS {
         return Err(malformed(format!(
             "it has more than {MAX_BODY_PARTS} objects, arrays and members"
         )));

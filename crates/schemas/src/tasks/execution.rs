@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::to_vec;
 
-use super::{SchemaAnalysis, SchemaTask, TaskKind};
+use super::{ConvertedPayloads, SchemaAnalysis, SchemaTask, TaskKind};
 use crate::avro::AvroSchema;
 use crate::compatibility::{CompatibilityLevel, MAX_INCOMPATIBILITIES, StepBudget, TooComplexError};
 use crate::json_schema::envelope::EmbeddedSchemas;
@@ -57,12 +57,12 @@ impl LoadedSchema {
             TaskKind::Decode { sizes, style } => {
                 let bodies = sizes.iter().map_while(|&size| data.split_off(..size));
                 let decoded = bodies.map(|body| parsed.decode_body(body, *style, false));
-                to_vec(&decoded.collect::<Vec<_>>())
+                return Ok(ConvertedPayloads::serialize(decoded));
             }
             TaskKind::DecodeUnframed { sizes, message } => {
                 let bodies = sizes.iter().map_while(|&size| data.split_off(..size));
                 let decoded = bodies.map(|body| parsed.decode_unframed(message.as_deref(), body, false));
-                to_vec(&decoded.collect::<Vec<_>>())
+                return Ok(ConvertedPayloads::serialize(decoded));
             }
             TaskKind::Rows(request) if self.source.origin == SchemaOrigin::Embedded => {
                 return Ok(request.execute(&EmbeddedSchemas::default(), data));
@@ -73,11 +73,15 @@ impl LoadedSchema {
                 let texts = sizes.iter().map_while(|&size| data.split_off(..size));
                 let payloads = texts.map(|text| {
                     parsed
-                        .encode_as(*id, None, &String::from_utf8_lossy(text), JsonStyle::Standard)
-                        .map(|payload| BASE64.encode(payload))
+                        .encode_as(
+                            *id,
+                            None,
+                            &str::from_utf8(text).map_or_else(|_| String::from_utf8_lossy(text), Into::into),
+                            JsonStyle::Standard,
+                        )
                         .map_err(|reason| format!("{reason:.500}"))
                 });
-                to_vec(&payloads.collect::<Vec<_>>())
+                return Ok(ConvertedPayloads::serialize(payloads));
             }
             TaskKind::Encode {
                 id,

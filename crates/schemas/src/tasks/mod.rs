@@ -2,11 +2,11 @@
 //! describes it. A [`TaskRunner`] decides where it runs, and under which limits.
 
 mod execution;
+mod results;
 
 use std::cell::{Cell, RefCell};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
+use prost::Message;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +15,7 @@ use crate::parsed::{Fingerprint, check_payload_size};
 use crate::rows::{Layout, RowBatch, RowOptions, RowRequest};
 use crate::{JsonStyle, RegistryError, RegistryErrorCode, SchemaSource, TimeField};
 pub use execution::LoadedSchema;
+use results::{ConvertedPayload, ConvertedPayloads};
 
 /// One piece of work on a schema.
 #[derive(Debug, Serialize, Deserialize)]
@@ -42,18 +43,18 @@ pub(crate) enum TaskKind {
     Descriptor,
     /// The name of the record in the data, if any, and whether it depends on more than the message indexes.
     RecordName,
-    /// A [`DecodedBody`] for each of the payloads that the data consists of.
+    /// [`ConvertedPayloads`] with the JSON of each of the payloads that the data consists of.
     Decode { sizes: Vec<usize>, style: JsonStyle },
     /// Like `Decode`, for Protobuf payloads without message indexes.
     DecodeUnframed {
         sizes: Vec<usize>,
         message: Option<String>,
     },
-    /// A [`RowBatch`] for the payloads that the data consists of. Unlike the other results, it is not JSON.
+    /// A [`RowBatch`] for the payloads that the data consists of. It has a binary format of its own.
     Rows(RowRequest),
     /// The schema's [`Layout`].
     Layout,
-    /// For each of the JSON texts that the data consists of, its payload in Base64 or the reason why it does not fit.
+    /// [`ConvertedPayloads`] with the payload for each of the JSON texts that the data consists of.
     EncodeEach { id: i32, sizes: Vec<usize> },
     /// The payload in Base64 for the JSON in the data.
     Encode {
@@ -80,7 +81,7 @@ pub(crate) struct SchemaAnalysis {
 }
 
 /// The result of decoding a key or a value.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug)]
 pub struct DecodedBody {
     /// The name of a Protobuf message.
     pub message_name: Option<String>,
@@ -110,6 +111,10 @@ fn checked_sizes(bodies: &[&[u8]]) -> Result<Vec<usize>, RegistryError> {
         .map_err(|reason| RegistryErrorCode::TooLarge.error(reason))
 }
 
+fn invalid_response(why: impl std::fmt::Display) -> RegistryError {
+    RegistryErrorCode::StoreFailure.error(format!("The schema worker's response is invalid: {why}"))
+}
+
 /// Runs the tasks of one request.
 pub trait TaskRunner {
     /// Returns the result of [`LoadedSchema::execute`]. An exceeded limit is an [`RegistryErrorCode::InvalidSchema`]. Any error
@@ -124,9 +129,23 @@ impl SchemaSource {
         kind: TaskKind,
         data: &[u8],
     ) -> Result<T, RegistryError> {
-        serde_json::from_slice(&runner.run(self, &SchemaTask(kind), data)?).map_err(|error| {
-            RegistryErrorCode::StoreFailure.error(format!("The schema worker's response is invalid: {error}"))
-        })
+        serde_json::from_slice(&runner.run(self, &SchemaTask(kind), data)?).map_err(invalid_response)
+    }
+
+    /// Runs a task whose result is [`ConvertedPayloads`].
+    fn convert<T>(
+        &self,
+        runner: &dyn TaskRunner,
+        kind: TaskKind,
+        payloads: &[&[u8]],
+        each: fn(ConvertedPayload) -> T,
+    ) -> Result<Vec<T>, RegistryError> {
+        let response = runner.run(self, &SchemaTask(kind), &payloads.concat())?;
+        let converted = ConvertedPayloads::decode(&response[..]).map_err(invalid_response)?;
+        if converted.payloads.len() != payloads.len() {
+            return Err(invalid_response("it has the wrong number of payloads"));
+        }
+        Ok(converted.payloads.into_iter().map(each).collect())
     }
 
     /// Converts payloads without their schema ids to JSON.
@@ -137,7 +156,12 @@ impl SchemaSource {
         style: JsonStyle,
     ) -> Result<Vec<DecodedBody>, RegistryError> {
         let sizes = checked_sizes(bodies)?;
-        self.run(runner, TaskKind::Decode { sizes, style }, &bodies.concat())
+        self.convert(
+            runner,
+            TaskKind::Decode { sizes, style },
+            bodies,
+            ConvertedPayload::into_body,
+        )
     }
 
     /// Converts Protobuf messages that have neither schema ids nor message indexes to JSON.
@@ -148,10 +172,11 @@ impl SchemaSource {
         message: Option<&str>,
     ) -> Result<Vec<DecodedBody>, RegistryError> {
         let (sizes, message) = (checked_sizes(bodies)?, message.map(str::to_owned));
-        self.run(
+        self.convert(
             runner,
             TaskKind::DecodeUnframed { sizes, message },
-            &bodies.concat(),
+            bodies,
+            ConvertedPayload::into_body,
         )
     }
 
@@ -188,12 +213,12 @@ impl SchemaSource {
         texts: &[&[u8]],
     ) -> Result<Vec<Result<Vec<u8>, String>>, RegistryError> {
         let sizes = texts.iter().map(|text| text.len()).collect();
-        let payloads: Vec<Result<String, String>> =
-            self.run(runner, TaskKind::EncodeEach { id, sizes }, &texts.concat())?;
-        Ok(payloads
-            .into_iter()
-            .map(|payload| BASE64.decode(payload?).map_err(|error| error.to_string()))
-            .collect())
+        self.convert(
+            runner,
+            TaskKind::EncodeEach { id, sizes },
+            texts,
+            ConvertedPayload::into_bytes,
+        )
     }
 }
 

@@ -29,6 +29,9 @@ pub(super) struct NumberFormat {
 impl NumberFormat {
     /// The JSON of a number, or `None` for other text. Fails if the text could be two numbers, or has the other mark.
     fn parse(&mut self, text: &str, kind: FieldKind) -> anyhow::Result<Option<String>> {
+        if is_plain_integer(text) {
+            return Ok(Some(text.to_owned()));
+        }
         let (point, comma) = (number(text, '.'), number(text, ','));
         if point == comma {
             return Ok(point);
@@ -58,6 +61,11 @@ impl NumberFormat {
     }
 }
 
+/// Whether the text is its own JSON with either decimal mark, because it has only digits, and no leading zero.
+pub(super) fn is_plain_integer(text: &str) -> bool {
+    matches!(text.as_bytes(), [b'1'..=b'9', rest @ ..] if rest.iter().all(u8::is_ascii_digit))
+}
+
 /// The JSON of a number with this decimal mark, and with optional groups of three digits.
 pub(super) fn number(text: &str, mark: char) -> Option<String> {
     let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
@@ -66,29 +74,49 @@ pub(super) fn number(text: &str, mark: char) -> Option<String> {
     let (text, exponent) = text.split_at(text.find(['e', 'E']).unwrap_or(text.len()));
     let (whole, fraction) = text.split_once(mark).unwrap_or((text, ""));
     let group_mark = whole.chars().find(|character| GROUP_MARKS.contains(character));
-    let groups: Vec<&str> = whole.split(|character| Some(character) == group_mark).collect();
-    let has_valid_groups = groups.len() == 1
+    let groups = || whole.split(|character| Some(character) == group_mark);
+    let has_valid_groups = group_mark.is_none()
         || (exponent.is_empty()
-            && (1..=3).contains(&groups[0].len())
             && !whole.starts_with('0')
-            && groups[1..].iter().all(|group| group.len() == 3));
-    let whole = groups.concat();
+            && groups()
+                .next()
+                .is_some_and(|first| (1..=3).contains(&first.len()))
+            && groups().skip(1).all(|group| group.len() == 3));
     let is_valid = has_valid_groups
-        && is_digits(&whole)
+        && groups().all(is_digits)
         && is_digits(fraction)
         && whole.len() + fraction.len() > 0
         && (exponent.is_empty() || exponent[1..].parse::<i16>().is_ok());
-    let point = if fraction.is_empty() { "" } else { "." };
-    is_valid.then(|| {
-        format!(
-            "{sign}{:0>1}{point}{fraction}{exponent}",
-            whole.trim_start_matches('0')
-        )
-    })
+    if !is_valid {
+        return None;
+    }
+    let mut json = String::with_capacity(2 + text.len() + exponent.len());
+    json.push_str(sign);
+    match whole.trim_start_matches('0') {
+        "" => json.push('0'),
+        significant => json.extend(significant.chars().filter(char::is_ascii_digit)),
+    }
+    json.extend([if fraction.is_empty() { "" } else { "." }, fraction, exponent]);
+    Some(json)
 }
 
 pub(super) fn quoted(text: &str) -> String {
-    serde_json::Value::from(text).to_string()
+    serde_json::to_string(text).expect("a string is valid JSON")
+}
+
+/// Like [`to_json`], but appends the JSON to `out`. Returns false if the field is omitted.
+pub(super) fn write_json(
+    out: &mut Vec<u8>,
+    cell: &str,
+    field: FieldType,
+    numbers: &mut NumberFormat,
+) -> anyhow::Result<bool> {
+    if field.kind == FieldKind::Text && field.element.is_none() && !cell.is_empty() {
+        serde_json::to_writer(out, cell)?;
+        return Ok(true);
+    }
+    let json = to_json(cell, field, numbers)?;
+    Ok(json.map(|json| out.extend(json.as_bytes())).is_some())
 }
 
 /// The JSON of a cell, or `None` if its field is omitted. Text that is no number stays a string for the schema's encoder, which

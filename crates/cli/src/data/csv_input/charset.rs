@@ -91,9 +91,11 @@ impl Charset {
 
     /// Checks the bytes of a row before its cells are decoded.
     pub(super) fn check(&mut self, row: &[u8]) -> anyhow::Result<()> {
+        if row.is_ascii() {
+            return Ok(());
+        }
         let text = str::from_utf8(row).ok();
         match *self {
-            _ if row.is_ascii() => {}
             Self::Undecided if text.is_some() => *self = Self::Utf8,
             Self::Undecided => {
                 ensure_windows_1252(row)?;

@@ -30,6 +30,12 @@ pub(super) fn is_value(cell: &str) -> bool {
     is_number || VALUE.is_match(cell)
 }
 
+/// The first character of an ASCII name in lower case, and a bit for its length. Neither depends on the name's case.
+fn shape(name: &str) -> Option<(usize, u64)> {
+    let initial = name.bytes().next().filter(|_| name.is_ascii())?;
+    Some((initial.to_ascii_lowercase().into(), 1 << (name.len() % 64)))
+}
+
 /// What a row after the first is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RowKind {
@@ -45,6 +51,9 @@ pub(super) struct Headers {
     is_first_quoted: bool,
     /// The index in `first` of each name. A name is also found in lower case, unless another column has that name.
     indexes: HashMap<String, usize>,
+    /// For each ASCII letter or other character, a bit for the length of each name in `indexes` that begins with it. Nearly
+    /// every cell of a record is ruled out by that alone.
+    shapes: [u64; 128],
     named_columns: usize,
     /// The current header's names. An empty one has no column.
     current: Vec<String>,
@@ -58,11 +67,17 @@ impl Headers {
         let names = first.names();
         let named = || names.iter().enumerate().filter(|(_, name)| !name.is_empty());
         let lower_case = named().map(|(index, name)| (name.to_lowercase(), index));
+        let indexes: HashMap<String, usize> = lower_case
+            .chain(named().map(|(index, name)| (name.clone(), index)))
+            .collect();
+        let mut shapes = [0; 128];
+        for (initial, length) in indexes.keys().filter_map(|name| shape(name)) {
+            shapes[initial] |= length;
+        }
         Self {
             is_first_quoted: first.is_quoted,
-            indexes: lower_case
-                .chain(named().map(|(index, name)| (name.clone(), index)))
-                .collect(),
+            indexes,
+            shapes,
             named_columns: named().count(),
             current: names.clone(),
             positions: (0..names.len()).collect(),
@@ -82,6 +97,9 @@ impl Headers {
 
     fn index_of(&self, cell: &str) -> Option<usize> {
         let name = cell.trim();
+        if shape(name).is_some_and(|(initial, length)| self.shapes[initial] & length == 0) {
+            return None;
+        }
         self.indexes
             .get(name)
             .or_else(|| self.indexes.get(&name.to_lowercase()))
@@ -144,7 +162,7 @@ impl Headers {
 
     /// Fails if a file's last row runs into the next file's header.
     fn check_line_end(&self, row: &Row) -> anyhow::Result<()> {
-        let has_marked_name = row.cells.iter().any(|cell| {
+        let has_marked_name = row.cells.iter().filter(|cell| !cell.is_ascii()).any(|cell| {
             let after_mark = cell
                 .split_once('\u{feff}')
                 .map(|(_, rest)| rest.trim_matches('"'));

@@ -90,6 +90,8 @@ const JSON: FieldType = FieldType {
 
 struct Column {
     name: String,
+    /// The name as JSON, with the colon that follows it.
+    member_prefix: String,
     /// `None` if the column is not part of the value.
     field: Option<FieldType>,
 }
@@ -116,6 +118,8 @@ pub(super) struct CsvRecords<'a> {
     totals_row: Option<TotalsRow>,
     /// Whether a record that resembles a header has been reported. Some files have many.
     has_warned: bool,
+    /// The room that the next value probably needs.
+    value_bytes: usize,
 }
 
 impl<'a> CsvRecords<'a> {
@@ -164,6 +168,7 @@ impl<'a> CsvRecords<'a> {
             };
             columns.push(Column {
                 name: name.clone(),
+                member_prefix: quoted(name) + ":",
                 field,
             });
         }
@@ -188,6 +193,7 @@ impl<'a> CsvRecords<'a> {
             totals: ColumnTotals::default(),
             totals_row: options.totals_row,
             has_warned: false,
+            value_bytes: 0,
         })
     }
 
@@ -252,7 +258,7 @@ impl<'a> CsvRecords<'a> {
         };
         for (index, cell) in cells.iter().enumerate() {
             ensure!(
-                cell.trim().is_empty() || self.headers.is_named(index),
+                self.headers.is_named(index) || cell.trim().is_empty(),
                 "column {} has \"{cell:.60}\" but no name in the first row: name it, remove any title above the header, or \
                  put quotes around cells that contain {:?}",
                 index + 1,
@@ -265,17 +271,27 @@ impl<'a> CsvRecords<'a> {
                 format!("the row ends before the column {name:?}: an empty cell needs its separator too")
             })
         };
-        let mut to_json = |index: usize, field| {
-            cells::to_json(cell(index)?, field, &mut self.numbers)
-                .with_context(|| format!("column {:?}", self.columns[index].name))
-        };
-        let member = |index: usize, json: String| format!("{}:{json}", quoted(&self.columns[index].name));
-        let mut members = Vec::new();
+        let in_column = |index: usize| format!("column {:?}", self.columns[index].name);
+        let mut value = Vec::with_capacity(self.value_bytes);
+        value.push(b'{');
         for (index, column) in self.columns.iter().enumerate() {
-            if let Some(field) = column.field {
-                members.extend(to_json(index, field)?.map(|json| member(index, json)));
+            let Some(field) = column.field else { continue };
+            let start = value.len();
+            value.extend(column.member_prefix.as_bytes());
+            if cells::write_json(&mut value, cell(index)?, field, &mut self.numbers)
+                .with_context(|| in_column(index))?
+            {
+                value.push(b',');
+            } else {
+                value.truncate(start);
             }
         }
+        value.pop_if(|last| *last == b',');
+        value.push(b'}');
+        self.value_bytes = value.len().next_power_of_two();
+        let mut to_json = |index: usize, field| {
+            cells::to_json(cell(index)?, field, &mut self.numbers).with_context(|| in_column(index))
+        };
         let key_type = |kind| FieldType {
             kind,
             empty: None,
@@ -285,16 +301,15 @@ impl<'a> CsvRecords<'a> {
             None => None,
             Some((index, KeyFormat::Unchanged)) => Some(cell(index)?.clone()).filter(|key| !key.is_empty()),
             Some((index, KeyFormat::Whole(kind))) => to_json(index, key_type(kind))?,
-            Some((index, KeyFormat::Field(kind))) => {
-                to_json(index, key_type(kind))?.map(|json| format!("{{{}}}", member(index, json)))
-            }
+            Some((index, KeyFormat::Field(kind))) => to_json(index, key_type(kind))?
+                .map(|json| format!("{{{}{json}}}", self.columns[index].member_prefix)),
         };
         Ok(Some(InputRecord {
             partition: None,
             timestamp: None,
             key: key.map(String::into_bytes),
             headers: Vec::new(),
-            value: Some(format!("{{{}}}", members.join(",")).into_bytes()),
+            value: Some(value),
         }))
     }
 }

@@ -3,6 +3,7 @@
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
 use anyhow::{Context, bail, ensure};
+use bytes::BytesMut;
 use csv::{ByteRecord, Reader, ReaderBuilder};
 
 use super::CsvOptions;
@@ -29,7 +30,7 @@ fn is_line_end(byte: u8) -> bool {
 struct RecordingReader<'a> {
     input: Box<dyn Read + 'a>,
     /// The bytes from the end of the previous row to the end of the library's buffer.
-    text: Vec<u8>,
+    text: BytesMut,
     max_bytes: u64,
 }
 
@@ -42,7 +43,7 @@ impl Read for RecordingReader<'_> {
             )));
         }
         let length = self.input.read(buffer)?;
-        self.text.extend(&buffer[..length]);
+        self.text.extend_from_slice(&buffer[..length]);
         Ok(length)
     }
 }
@@ -56,10 +57,11 @@ struct LineCounter {
 
 impl LineCounter {
     fn after(mut self, text: &[u8]) -> Self {
-        for &byte in text {
-            self.ends += u64::from(byte == b'\r' || (byte == b'\n' && self.previous != b'\r'));
-            self.previous = byte;
+        for at in memchr::memchr2_iter(b'\r', b'\n', text) {
+            let previous = at.checked_sub(1).map_or(self.previous, |before| text[before]);
+            self.ends += u64::from(text[at] == b'\r' || previous != b'\r');
         }
+        self.previous = text.last().copied().unwrap_or(self.previous);
         self
     }
 }
@@ -90,6 +92,8 @@ fn csv_reader<R: Read>(input: R, separator: u8) -> Reader<R> {
 
 pub(super) struct Rows<'a> {
     reader: Reader<RecordingReader<'a>>,
+    /// The buffer for a row's cells.
+    record: ByteRecord,
     charset: Charset,
     separator: u8,
     /// Whether a space follows each separator of the header. It is then no part of a cell.
@@ -120,11 +124,12 @@ impl<'a> Rows<'a> {
             .map_or_else(|| detected_separator(found), Ok)?;
         let input = RecordingReader {
             input: Box::new(Cursor::new(first).chain(input)),
-            text: Vec::new(),
+            text: BytesMut::new(),
             max_bytes,
         };
         let mut rows = Self {
             reader: csv_reader(input, separator),
+            record: ByteRecord::new(),
             charset,
             separator,
             is_spaced: false,
@@ -170,12 +175,12 @@ impl<'a> Rows<'a> {
         if let Some(row) = self.unread.take() {
             return Ok(Some(row));
         }
-        let (mut row, mut begins_file) = (ByteRecord::new(), false);
+        let (row, mut begins_file) = (&mut self.record, false);
         loop {
             let start = self.reader.position().byte();
-            let has_row = self.reader.read_byte_record(&mut row);
+            let has_row = self.reader.read_byte_record(row);
             let length = (self.reader.position().byte() - start) as usize;
-            let text: Vec<u8> = self.reader.get_mut().text.drain(..length).collect();
+            let text = self.reader.get_mut().text.split_to(length);
             let blank = text.iter().take_while(|&&byte| is_line_end(byte)).count();
             self.line = self.lines.after(&text[..blank]).ends + 1;
             self.lines = self.lines.after(&text);
@@ -193,13 +198,13 @@ impl<'a> Rows<'a> {
                     line = rest;
                 }
                 // The mark has hidden a quote at the start of the first cell.
-                csv_reader(line, self.separator).read_byte_record(&mut row)?;
+                csv_reader(line, self.separator).read_byte_record(row)?;
             }
             if declared_separator(line) == Some(self.separator) {
                 begins_file = true;
                 continue;
             }
-            check_quotes(line, &row)?;
+            check_quotes(line, row)?;
             self.charset.check(&text)?;
             let cells: Vec<String> = row.iter().map(|cell| self.charset.decode(cell)).collect();
             if cells.iter().any(|cell| !cell.trim().is_empty()) {
@@ -255,6 +260,7 @@ fn first_row(input: impl BufRead) -> io::Result<(Vec<u8>, [bool; 4])> {
 
 /// The separator in Excel's first line `sep=;`.
 fn declared_separator(row: &[u8]) -> Option<u8> {
+    memchr::memchr(b'=', row)?;
     let row = str::from_utf8(row).ok()?.trim_matches(['\r', '\n', '"']);
     let (name, separator) = row.split_once('=')?;
     parse_separator(separator)

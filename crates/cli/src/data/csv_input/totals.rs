@@ -57,22 +57,26 @@ pub(super) struct ColumnTotals {
 
 /// Reads a number as a spreadsheet formats it, such as `-$1.50`, `($1.50)` or `4,50 kr`.
 fn amount(cell: &str) -> Option<Readings> {
-    let letters = cell.chars().filter(|character| character.is_alphabetic());
-    if cell.len() > MAX_CELL_BYTES || letters.count() > MAX_UNIT_LETTERS {
+    let mut letters = cell.chars().filter(|character| character.is_alphabetic());
+    if cell.len() > MAX_CELL_BYTES || letters.nth(MAX_UNIT_LETTERS).is_some() {
         return None;
     }
     let first = cell.find(|character: char| character.is_ascii_digit() || character == '.')?;
     let text = cell[first..].trim_end_matches(|character: char| !character.is_ascii_digit());
     let is_negative = cell[..first].contains(['-', '−', '(']);
     let readings = ['.', ','].map(|mark| {
-        let magnitude: f64 = cells::number(text, mark)?.parse().ok()?;
+        let magnitude: f64 = if cells::is_plain_integer(text) {
+            text.parse().ok()?
+        } else {
+            cells::number(text, mark)?.parse().ok()?
+        };
         Some(if is_negative { -magnitude } else { magnitude })
     });
     (readings != [None; 2]).then(|| readings.map(|reading| reading.unwrap_or(f64::NAN)))
 }
 
 fn is_label(cell: &str) -> bool {
-    cell.len() <= MAX_CELL_BYTES && {
+    cell.len() <= MAX_CELL_BYTES && cell.contains(char::is_alphabetic) && {
         let text = cell.trim_matches([' ', ':']).to_lowercase();
         LABELS.contains(&text.as_str()) || text.ends_with(" total") || text.starts_with("total ")
     }
@@ -106,9 +110,11 @@ impl ColumnTotals {
         let numbers = amounts.iter().flatten().count();
         let is_filled = |cell: &&String| !cell.trim().is_empty();
         let is_first_empty = cells.first().is_none_or(|cell| !is_filled(&cell));
-        let is_first_text = !is_first_empty && amounts[0].is_none() && !headers::is_value(&cells[0]);
-        let breaks_pattern =
-            is_first_empty && !self.has_empty_first_cell || is_first_text && !self.has_text_in_first_cell;
+        let is_first_new_text = !self.has_text_in_first_cell
+            && !is_first_empty
+            && amounts[0].is_none()
+            && !headers::is_value(&cells[0]);
+        let breaks_pattern = is_first_empty && !self.has_empty_first_cell || is_first_new_text;
         let sums = [&self.all, &self.since_subtotal];
         let has_digit = |cell: &String| cell.contains(|character: char| character.is_ascii_digit());
         let is_totals = if self.all.rows == 0 || !cells.iter().any(has_digit) {
@@ -129,7 +135,7 @@ impl ColumnTotals {
             self.all.add(&amounts);
             self.since_subtotal.add(&amounts);
             self.has_empty_first_cell |= is_first_empty;
-            self.has_text_in_first_cell |= is_first_text;
+            self.has_text_in_first_cell |= is_first_new_text;
         }
         is_totals
     }
