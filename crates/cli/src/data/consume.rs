@@ -339,6 +339,8 @@ impl ConsumeArgs {
 
     fn config(&self) -> anyhow::Result<ClientConfig> {
         let mut config = self.client.config()?;
+        let ends_soon = self.exit && !self.until.is_some_and(|until| until.is_pending(wall_ms()));
+        shorten_waits(&mut config, ends_soon);
         if let Some(isolation) = self.isolation {
             let level = match isolation {
                 IsolationLevelArg::ReadCommitted => "read_committed",
@@ -629,6 +631,20 @@ impl ConsumeArgs {
     }
 }
 
+/// Replaces librdkafka's waits, unless the user has chosen them. It would stop fetching for a second whenever its queue is
+/// full, and it reports a partition's end only after a fetch has waited in vain.
+fn shorten_waits(config: &mut ClientConfig, ends_soon: bool) {
+    let keys = [
+        Some("fetch.queue.backoff.ms"),
+        ends_soon.then_some("fetch.wait.max.ms"),
+    ];
+    for key in keys.into_iter().flatten() {
+        if config.get(key).is_none() {
+            config.set(key, "10");
+        }
+    }
+}
+
 fn is_outside(window: Option<&Range<i64>>, record: &impl Message) -> bool {
     window.is_some_and(|window| !window.contains(&record.timestamp().to_millis().unwrap_or(-1)))
 }
@@ -710,6 +726,21 @@ mod tests {
             config.set(*name, *value);
         }
         commits(&config).ok()
+    }
+
+    #[test]
+    fn waits_are_short_unless_the_user_has_chosen_them() {
+        let mut config = ClientConfig::new();
+        shorten_waits(&mut config, false);
+        assert_eq!(config.get("fetch.queue.backoff.ms"), Some("10"));
+        assert_eq!(
+            config.get("fetch.wait.max.ms"),
+            None,
+            "an endless consumer would poll"
+        );
+        shorten_waits(config.set("fetch.queue.backoff.ms", "300"), true);
+        assert_eq!(config.get("fetch.queue.backoff.ms"), Some("300"));
+        assert_eq!(config.get("fetch.wait.max.ms"), Some("10"));
     }
 
     #[test]

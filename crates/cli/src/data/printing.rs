@@ -97,7 +97,7 @@ impl PrintingConsumerContext {
             joined: AtomicBool::new(false),
             printed: Mutex::new(RecordPrinterState {
                 to_terminal: stdout.is_terminal(),
-                out: BufWriter::new(stdout),
+                out: BufWriter::with_capacity(64 << 10, stdout),
                 line: Vec::new(),
                 reached: ConsumerPositions::default(),
             }),

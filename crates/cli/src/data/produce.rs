@@ -8,7 +8,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context, bail, ensure};
@@ -39,6 +39,8 @@ const DEFAULT_MAX_RECORD_BYTES: u64 = 1_000_000;
 /// How much longer than its record a line may be. JSON can need six characters for one byte.
 const MAX_LINE_BYTES_PER_RECORD_BYTE: u64 = 8;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(300);
+/// How long to wait for acknowledgements before checking again. The library's waits do not end early when they arrive.
+const WAIT_STEP: Duration = Duration::from_millis(2);
 
 /// The format of standard input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -264,7 +266,7 @@ impl ProduceArgs {
                     let found = librdkafka_partitioner(destination.key_hash(producer.client())?);
                     if found != partitioner {
                         // A producer's partitioner is fixed. The flush keeps the records in order.
-                        producer.flush(FLUSH_TIMEOUT)?;
+                        flush(&producer)?;
                         producer = create_producer(config.set("partitioner", found), &counts)?;
                     }
                 }
@@ -290,7 +292,7 @@ impl ProduceArgs {
         };
         let input_result = send_all();
         // The records before a bad line are delivered too, so that the user knows where to resume.
-        let flushed = producer.flush(FLUSH_TIMEOUT);
+        let flushed = flush(&producer);
         progress.finish_and_clear();
         let (sent, acknowledged) = (counts.sent(), counts.acknowledged());
         let failed = sent.saturating_sub(acknowledged);
@@ -336,6 +338,8 @@ impl ProduceArgs {
         if std::io::stderr().is_terminal() {
             eprint_line!("{sent} records acknowledged");
         }
+        // The process is about to exit, and dropping the producer would wait up to 100 ms for its thread.
+        std::mem::forget(producer);
         Ok(ExitCode::SUCCESS)
     }
 
@@ -400,8 +404,7 @@ impl ProduceArgs {
                 Ok(()) => return Ok(()),
                 Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), back)) => {
                     record = back;
-                    producer.poll(Duration::from_millis(50));
-                    // Acknowledgements empty the queue; waiting for one is not a sleep.
+                    producer.poll(WAIT_STEP);
                 }
                 Err((KafkaError::MessageProduction(RDKafkaErrorCode::UnknownPartition), back)) => {
                     bail!(
@@ -435,6 +438,17 @@ fn create_producer(
 }
 
 /// A user who may write to no topic is already denied a producer id, with the cluster's error code.
+/// Waits until every record is acknowledged or has failed.
+fn flush(producer: &ThreadedProducer<DeliveryReportContext>) -> Result<(), KafkaError> {
+    let deadline = Instant::now() + FLUSH_TIMEOUT;
+    loop {
+        match producer.flush(WAIT_STEP) {
+            Err(KafkaError::Flush(RDKafkaErrorCode::OperationTimedOut)) if Instant::now() < deadline => {}
+            flushed => return flushed,
+        }
+    }
+}
+
 fn is_denial(code: RDKafkaErrorCode) -> bool {
     matches!(
         code,

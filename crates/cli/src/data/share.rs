@@ -157,7 +157,8 @@ impl PrintingMember {
             } else if exit_when_idle && idle_since.elapsed() >= IDLE_TIMEOUT {
                 break;
             }
-            if self.printed == printed_before {
+            // An idle fetch has already waited for records.
+            if self.printed == printed_before && !is_idle {
                 std::thread::sleep(POLL_INTERVAL);
             }
         }
