@@ -535,6 +535,7 @@ export interface AdminMethods {
   ListGroups: { request: ListGroupsRequest; response: ListGroupsResponse; kind: "single" };
   DescribeGroup: { request: DescribeGroupRequest; response: DescribeGroupResponse; kind: "single" };
   DescribeGroupLag: { request: DescribeGroupLagRequest; response: DescribeGroupLagResponse; kind: "single" };
+  DescribeManyGroups: { request: DescribeManyGroupsRequest; response: DescribeManyGroupsResponse; kind: "single" };
   ListGroupLag: { request: ListGroupLagRequest; response: ListGroupLagResponse; kind: "single" };
   AdminDeleteGroups: { request: AdminDeleteGroupsRequest; response: AdminDeleteGroupsResponse; kind: "single" };
   DeleteGroupOffsets: { request: DeleteGroupOffsetsRequest; response: DeleteGroupOffsetsResponse; kind: "single" };
@@ -1471,6 +1472,21 @@ export interface TopicConsumerGroup {
 export interface DescribeGroupLagRequest {
   groupId: string;
   refresh: boolean;
+}
+
+export interface DescribeManyGroupsRequest {
+  groupIds: string[];
+  includeLag: boolean;
+  refresh: boolean;
+}
+
+export interface DescribeManyGroupsResponse {
+  groups: GroupWithLag[];
+}
+
+export interface GroupWithLag {
+  group?: DescribeGroupResponse;
+  lag?: DescribeGroupLagResponse;
 }
 
 export type LagTrend = "TREND_UNKNOWN" | "CATCHING_UP" | "STEADY" | "FALLING_BEHIND" | "STUCK";

@@ -9,8 +9,9 @@ use futures::StreamExt;
 use super::RequestContext;
 use broker::service;
 
-/// The maximum number of concurrent coordinator calls for one request.
-const MAX_CONCURRENT_CALLS: usize = 32;
+/// The maximum number of concurrent coordinator calls for one request. With several for each coordinator partition, they
+/// share its rounds.
+const MAX_CONCURRENT_CALLS: usize = 256;
 
 /// Runs calls for many groups and returns the results in order. Concurrency is limited, so that one client cannot fill
 /// the request queue of a coordinator partition.

@@ -8,6 +8,7 @@ mod console;
 mod failover;
 mod group_outages;
 mod kafka_offsets;
+mod many_groups;
 mod quotas;
 mod refusals;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
@@ -15,3 +16,4 @@ mod schema_limits;
 mod schemas;
 mod streams;
 mod transactions;
+mod watches;

@@ -316,6 +316,7 @@ fn no_response_or_metric_names_a_topic_that_the_caller_may_not_describe() {
     let is_control = |method: &str| {
         [
             "DescribeGroup",
+            "DescribeManyGroups",
             "DescribeTransaction",
             "ResetGroupOffsets",
             "Committed",
@@ -323,7 +324,7 @@ fn no_response_or_metric_names_a_topic_that_the_caller_may_not_describe() {
         .contains(&method)
     };
     let (revealing, called) = runtime.block_on(revealing_methods(&node, Ipv4Addr::LOCALHOST, is_control));
-    assert_eq!((revealing.len(), called), (4, 4), "{revealing:?}");
+    assert_eq!((revealing.len(), called), (5, 5), "{revealing:?}");
     let (revealing, called) = runtime.block_on(revealing_methods(&node, STRANGER, |_| true));
     println!("{called} public gRPC methods called; those that name the topic: {revealing:?}");
     assert!(called > 50 && revealing.is_empty(), "{revealing:?}");

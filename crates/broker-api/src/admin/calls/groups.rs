@@ -3,9 +3,10 @@
 use protocol::grpc::v1::{
     AdminDeleteGroupsRequest, AdminDeleteGroupsResponse, AdminListOffsetsRequest, AdminListOffsetsResponse,
     DeleteGroupOffsetsRequest, DeleteGroupOffsetsResponse, DescribeGroupLagRequest, DescribeGroupLagResponse,
-    DescribeGroupRequest, DescribeGroupResponse, ListGroupLagRequest, ListGroupLagResponse,
-    ListGroupsRequest, ListGroupsResponse, RedriveGivenUpRequest, RedriveGivenUpResponse,
-    ResetGroupOffsetsRequest, ResetGroupOffsetsResponse, SkipRecordRequest, SkipRecordResponse,
+    DescribeGroupRequest, DescribeGroupResponse, DescribeManyGroupsRequest, DescribeManyGroupsResponse,
+    ListGroupLagRequest, ListGroupLagResponse, ListGroupsRequest, ListGroupsResponse, RedriveGivenUpRequest,
+    RedriveGivenUpResponse, ResetGroupOffsetsRequest, ResetGroupOffsetsResponse, SkipRecordRequest,
+    SkipRecordResponse,
 };
 use tonic::Status;
 
@@ -34,6 +35,14 @@ pub(super) async fn describe_group_lag(
 ) -> Result<DescribeGroupLagResponse, Status> {
     call.known_view()?;
     Ok(call.describe_group_lag(request, call.forwarding).await)
+}
+
+pub(super) async fn describe_many_groups(
+    call: &AdminCall<'_>,
+    request: DescribeManyGroupsRequest,
+) -> Result<DescribeManyGroupsResponse, Status> {
+    call.known_view()?;
+    call.describe_many_groups(request, call.forwarding).await
 }
 
 pub(super) async fn admin_delete_groups(

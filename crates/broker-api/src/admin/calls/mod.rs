@@ -136,6 +136,7 @@ route! {
     groups::list_groups(ListGroupsRequest).await -> ListGroupsResponse, NO_EVENT;
     groups::describe_group(DescribeGroupRequest).await -> DescribeGroupResponse, NO_EVENT;
     groups::describe_group_lag(DescribeGroupLagRequest).await -> DescribeGroupLagResponse, NO_EVENT;
+    groups::describe_many_groups(DescribeManyGroupsRequest).await -> DescribeManyGroupsResponse, NO_EVENT;
     groups::list_group_lag(ListGroupLagRequest).await -> ListGroupLagResponse, NO_EVENT;
     groups::admin_delete_groups(AdminDeleteGroupsRequest).await -> AdminDeleteGroupsResponse,
         event(DeleteGroup);

@@ -1,11 +1,11 @@
 //! Answers requests about lag, from the history of a tracked group or from the positions of an idle one.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::group::{GroupCounts, GroupId, GroupPositions};
+use coordinator::group::{GroupCounts, GroupId, GroupLag, GroupPositions};
 use protocol::grpc::v1::{
     DescribeGroupLagResponse, DescribeGroupResponse, GroupLagSummary, LagDiagnosis, OffsetAnswer,
     OffsetQuery, TopicConsumerGroup, UnprocessedRecords,
@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use super::cause::{LagEvidence, diagnose};
 use super::history::GroupHistory;
 use super::monitor::{LagMonitor, MAX_SEARCHES};
-use super::partitions::{Search, lookups};
+use super::partitions::{KnownPartitions, Search, lookups};
 use super::schedule::MeasurementSchedule;
 use super::selection::RankedGroup;
 use super::{ConsumerLag, positions, unprocessed};
@@ -49,7 +49,33 @@ pub(super) struct CachedAnswers {
     groups_by_topic: HashMap<String, Vec<TopicConsumerGroup>>,
 }
 
+/// A group without a history, whose lag a request measures.
+struct IdleGroup {
+    /// Its position in the request.
+    index: usize,
+    lag: GroupLag,
+    unmoved_for: Option<Duration>,
+    /// A copy of what the monitor knows about its partitions.
+    partitions: KnownPartitions,
+    searches: Vec<Search>,
+    /// The position of each search among the request's queries.
+    query_indexes: Vec<usize>,
+}
+
 impl LagMonitor {
+    fn idle_group(&self, index: usize, id: &str) -> Option<IdleGroup> {
+        let (group, (_, now_ms)) = (self.group(id)?, self.measured_at?);
+        let lag = group.to_lag(now_ms);
+        Some(IdleGroup {
+            index,
+            unmoved_for: group.unmoved_for(now_ms),
+            partitions: self.partitions.copy_for(&lag),
+            lag,
+            searches: Vec::new(),
+            query_indexes: Vec::new(),
+        })
+    }
+
     /// The indexes of all groups, by descending estimated lag in seconds.
     fn furthest_behind(&mut self) -> Arc<[usize]> {
         let order = self.answers.furthest_behind.get_or_insert_with(|| {
@@ -265,45 +291,78 @@ impl LagHistory {
         groups.await
     }
 
-    /// The lag of a group, or `None` if it is newer than the last measurement. `find_offsets` runs the queries that an idle
-    /// group needs.
+    /// The lag of each group, or `None` if it is newer than the last measurement. `find_offsets` runs the queries that idle
+    /// groups need, each of them once.
     pub(crate) async fn describe<R: Future<Output = Vec<OffsetAnswer>>>(
         &self,
-        group: &str,
+        groups: Vec<String>,
         find_offsets: impl Fn(Vec<OffsetQuery>) -> R,
-    ) -> Option<(DescribeGroupLagResponse, PartialDiagnosis)> {
-        let id = group.to_owned();
-        let tracked = self.run(move |monitor| Some(monitor.describe(&id, monitor.histories.get(&id)?)));
-        if let Some(tracked) = tracked.await {
-            return Some(tracked);
-        }
-        let id = group.to_owned();
+    ) -> Vec<Option<(DescribeGroupLagResponse, PartialDiagnosis)>> {
         let planned = self.run(move |monitor| {
-            let (group, at) = (monitor.group(&id)?, monitor.measured_at?);
-            let lag = group.to_lag(at.1);
-            Some((
-                monitor.partitions.copy_for(&lag),
-                lag,
-                at,
-                group.unmoved_for(at.1),
-            ))
+            let tracked = |id: &String| Some(monitor.describe(id, monitor.histories.get(id)?));
+            let described: Vec<_> = groups.iter().map(tracked).collect();
+            let untracked = groups
+                .iter()
+                .enumerate()
+                .filter(|&(index, _)| described[index].is_none());
+            let idle: Vec<_> = untracked
+                .filter_map(|(index, id)| monitor.idle_group(index, id))
+                .collect();
+            (described, idle, monitor.measured_at)
         });
-        let (mut partitions, lag, (then, then_ms), unmoved_for) = planned.await?;
+        let (mut described, mut idle, measured_at) = planned.await;
+        let Some((then, then_ms)) = measured_at.filter(|_| !idle.is_empty()) else {
+            return described;
+        };
         let deadline = Instant::now() + SEARCH_TIMEOUT;
         let find = |queries| timeout_at(deadline, find_offsets(queries));
-        let places: Vec<_> = positions(&lag).map(|(place, _)| place).collect();
+        let places = idle
+            .iter()
+            .flat_map(|group| positions(&group.lag).map(|(place, _)| place));
+        let places = Vec::from_iter(places.collect::<BTreeSet<_>>());
         let [starts, ends, stable] = lookups(&places);
         let results = <[_; 3]>::from(tokio::join!(find(starts), find(ends), find(stable)));
+        let results = results.map(Result::unwrap_or_default);
         let at = (Instant::now(), then_ms + then.elapsed().as_millis() as i64);
-        partitions.sample_all(at.0, &places, &results.map(Result::unwrap_or_default));
-        let searches = partitions.plan(at.0, [&lag], MAX_SEARCHES);
-        let queries = searches.iter().map(Search::query).collect();
-        let found = find(queries).await.unwrap_or_default();
-        let described = self.run(move |monitor| {
-            partitions.record(at.0, &searches, &found);
-            let history = GroupHistory::of_idle(partitions.measure(&lag, at), at, unmoved_for);
-            monitor.describe(lag.group.as_str(), &history)
+        let planned = self.run(move |_| {
+            let (mut queries, mut indexes) = (Vec::new(), HashMap::new());
+            for group in &mut idle {
+                for (place, _) in positions(&group.lag) {
+                    let index = places.binary_search(&place).ok();
+                    let found = results.each_ref().map(|results| results.get(index?)?.offset);
+                    group.partitions.sample(at.0, &place, found);
+                }
+                group.searches = group.partitions.plan(at.0, [&group.lag], MAX_SEARCHES);
+                for search in &group.searches {
+                    group
+                        .query_indexes
+                        .push(*indexes.entry(search.query()).or_insert_with_key(|query| {
+                            queries.push(query.clone());
+                            queries.len() - 1
+                        }));
+                }
+            }
+            (idle, queries)
         });
-        Some(described.await)
+        let (idle, queries) = planned.await;
+        let mut found = Vec::with_capacity(queries.len());
+        for some in queries.chunks(MAX_SEARCHES) {
+            let Ok(answers) = find(some.to_vec()).await else {
+                break;
+            };
+            found.extend(answers);
+        }
+        let described = self.run(move |monitor| {
+            for mut group in idle {
+                let answer = |&index: &usize| found.get(index).cloned();
+                let answers: Vec<_> = group.query_indexes.iter().map_while(answer).collect();
+                group.partitions.record(at.0, &group.searches, &answers);
+                let history =
+                    GroupHistory::of_idle(group.partitions.measure(&group.lag, at), at, group.unmoved_for);
+                described[group.index] = Some(monitor.describe(group.lag.group.as_str(), &history));
+            }
+            described
+        });
+        described.await
     }
 }

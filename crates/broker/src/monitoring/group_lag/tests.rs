@@ -125,8 +125,11 @@ async fn abandoned_groups_have_a_bounded_cost_and_are_still_answered() {
 
     tokio::time::advance(INTERVAL * 12 * 7).await;
     let (oldest, diagnosis) = history
-        .describe("g200", |queries| std::future::ready(search(queries)))
+        .describe(vec!["g200".to_owned()], |queries| {
+            std::future::ready(search(queries))
+        })
         .await
+        .remove(0)
         .unwrap();
     let sample = oldest.samples[0];
     assert_eq!(

@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for one coordinator request. It exceeds the coordinator's own waits: up to five seconds for offsets from
 /// leaders, and `offsets.commit.timeout.ms` (five seconds) for its write. A hung coordinator is detected much earlier,
 /// because its connection goes silent.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A response that can carry a top-level error.
 pub(super) trait GroupAdminResponse: Default + Send {

@@ -1,8 +1,9 @@
 //! Describes a group of any type, with the end offsets of its partitions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use crate::peers::admin::PeerAdminClient;
+use futures::future::join_all;
 use kafka_protocol::messages::GroupId as WireGroupId;
 use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
@@ -40,8 +41,8 @@ impl GroupAdminCall for DescribeGroupCall {
     }
 
     async fn call_local(&self, service: &CallerScopedBrokerService) -> DescribeGroupResponse {
-        let described = service.describe_group_here(self.group()).await;
-        described.unwrap_or_else(|code| DescribeGroupResponse::failed(group_error(code, self.group())))
+        let group = std::slice::from_ref(&self.0.group_id);
+        service.describe_groups_here(group).await.remove(0)
     }
 
     async fn call_remote(&self, mut coordinator: PeerAdminClient) -> Result<DescribeGroupResponse, Status> {
@@ -61,13 +62,28 @@ pub(super) struct CommittedPartitionOffset {
 pub(super) type CommittedOffsets = BTreeMap<(String, i32), CommittedPartitionOffset>;
 
 impl CallerScopedBrokerService {
-    async fn describe_group_here(&self, group: &str) -> Result<DescribeGroupResponse, ErrorCode> {
+    /// Describes groups that this broker coordinates, in order.
+    pub(super) async fn describe_groups_here(&self, groups: &[String]) -> Vec<DescribeGroupResponse> {
+        let each = groups.iter().map(async |group| {
+            let described = self.describe_without_ends(group).await;
+            described.unwrap_or_else(|code| DescribeGroupResponse::failed(group_error(code, group)))
+        });
+        let mut described = join_all(each).await;
+        let consumer_groups = described
+            .iter_mut()
+            .filter(|group| group.group_type != GroupKind::Share.name());
+        self.add_ends(consumer_groups.flat_map(|group| &mut group.offsets).collect())
+            .await;
+        described
+    }
+
+    /// Only a share group gets its end offsets here.
+    async fn describe_without_ends(&self, group: &str) -> Result<DescribeGroupResponse, ErrorCode> {
         let mut described = self.describe_by_protocol(group).await?;
         described.offsets = if described.group_type == GroupKind::Share.name() {
             self.share_progress(group).await?
         } else {
-            let committed = self.committed_offsets(group).await?;
-            self.with_ends(committed, &described.members).await
+            partitions_of(self.committed_offsets(group).await?, &described.members)
         };
         group.clone_into(&mut described.group_id);
         described.coordinator = self.broker_id().get();
@@ -178,64 +194,75 @@ impl CallerScopedBrokerService {
         Ok(committed)
     }
 
-    /// Lists the partitions that the group has committed offsets for or is assigned, each with its end offset and lag.
-    async fn with_ends(&self, committed: CommittedOffsets, members: &[GroupMember]) -> Vec<GroupOffset> {
-        let mut offsets: BTreeMap<(String, i32), GroupOffset> = committed
-            .into_iter()
-            .map(|((topic, partition), committed)| {
-                let offset = GroupOffset {
-                    topic: topic.clone(),
-                    partition,
-                    committed_offset: Some(committed.offset),
-                    metadata: committed.metadata,
-                    ..GroupOffset::default()
+    /// Adds each partition's end offset and lag. A partition is looked up once, however many groups read it.
+    async fn add_ends(&self, offsets: Vec<&mut GroupOffset>) {
+        let (mut queries, mut indexes) = (Vec::new(), HashMap::new());
+        let lookups: Vec<_> = offsets
+            .iter()
+            .map(|offset| {
+                let mut index_of = |at| {
+                    *indexes
+                        .entry((offset.topic.as_str(), offset.partition, at))
+                        .or_insert_with(|| {
+                            queries.push(OffsetQuery {
+                                topic: offset.topic.clone(),
+                                partition: offset.partition,
+                                at: Some(at),
+                                ..OffsetQuery::default()
+                            });
+                            queries.len() - 1
+                        })
                 };
-                ((topic, partition), offset)
+                // Without a commit, every retained record counts as unread.
+                let start = offset
+                    .committed_offset
+                    .is_none()
+                    .then(|| index_of(At::Earliest(EarliestOffset {})));
+                (start, index_of(At::Latest(LatestOffset {})))
             })
             .collect();
-        for member in members {
-            for topic in &member.assignment {
-                for &partition in &topic.partitions {
-                    let offset = offsets
-                        .entry((topic.topic.clone(), partition))
-                        .or_insert_with(|| GroupOffset {
-                            topic: topic.topic.clone(),
-                            partition,
-                            ..GroupOffset::default()
-                        });
-                    offset.member_id.clone_from(&member.member_id);
-                }
-            }
-        }
-        let mut offsets: Vec<GroupOffset> = offsets.into_values().collect();
-        let query = |offset: &GroupOffset, at| OffsetQuery {
-            topic: offset.topic.clone(),
-            partition: offset.partition,
-            at: Some(at),
-            ..OffsetQuery::default()
-        };
-        let ends = offsets
-            .iter()
-            .map(|offset| query(offset, At::Latest(LatestOffset {})));
-        let uncommitted = offsets.iter().filter(|offset| offset.committed_offset.is_none());
-        let starts = uncommitted.map(|offset| query(offset, At::Earliest(EarliestOffset {})));
-        let (ends, starts) = (ends.collect(), starts.collect());
-        let (ends, starts) = tokio::join!(
-            self.find_offsets(ends, ForwardingPolicy::Cluster),
-            self.find_offsets(starts, ForwardingPolicy::Cluster),
-        );
-        let mut starts = starts.into_iter();
-        for (offset, end) in offsets.iter_mut().zip(ends) {
-            // Without a commit, every retained record counts as unread.
-            let position = offset.committed_offset.or_else(|| starts.next()?.offset);
-            offset.end_offset = end.offset;
-            offset.lag = end
-                .offset
+        let found = self.find_offsets(queries, ForwardingPolicy::Cluster).await;
+        for (offset, (start, end)) in offsets.into_iter().zip(lookups) {
+            let position = offset.committed_offset.or_else(|| found[start?].offset);
+            offset.end_offset = found[end].offset;
+            offset.lag = offset
+                .end_offset
                 .zip(position)
                 .map(|(end, position)| (end - position).max(0));
         }
-        offsets
     }
+}
+
+/// Lists the partitions that a group has committed offsets for or is assigned.
+fn partitions_of(committed: CommittedOffsets, members: &[GroupMember]) -> Vec<GroupOffset> {
+    let mut offsets: BTreeMap<(String, i32), GroupOffset> = committed
+        .into_iter()
+        .map(|((topic, partition), committed)| {
+            let offset = GroupOffset {
+                topic: topic.clone(),
+                partition,
+                committed_offset: Some(committed.offset),
+                metadata: committed.metadata,
+                ..GroupOffset::default()
+            };
+            ((topic, partition), offset)
+        })
+        .collect();
+    for member in members {
+        for topic in &member.assignment {
+            for &partition in &topic.partitions {
+                let offset = offsets
+                    .entry((topic.topic.clone(), partition))
+                    .or_insert_with(|| GroupOffset {
+                        topic: topic.topic.clone(),
+                        partition,
+                        ..GroupOffset::default()
+                    });
+                offset.member_id.clone_from(&member.member_id);
+            }
+        }
+    }
+    offsets.into_values().collect()
 }
 
 fn member(found: &DescribedGroupMember, consumer: bool) -> GroupMember {

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use coordinator::group::GroupPositions;
+use futures::future::join_all;
 use protocol::grpc::v1::{
     DescribeGroupLagRequest, DescribeGroupLagResponse, GroupLagSummary, LagDiagnosis, LagSample, LagTrend,
     ListGroupLagRequest, ListGroupLagResponse,
@@ -42,26 +43,8 @@ impl GroupAdminCall for DescribeLagCall {
     }
 
     async fn call_local(&self, service: &CallerScopedBrokerService) -> DescribeGroupLagResponse {
-        let group = self.group();
-        let broker = service.broker(AuthorizationGrant::FREE);
-        let history = &broker.lag_history;
-        if self.0.refresh {
-            history.refresh().await;
-        }
-        let find_offsets =
-            |queries| LeaderOffsetLookup(broker).find_offsets(queries, ForwardingPolicy::Cluster);
-        if let Some((mut known, partial)) = history.describe(group, find_offsets).await {
-            known.diagnosis = service.diagnose_lag(group, partial).await;
-            return known;
-        }
-        // The group is either newer than the last measurement or does not exist.
-        match service.describe_by_protocol(group).await {
-            Ok(_) => DescribeGroupLagResponse {
-                group_id: group.to_owned(),
-                ..DescribeGroupLagResponse::default()
-            },
-            Err(code) => DescribeGroupLagResponse::failed(group_error(code, group)),
-        }
+        let group = std::slice::from_ref(&self.0.group_id);
+        service.describe_lags_here(group, self.0.refresh).await.remove(0)
     }
 
     async fn call_remote(
@@ -83,12 +66,44 @@ impl CallerScopedBrokerService {
         forwarding: ForwardingPolicy,
     ) -> DescribeGroupLagResponse {
         let mut described = self.administer(DescribeLagCall(request), forwarding).await;
-        // The coordinator's response is unfiltered.
-        let view = self.view();
-        hide_topics(&mut described, |topic| {
-            view.may_with_topic(topic, Operation::Describe)
-        });
+        self.hide_lag_from_caller(&mut described);
         described
+    }
+
+    /// Removes what the caller may not see from a coordinator's response.
+    pub(super) fn hide_lag_from_caller(&self, lag: &mut DescribeGroupLagResponse) {
+        let view = self.view();
+        hide_topics(lag, |topic| view.may_with_topic(topic, Operation::Describe));
+    }
+
+    /// Describes the lag of groups that this broker coordinates, in order. The caller must be authorized for them.
+    pub(super) async fn describe_lags_here(
+        &self,
+        groups: &[String],
+        refresh: bool,
+    ) -> Vec<DescribeGroupLagResponse> {
+        let broker = self.broker(AuthorizationGrant::FREE);
+        if refresh {
+            broker.lag_history.refresh().await;
+        }
+        let find_offsets =
+            |queries| LeaderOffsetLookup(broker).find_offsets(queries, ForwardingPolicy::Cluster);
+        let measured = broker.lag_history.describe(groups.to_vec(), find_offsets).await;
+        let each = groups.iter().zip(measured).map(async |(group, measured)| {
+            if let Some((mut known, partial)) = measured {
+                known.diagnosis = self.diagnose_lag(group, partial).await;
+                return known;
+            }
+            // The group is either newer than the last measurement or does not exist.
+            match self.describe_by_protocol(group).await {
+                Ok(_) => DescribeGroupLagResponse {
+                    group_id: group.clone(),
+                    ..DescribeGroupLagResponse::default()
+                },
+                Err(code) => DescribeGroupLagResponse::failed(group_error(code, group)),
+            }
+        });
+        join_all(each).await
     }
 
     /// Lists the latest lag of the groups that the caller may describe together with all their topics.

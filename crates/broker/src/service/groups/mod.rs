@@ -8,6 +8,7 @@ mod coordinator_lookup;
 mod delete;
 mod delete_offsets;
 mod describe;
+mod describe_many;
 mod grpc_offsets;
 mod lag;
 mod list;
@@ -148,7 +149,12 @@ impl CallerScopedBrokerService {
         forwarding: ForwardingPolicy,
     ) -> DescribeGroupResponse {
         let mut described = self.administer(DescribeGroupCall(request), forwarding).await;
-        // The coordinator's response is unfiltered.
+        self.hide_from_caller(&mut described);
+        described
+    }
+
+    /// Removes what the caller may not see from a coordinator's response.
+    fn hide_from_caller(&self, described: &mut DescribeGroupResponse) {
         let view = self.view();
         let visible = |topic: &str| view.may_with_topic(topic, Operation::Describe);
         described.offsets.retain(|offset| visible(&offset.topic));
@@ -179,7 +185,6 @@ impl CallerScopedBrokerService {
                 member.subscribed_regex.clear();
             }
         }
-        described
     }
 
     /// Resets a group's committed offsets, or previews the reset.

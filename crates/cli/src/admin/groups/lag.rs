@@ -2,17 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures::future::join_all;
 use protocol::grpc::v1::{
-    DescribeGroupLagRequest, DescribeGroupLagResponse, DescribeGroupResponse, GroupOffset, LagTrend,
-    ListTopicsRequest,
+    DescribeGroupLagResponse, DescribeGroupResponse, GroupOffset, LagTrend, ListTopicsRequest,
 };
 use serde_json::Value;
 
-use super::{MAX_CONCURRENT_REQUESTS, offset_heading};
-use crate::admin::bootstrap::call;
+use super::offset_heading;
 use crate::admin::output::OutputTable;
-use crate::admin::{AuthenticatedAdminClient, OutputFormat, failure, or_none, response_of, units};
+use crate::admin::{AuthenticatedAdminClient, OutputFormat, or_none, response_of, units};
 use crate::printable::{eprint_line, printable};
 
 /// The columns that a table leaves out, because the lines below it or `ottla groups describe` show them.
@@ -28,12 +25,12 @@ const JSON_ONLY: [&str; 9] = [
     "left over",
 ];
 
-pub(super) async fn print(
-    client: &AuthenticatedAdminClient,
+/// `measured` has the lag of each of `groups`.
+pub(super) fn print(
     groups: &[DescribeGroupResponse],
+    measured: &[DescribeGroupLagResponse],
     format: OutputFormat,
 ) {
-    let measured = measure(client, groups).await;
     let is_table = format == OutputFormat::Table;
     let mut rows = OutputTable::new([
         "group",
@@ -55,7 +52,7 @@ pub(super) async fn print(
         "awaiting redrive",
         "left over",
     ]);
-    for (group, lag) in groups.iter().zip(&measured) {
+    for (group, lag) in groups.iter().zip(measured) {
         let partitions = lag
             .partitions
             .iter()
@@ -115,7 +112,7 @@ pub(super) async fn print(
     }
     rows.hide_in_table(format, |heading, _| JSON_ONLY.contains(&heading));
     rows.print(format);
-    for (group, lag) in groups.iter().zip(&measured) {
+    for (group, lag) in groups.iter().zip(measured) {
         if is_table && (!group.offsets.is_empty() || group.members.is_empty()) {
             let lines = [summary(group, lag), remarks(lag)].concat();
             let lines: Vec<_> = lines.iter().map(|line| printable(line)).collect();
@@ -158,38 +155,6 @@ pub(super) async fn unknown_end_offsets(
             .then(|| format!("the lag of {id} is unknown in {names}, because no leader responds"))
     });
     Ok(reasons.collect())
-}
-
-/// The coordinators' measurements, in the order of `groups`. The offsets are useful without them, so a failure only warns.
-async fn measure(
-    client: &AuthenticatedAdminClient,
-    groups: &[DescribeGroupResponse],
-) -> Vec<DescribeGroupLagResponse> {
-    let mut measured = Vec::with_capacity(groups.len());
-    for some in groups.chunks(MAX_CONCURRENT_REQUESTS) {
-        // A coordinator measures all its groups at once.
-        let refresh = measured.is_empty();
-        let calls = some.iter().map(async |group| {
-            let request = DescribeGroupLagRequest {
-                group_id: group.group_id.clone(),
-                refresh,
-            };
-            let reply = call(client.clone().describe_group_lag(request)).await;
-            let problem = match &reply {
-                Ok(lag) => failure(lag.error.as_ref()),
-                Err(error) => Some(error.to_string()),
-            };
-            if let Some(problem) = problem {
-                eprint_line!(
-                    "ottla: {}: the age and the cause of the lag are unknown: {problem}",
-                    group.group_id
-                );
-            }
-            reply.unwrap_or_default()
-        });
-        measured.extend(join_all(calls).await);
-    }
-    measured
 }
 
 fn age(offset: &GroupOffset, measured: Option<f64>, format: OutputFormat) -> Value {

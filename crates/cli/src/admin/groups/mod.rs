@@ -1,5 +1,6 @@
 //! `ottla groups`: list, describe, lag, records in flight, tasks, reset offsets, delete.
 
+mod fetch;
 mod given_up;
 mod lag;
 mod redrive;
@@ -7,10 +8,11 @@ mod reset;
 mod skip;
 mod work;
 
+use std::collections::HashSet;
 use std::process::ExitCode;
 
 use protocol::grpc::v1::{
-    AdminDeleteGroupsRequest, DeleteGroupOffsetsRequest, DescribeGroupRequest, DescribeGroupResponse,
+    AdminDeleteGroupsRequest, DeleteGroupOffsetsRequest, DescribeGroupLagResponse, DescribeGroupResponse,
     GroupMember, KafkaError, ListGroupsRequest,
 };
 use protocol::{CONSUMER_OFFSETS, ErrorCode};
@@ -21,9 +23,6 @@ use super::{
     output::OutputTable, response_of,
 };
 use crate::printable::eprint_line;
-
-/// The number of groups described concurrently. Each request takes seconds while a partition has no leader.
-const MAX_CONCURRENT_REQUESTS: usize = 32;
 
 /// Arguments of `ottla groups`.
 #[derive(Debug, clap::Args)]
@@ -151,8 +150,8 @@ impl GroupsArgs {
                 } else {
                     (groups, MissingGroupPolicy::Fail)
                 };
-                let (found, described) = describe(&client, names, missing).await?;
-                lag::print(&client, &found, format).await;
+                let (found, lags, described) = describe_with_lag(&client, names, missing, true).await?;
+                lag::print(&found, &lags, format);
                 let unknown = lag::unknown_end_offsets(&mut client, &found).await?;
                 if !unknown.is_empty() {
                     code = incomplete(&unknown);
@@ -229,34 +228,45 @@ async fn describe(
     groups: Vec<String>,
     missing: MissingGroupPolicy,
 ) -> anyhow::Result<(Vec<DescribeGroupResponse>, ExitCode)> {
-    let mut found = Vec::with_capacity(groups.len());
-    let mut code = ExitCode::SUCCESS;
-    for some in groups.chunks(MAX_CONCURRENT_REQUESTS) {
-        let requested: Vec<_> = some
-            .iter()
-            .map(|group_id| {
-                let mut client = client.clone();
-                let request = DescribeGroupRequest {
-                    group_id: group_id.clone(),
-                };
-                tokio::spawn(async move { client.describe_group(request).await })
-            })
-            .collect();
-        for (group_id, reply) in some.iter().zip(requested) {
-            let reply = response_of(reply.await?)?;
-            let is_gone = reply.error.as_ref().is_some_and(is_not_found);
-            if is_gone && missing == MissingGroupPolicy::Skip {
-                continue;
-            }
-            if let Some(message) = failure(reply.error.as_ref()) {
-                eprint_line!("ottla: {group_id}: {message}");
-                code = ExitCode::FAILURE;
-            } else {
-                found.push(reply);
-            }
-        }
-    }
+    let (found, _, code) = describe_with_lag(client, groups, missing, false).await?;
     Ok((found, code))
+}
+
+/// Like [`describe`], and also returns each group's lag, which is empty without `include_lag`.
+async fn describe_with_lag(
+    client: &AuthenticatedAdminClient,
+    mut groups: Vec<String>,
+    missing: MissingGroupPolicy,
+    include_lag: bool,
+) -> anyhow::Result<(
+    Vec<DescribeGroupResponse>,
+    Vec<DescribeGroupLagResponse>,
+    ExitCode,
+)> {
+    let mut named = HashSet::new();
+    groups.retain(|group| named.insert(group.clone()));
+    let (mut found, mut lags, mut code) = (Vec::new(), Vec::new(), ExitCode::SUCCESS);
+    for (group_id, reply) in groups
+        .iter()
+        .zip(fetch::groups(client, &groups, include_lag).await?)
+    {
+        let (group, lag) = (reply.group.unwrap_or_default(), reply.lag.unwrap_or_default());
+        if group.error.as_ref().is_some_and(is_not_found) && missing == MissingGroupPolicy::Skip {
+            continue;
+        }
+        if let Some(message) = failure(group.error.as_ref()) {
+            eprint_line!("ottla: {group_id}: {message}");
+            code = ExitCode::FAILURE;
+            continue;
+        }
+        // The offsets are useful without the coordinator's measurement, so its failure only warns.
+        if let Some(problem) = failure(lag.error.as_ref()) {
+            eprint_line!("ottla: {group_id}: the age and the cause of the lag are unknown: {problem}");
+        }
+        found.push(group);
+        lags.push(lag);
+    }
+    Ok((found, lags, code))
 }
 
 /// Like [`describe`], but a group of another type is a failure too.

@@ -1,0 +1,79 @@
+//! Fetches the descriptions of groups, many in each request.
+
+use futures::{StreamExt, TryStreamExt, stream};
+use protocol::grpc::v1::{
+    DescribeGroupLagRequest, DescribeGroupRequest, DescribeManyGroupsRequest, GroupWithLag,
+};
+use tonic::{Code, Status};
+
+use crate::admin::{AuthenticatedAdminClient, response_of};
+
+/// The number of groups in one request.
+const GROUPS_PER_REQUEST: usize = 250;
+/// The number of such requests at a time, so that the command and the brokers work at once.
+const CONCURRENT_REQUESTS: usize = 4;
+/// The number of groups that are described concurrently if each needs its own request.
+const CONCURRENT_GROUPS: usize = 32;
+
+/// Describes the groups in order, each with its own error.
+pub(super) async fn groups(
+    client: &AuthenticatedAdminClient,
+    ids: &[String],
+    include_lag: bool,
+) -> anyhow::Result<Vec<GroupWithLag>> {
+    let calls = ids
+        .chunks(GROUPS_PER_REQUEST)
+        .enumerate()
+        .map(async |(number, some)| {
+            let request = DescribeManyGroupsRequest {
+                group_ids: some.to_vec(),
+                include_lag,
+                // A coordinator measures all its groups at once, and later requests begin after one of these has ended.
+                refresh: number < CONCURRENT_REQUESTS,
+            };
+            match client.clone().describe_many_groups(request.clone()).await {
+                // The broker runs the previous release, or the groups have too many partitions for one response.
+                Err(status) if matches!(status.code(), Code::Unimplemented | Code::OutOfRange) => {
+                    let each = some.iter().enumerate();
+                    let each = each.map(|(index, id)| {
+                        alone(
+                            client.clone(),
+                            id,
+                            include_lag,
+                            request.refresh && index < CONCURRENT_GROUPS,
+                        )
+                    });
+                    let described = stream::iter(each).buffered(CONCURRENT_GROUPS).try_collect().await;
+                    response_of(Result::map(described, tonic::Response::new))
+                }
+                reply => Ok(response_of(reply)?.groups),
+            }
+        });
+    stream::iter(calls)
+        .buffered(CONCURRENT_REQUESTS)
+        .try_concat()
+        .await
+}
+
+async fn alone(
+    mut client: AuthenticatedAdminClient,
+    id: &str,
+    include_lag: bool,
+    refresh: bool,
+) -> Result<GroupWithLag, Status> {
+    let request = DescribeGroupRequest {
+        group_id: id.to_owned(),
+    };
+    let (group, mut lag) = (client.describe_group(request).await?.into_inner(), None);
+    if include_lag && group.error.is_none() {
+        let request = DescribeGroupLagRequest {
+            group_id: id.to_owned(),
+            refresh,
+        };
+        lag = Some(client.describe_group_lag(request).await?.into_inner());
+    }
+    Ok(GroupWithLag {
+        group: Some(group),
+        lag,
+    })
+}
