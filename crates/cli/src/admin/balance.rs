@@ -191,11 +191,11 @@ mod tests {
         let mut all: Vec<_> = (0..7)
             .map(|index| stuck("a", index, "no space", "Add a disk."))
             .collect();
-        all.push(stuck("b", 0, "no leader", ""));
+        all.push(stuck("b", 0, "no leader", "Start one."));
         assert_eq!(
             stuck_lines(&all),
             [
-                "b-0 cannot move: no leader.",
+                "b-0 cannot move: no leader. Start one.",
                 "a-0, a-1, a-2, a-3, a-4 and more cannot move: no space. Add a disk."
             ]
         );

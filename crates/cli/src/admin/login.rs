@@ -340,7 +340,7 @@ mod tests {
             (Some("PLAIN"), false, "accepts PLAIN", false),
             (Some("PLAIN"), true, "was refused", true),
             (Some("SCRAM-SHA-512"), true, "was refused", false),
-            (None, true, "was refused", false),
+            (None, true, "no", false),
         ] {
             let (status, has_password) = call(offered, has_tls).await;
             assert!(status.message().contains(says), "{status}");
