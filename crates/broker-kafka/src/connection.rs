@@ -34,8 +34,12 @@ use broker::serving_node::ServingNode;
 use broker_api::auth::{CredentialVerifier, Revocation, StaleMetadataError, StaleMetadataGuard};
 use server::listener::{FINISH_TIMEOUT, SniffedStream};
 
-/// The maximum number of Produce requests per connection that wait for acknowledgements concurrently.
+/// The maximum number of Produce requests per connection that wait for acknowledgements concurrently, unless they are large.
 const PIPELINE: usize = 64;
+
+/// Requests of this size are limited only by their bytes. Some clients send one for each partition, and a disk with slow
+/// syncs needs many of them at once.
+const LARGE_REQUEST_BYTES: usize = 32 << 10;
 
 /// The byte limit for pipelined Produce requests. A connection holds at most this much memory plus two requests of the
 /// maximum size.
@@ -215,7 +219,7 @@ async fn run(
                 in_flight.is_empty()
                     || (only_produce
                         && next.api.key == ApiKey::Produce
-                        && in_flight.len() < PIPELINE
+                        && (in_flight.len() < PIPELINE || next.body.len() >= LARGE_REQUEST_BYTES)
                         && bytes_in_flight + next.body.len() <= PIPELINE_BYTES)
             }
         };

@@ -31,8 +31,6 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
 const SEGMENT_COST_BYTES: u64 = 128 << 10;
 /// The number of bytes that a replica counts for if it has never had a record.
 const EMPTY_REPLICA_COST_BYTES: u64 = 1 << 10;
-/// A disk counts as saturated for this long after a writer has waited for it.
-const SATURATED_TIME: Duration = Duration::from_secs(1);
 
 /// The progress of a broker's scrubber.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -221,13 +219,16 @@ impl Scrubber {
 
 /// Advances the pass by about `budget` bytes. Blocking.
 fn scrub_step(manager: &ReplicaManager, pass: &mut ScrubPass, budget: u64) -> ScrubStep {
-    let (began, mut cost, mut met_saturated_disk) = (std::time::Instant::now(), 0, false);
+    let (began, mut cost, mut met_loaded_disk) = (std::time::Instant::now(), 0, false);
     while let Some((tp, from)) = pass.position().filter(|_| cost < budget) {
         let Ok(replica) = manager.partition(tp) else {
             pass.advance(None);
             continue;
         };
-        met_saturated_disk |= is_on_saturated_disk(&replica);
+        met_loaded_disk |= replica
+            .log()
+            .write_limiter()
+            .is_some_and(|limiter| limiter.is_loaded());
         let until = pass.end_of_replica(replica.log().log_end_offset());
         let (next, bytes) = match replica.scrub_blocking(from, until, budget - cost) {
             Ok(verified) => {
@@ -250,16 +251,8 @@ fn scrub_step(manager: &ReplicaManager, pass: &mut ScrubPass, budget: u64) -> Sc
     ScrubStep {
         cost,
         took: began.elapsed(),
-        met_saturated_disk,
+        met_loaded_disk,
     }
-}
-
-fn is_on_saturated_disk(replica: &Partition) -> bool {
-    let log = replica.log();
-    let since_wait = log
-        .write_limiter()
-        .and_then(|limiter| limiter.status().since_wait);
-    since_wait.is_some_and(|since| since < SATURATED_TIME)
 }
 
 fn on_replica_scrubbed(replica: Arc<Partition>) {

@@ -107,6 +107,22 @@ impl Traffic {
     }
 }
 
+/// The last few durations, oldest first.
+#[derive(Clone, Copy, Debug, Default)]
+struct RecentDurations([Duration; 5]);
+
+impl RecentDurations {
+    fn push(&mut self, duration: Duration) {
+        self.0[0] = duration;
+        self.0.rotate_left(1);
+    }
+
+    fn median(mut self) -> Duration {
+        self.0.sort_unstable();
+        self.0[self.0.len() / 2]
+    }
+}
+
 /// A sync that has begun.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RunningSync {
@@ -124,8 +140,10 @@ pub(crate) struct DiskModel {
     /// The time up to which `totals.busy` is complete.
     counted_until: Instant,
     last_sync_end: Instant,
-    /// The durations of the last syncs without a queue, oldest first.
-    latencies: [Duration; 5],
+    /// The last syncs without a queue, or the result of a latency check.
+    latencies: RecentDurations,
+    /// The same without such results. On some file systems, a sync of records takes much longer than a probe.
+    unloaded_syncs: RecentDurations,
     /// The mean seconds for which syncs have recently waited for something other than the latency and the writes.
     delay: f64,
     /// All requests. Its period is the horizon.
@@ -153,7 +171,8 @@ impl DiskModel {
             syncing_bytes: 0,
             counted_until: now,
             last_sync_end: now,
-            latencies: Default::default(),
+            latencies: RecentDurations::default(),
+            unloaded_syncs: RecentDurations::default(),
             delay: 0.0,
             transferred: over(MIN_HORIZON),
             recent: traffic(RECENT),
@@ -185,11 +204,12 @@ impl DiskModel {
         self.on_written(sync.bytes, took, now);
 
         if queued + self.recent.read.at(now) * RECENT.as_secs_f64() <= UNLOADED_BYTES as f64 {
-            self.latencies.rotate_left(1);
-            self.latencies[self.latencies.len() - 1] = took;
+            self.latencies.push(took);
+            self.unloaded_syncs.push(took);
             self.update_horizon();
         }
-        let explained = 2.0 * self.latency().as_secs_f64() + queued / self.recent.total(now).max(1.0);
+        let unloaded = self.unloaded_syncs.median().max(2 * self.latency());
+        let explained = unloaded.as_secs_f64() + queued / self.recent.total(now).max(1.0);
         let gap = now.saturating_duration_since(std::mem::replace(&mut self.last_sync_end, now));
         let weight = -(-gap.div_duration_f64(DELAY_PERIOD)).exp_m1();
         self.delay += weight * ((took.as_secs_f64() - explained).max(0.0) - self.delay);
@@ -229,7 +249,7 @@ impl DiskModel {
 
     /// Replaces the latency with one that was measured without a queue.
     pub(crate) fn set_latency(&mut self, latency: Duration) {
-        self.latencies.fill(latency);
+        self.latencies.0.fill(latency);
         self.update_horizon();
     }
 
@@ -240,9 +260,7 @@ impl DiskModel {
 
     /// The duration of a small sync without a queue.
     pub(crate) fn latency(&self) -> Duration {
-        let mut sorted = self.latencies;
-        sorted.sort_unstable();
-        sorted[sorted.len() / 2]
+        self.latencies.median()
     }
 
     /// The factor by which more syncs than usual must run at once to fill the disk, because each spends its time on the
@@ -292,6 +310,11 @@ impl DiskModel {
     /// The most bytes per second that the disk has stored for about [`SUSTAINED`]. A shorter time could be a burst.
     pub(crate) fn best_write_rate(&self) -> f64 {
         self.best_write_rate
+    }
+
+    /// Whether writes have queued behind a long sync within the last second.
+    pub(crate) fn is_loaded(&self, now: Instant) -> bool {
+        self.long_syncs.rate > 0.0 && now < self.long_syncs.updated + Duration::from_secs(1)
     }
 
     pub(crate) fn load(&self, now: Instant) -> VolumeLoad {

@@ -161,6 +161,11 @@ impl WriteLimiter {
         self.limit.load(SeqCst)
     }
 
+    /// Whether writes have recently queued behind a long sync on the logs' volume.
+    pub fn is_loaded(&self) -> bool {
+        self.logs.model.lock().is_loaded(Instant::now())
+    }
+
     /// Whether the write may be appended now.
     pub fn admits(&self, write: PendingWrite) -> bool {
         let is_overtaking = self.first_waiting.load(SeqCst) <= write.kind as u8;

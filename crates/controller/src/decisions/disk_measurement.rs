@@ -39,14 +39,9 @@ pub(super) struct DiskMeasurement {
     pub(super) differs_since: Option<MonotonicTime>,
 }
 
-/// The logs' volume and the journal's. An older broker reports only their sum.
+/// The logs' volume and the journal's.
 fn volumes(syncs: &DirectorySyncs) -> [VolumeSyncs; 2] {
-    let sum = VolumeSyncs {
-        count: syncs.count,
-        total_micros: syncs.total_micros,
-        ..VolumeSyncs::default()
-    };
-    [syncs.logs.unwrap_or(sum), syncs.journal.unwrap_or_default()]
+    [syncs.logs, syncs.journal].map(Option::unwrap_or_default)
 }
 
 impl DiskMeasurement {

@@ -66,8 +66,7 @@ impl Syncing {
     /// `sync_ms` has each broker's sync time. A broker with 0 is idle.
     fn pass(&mut self, seconds: u64, sync_ms: &[u64]) {
         self.pass_with(seconds, sync_ms, |syncs, &ms| {
-            syncs.count += ms.min(1);
-            syncs.total_micros += ms * 1000;
+            add_syncs(syncs, false, ms.min(1), ms, 0);
         });
     }
 

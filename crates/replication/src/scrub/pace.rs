@@ -10,7 +10,7 @@ const DUTY_CYCLE: u32 = 5;
 const LONGEST_INTERVAL: Duration = Duration::from_hours(7 * 24);
 /// The default rate grows to at most 1 MiB/s for each GiB of memory.
 const MEMORY_PER_RATE: u64 = 1024;
-/// Above the configured rate, and on a saturated disk, reads take at most one part in this many of a disk's time.
+/// Above the configured rate, and on a loaded disk, reads take at most one part in this many of a disk's time.
 const DISK_TIME_PARTS: u32 = 10;
 
 /// What the default rate follows.
@@ -38,15 +38,15 @@ pub(super) struct ScrubStep {
     /// The bytes that count against the rate.
     pub(super) cost: u64,
     pub(super) took: Duration,
-    /// Whether writers were waiting for a disk that it has read.
-    pub(super) met_saturated_disk: bool,
+    /// Whether writes were queueing on a disk that it has read. Linux throttles a disk's writes while its reads are slow.
+    pub(super) met_loaded_disk: bool,
 }
 
 impl ScrubStep {
     /// Returns the time from the start of this step to the start of the next.
     pub(super) fn interval(self, settings: ScrubSettings, size: BrokerSize) -> Duration {
         let configured = reading_time(self.cost, settings.bytes_per_second);
-        if self.met_saturated_disk {
+        if self.met_loaded_disk {
             return configured.max(self.took * DISK_TIME_PARTS);
         }
         reading_time(self.cost, size.rate(settings))
@@ -93,7 +93,7 @@ mod tests {
         let step = ScrubStep {
             cost,
             took: Duration::from_micros(cost / mb_per_second),
-            met_saturated_disk: is_saturated,
+            met_loaded_disk: is_saturated,
         };
         let seconds = step.interval(settings, size).as_secs_f64() * (size.stored_bytes / cost) as f64;
         (seconds / 86_400.0).round() as u64

@@ -29,6 +29,22 @@ fn only_lasting_long_syncs_give_a_high_share() {
 }
 
 #[test]
+fn a_disk_is_loaded_until_a_second_after_its_last_long_sync() {
+    let is_loaded = |sync_ms, at_ms| {
+        let (model, start) = after_syncs(sync_ms, 100, 50, 10);
+        model.is_loaded(start + Duration::from_millis(at_ms))
+    };
+    assert_eq!(
+        [
+            is_loaded(100, 10_500),
+            is_loaded(100, 11_500),
+            is_loaded(2, 10_000)
+        ],
+        [true, false, false]
+    );
+}
+
+#[test]
 fn the_best_write_rate_is_a_sustained_one() {
     let best =
         |mb_per_s, seconds| after_syncs(10, 10, mb_per_s, seconds).0.best_write_rate().round() as u64 / MB;
@@ -75,4 +91,22 @@ fn only_several_syncs_without_a_queue_change_the_latency() {
     assert_eq!([(); 3].map(|()| latency_after(4096, 0, 40)), [2, 2, 40]);
     assert_eq!(latency_after(0, 0, 0), 40);
     assert_eq!([(); 3].map(|()| latency_after(4096, MB, 90)), [40; 3]);
+}
+
+#[test]
+fn readers_are_not_blamed_for_syncs_that_were_as_slow_without_them() {
+    let (mut model, start) = after_syncs(50, 100, 1, 5);
+    model.set_latency(Duration::ZERO);
+    let mut now = start + Duration::from_secs(5);
+    let mut allowance_after = |sync_ms| {
+        for _ in 0..50 {
+            model.on_paced_io(5 * MB, 0, now);
+            let sync = model.begin_sync(4096, now);
+            now += Duration::from_millis(sync_ms);
+            model.end_sync(sync, now);
+        }
+        model.read_allowance(false, now) / 1e6
+    };
+    assert!(allowance_after(50) > 1000.0);
+    assert!(allowance_after(200) < 25.0);
 }

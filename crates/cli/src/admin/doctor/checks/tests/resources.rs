@@ -140,3 +140,41 @@ fn the_note_on_a_volume_at_its_limit_names_heavy_reads() {
     assert!(!reading.next_step.contains("compression.type"));
     assert!(writing.problem.ends_with("90 % of the time.") && writing.next_step.contains("compression.type"));
 }
+
+#[test]
+fn a_follower_that_holds_producers_back_is_named() {
+    let notes = |waits: &[(i32, i32, f64)]| {
+        let report = report(|cluster| {
+            for &(leader, broker_id, recent_share) in waits {
+                let wait = protocol::grpc::v1::FollowerWait {
+                    broker_id,
+                    recent_share,
+                };
+                diagnosis(cluster, leader).follower_waits.push(wait);
+            }
+        });
+        let notes = report.notes.into_iter();
+        notes
+            .map(|note| (note.problem, note.next_step))
+            .collect::<Vec<_>>()
+    };
+    let [(problem, next_step)] = &notes(&[(1, 2, 0.1), (1, 3, 0.6), (2, 3, 0.9)])[..] else {
+        panic!("one follower is slow");
+    };
+    assert_eq!(
+        problem,
+        "Broker 3 replicates more slowly than records arrive: producers on brokers 1 and 2 have recently waited for \
+         it up to 90 % of the time."
+    );
+    assert_eq!(next_step, "Check the network, the disks and the CPU of broker 3.");
+    assert!(
+        notes(&[(1, 3, 0.9)])[0]
+            .1
+            .starts_with("Check the network from broker 1 to broker 3")
+    );
+    assert!(
+        notes(&[(1, 2, 0.9), (1, 3, 0.9)])[0]
+            .1
+            .starts_with("Broker 1 waits for other followers too")
+    );
+}
