@@ -311,6 +311,16 @@ tests:
       - {expr: *firing, eval_time: 29m, exp_samples: []}
       - {expr: *firing, eval_time: 40m, exp_samples: [{labels: '{alertname="DiskSaturated"}', value: 1}]}
 
+  - name: producers wait for a follower during a burst, then for good
+    interval: 1m
+    input_series:
+      - *controller
+      - *broker
+      - {series: 'ottla_follower_wait_seconds_total{job="a", instance="b1", follower="3"}', values: 0+60x3 180x15 240+60x50}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 12m, exp_samples: []}
+      - {expr: *firing, eval_time: 40m, exp_samples: [{labels: '{alertname="FollowerSlow"}', value: 1}]}
+
   - name: a controller's fsync is slow
     interval: 1m
     input_series:

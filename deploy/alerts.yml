@@ -217,6 +217,14 @@ groups:
           summary: "Writers wait for log directory {{ $labels.directory }} on {{ $labels.instance }} {{ $value | humanizePercentage }} of the time."
           runbook: docs/operations.md#disksaturated
 
+      - alert: FollowerSlow
+        expr: rate(ottla_follower_wait_seconds_total[5m]) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Producers on {{ $labels.instance }} wait for broker {{ $labels.follower }} {{ $value | humanizePercentage }} of the time."
+          runbook: docs/operations.md#followerslow
+
       - alert: ControllerDiskSlow
         expr: histogram_quantile(0.99, rate(ottla_controller_log_flush_seconds_bucket[5m])) > 0.25
         for: 5m

@@ -35,8 +35,8 @@ def fires(*alerts: str) -> Callable[[Fault], Fault]:
     return register
 
 
-def _produce_request(topic: str, producer_id: int = _NO_PRODUCER, value: bytes = b"v") -> bytes:
-    """A record for partition 0, with acks=all; with a producer id, in a transaction that no coordinator knows of."""
+def _produce_request(topic: str, producer_id: int = _NO_PRODUCER, value: bytes = b"v", acks: int = -1) -> bytes:
+    """A record for partition 0; with a producer id, in a transaction that no coordinator knows of."""
     transactional = producer_id != _NO_PRODUCER
     epoch = sequence = 0 if transactional else -1
     batch = DefaultRecordBatchBuilder(2, 0, transactional, producer_id, epoch, sequence, 1000)
@@ -44,7 +44,7 @@ def _produce_request(topic: str, producer_id: int = _NO_PRODUCER, value: bytes =
     kind = ProduceRequest.TopicProduceData
     data = kind(name=topic, partition_data=[kind.PartitionProduceData(index=0, records=bytes(batch.build()))])
     name = "forgotten" if transactional else None
-    request = ProduceRequest(version=9, transactional_id=name, acks=-1, timeout_ms=60_000, topic_data=[data])
+    request = ProduceRequest(version=9, transactional_id=name, acks=acks, timeout_ms=60_000, topic_data=[data])
     request.with_header(correlation_id=1, client_id="faults")
     return bytes(request.encode(header=True, framed=True))
 
@@ -171,6 +171,14 @@ def writes_outrun_the_disk(cluster: Cluster) -> None:
     _inject(cluster, leader, "fdatasync", "delay_enter=400ms", cluster.first_segment(leader, "orders"))
     for _ in range(10):
         _keep_sending(leader, _produce_request("orders", value=bytes(500_000)))
+
+
+@fires("FollowerSlow")
+def writes_outrun_a_follower(cluster: Cluster) -> None:
+    leader, follower, _ = cluster.first_partition("orders")["replicas"]
+    _inject(cluster, follower, "fdatasync", "delay_enter=400ms", cluster.first_segment(follower, "orders"))
+    for _ in range(10):
+        _keep_sending(leader, _produce_request("orders", value=bytes(500_000), acks=1))
 
 
 @fires("ControllerDiskSlow")

@@ -695,6 +695,12 @@ export interface DiagnoseBrokerResponse {
   clientState?: ClientState;
   auditTopic?: AuditTopicStatus;
   ignoredGroupAcls: string;
+  followerWaits: FollowerWait[];
+}
+
+export interface FollowerWait {
+  brokerId: number;
+  recentShare: number;
 }
 
 export interface AuditTopicStatus {

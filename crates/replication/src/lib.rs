@@ -28,6 +28,7 @@ mod change_log;
 mod disk;
 mod error;
 mod exchange;
+mod follower_waits;
 mod hand_off;
 mod hasher;
 mod listeners;
@@ -61,6 +62,7 @@ pub use exchange::{
     FollowerFetchDecision, FollowerSnapshot, IsrChannel, IsrError, LeaderOffsets, LogDirAssignmentChannel,
     LogPosition, ProgressListener, ReplicaFetcher,
 };
+pub use follower_waits::FollowerWait;
 pub use hand_off::{merge_hand_offs, merge_hand_offs_of, notify_after_hand_offs};
 pub use listeners::ListenerSubscription;
 pub use manager::{CopyReport, ReplicaManager, ReplicaManagerConfig, StalledMove};

@@ -18,6 +18,7 @@ use crate::{
     catch_up_pace::CatchUpPaces,
     change_log::PartitionChangeLogLimiter,
     disk::{DiskQueueFull, DiskThreadPool},
+    follower_waits::FollowerWaits,
     partition::TailCacheMemoryBudget,
     remote::SharedTierContext,
     repair::SharedRepairContext,
@@ -49,6 +50,7 @@ pub(crate) struct SharedReplicaContext {
     /// The replication throttles for out-of-sync replicas.
     pub(crate) throttles: ReplicationThrottles,
     pub(crate) catch_up_paces: CatchUpPaces,
+    pub(crate) follower_waits: FollowerWaits,
     /// How many bytes of a follower's log stay in the page cache (`ottla.follower.page.cache.bytes`).
     pub(crate) follower_cache_bytes: AtomicU64,
     /// The latest metadata image that was passed to the replica manager.
@@ -101,6 +103,7 @@ impl SharedReplicaContext {
             tails: Arc::default(),
             throttles: ReplicationThrottles::default(),
             catch_up_paces: CatchUpPaces::default(),
+            follower_waits: FollowerWaits::default(),
             follower_cache_bytes: AtomicU64::new(u64::MAX),
             image: ArcSwap::default(),
             tier: SharedTierContext::default(),

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use protocol::{TopicPartition, wall_ms};
+use protocol::{BrokerId, TopicPartition, wall_ms};
 use storage::{
     CleanupBounds,
     hints::{PersistentHighWatermarkCache, SavedHighWatermark},
@@ -15,7 +15,7 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use super::{HostedReplica, ReplicaManager};
-use crate::{metric_names, partition::ReplicaCounts, sweep::TICK};
+use crate::{FollowerWait, metric_names, partition::ReplicaCounts, sweep::TICK};
 
 /// The number of maintenance ticks between two saves of the high watermarks to disk.
 const TICKS_PER_SAVE: u32 = 10;
@@ -109,11 +109,20 @@ impl ReplicaManager {
         metrics::gauge!(metric_names::OFFLINE_REPLICAS).set(counts.offline as f64);
         metrics::gauge!(metric_names::DAMAGED_RANGES).set(counts.damaged_ranges as f64);
         metrics::gauge!(metric_names::UNREPAIRABLE_RANGES).set(counts.unrepairable_ranges as f64);
+        for (follower, wait) in self.follower_waits() {
+            metrics::counter!(metric_names::FOLLOWER_WAIT_SECONDS, "follower" => follower.to_string())
+                .absolute(wait.total.as_secs());
+        }
         let scrub_age_ms = match self.scrub_status().last_pass_ms {
             Some(ended_ms) => wall_ms().abs_diff(ended_ms),
             None => self.shared.now().0,
         };
         metrics::gauge!(metric_names::SCRUB_AGE).set(Duration::from_millis(scrub_age_ms).as_secs_f64());
+    }
+
+    /// Returns how long producers have waited for each follower that has ever held them back.
+    pub fn follower_waits(&self) -> Vec<(BrokerId, FollowerWait)> {
+        self.shared.follower_waits.measure(self.shared.now())
     }
 
     /// Returns the high watermarks that have changed since they were last saved.

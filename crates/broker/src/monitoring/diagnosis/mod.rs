@@ -11,7 +11,7 @@ use std::sync::Arc;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use protocol::grpc::v1::{
-    DiagnoseBrokerResponse, DiskDiagnosis, ListenerDiagnosis, SigningKeyStatus, StalledMove,
+    DiagnoseBrokerResponse, DiskDiagnosis, FollowerWait, ListenerDiagnosis, SigningKeyStatus, StalledMove,
 };
 use protocol::wall_ms;
 use replication::{LogDirectory, ReplicaManager};
@@ -181,6 +181,11 @@ impl BrokerDiagnostics {
                     Status::unavailable(format!("the broker cannot check its login: {error}"))
                 })?;
         let node_tls = config.node_security.brokers.tls.as_ref();
+        let waits = self.replicas.follower_waits().into_iter();
+        let waits = waits.map(|(follower, wait)| FollowerWait {
+            broker_id: follower.get(),
+            recent_share: wait.recent_share,
+        });
         Ok(DiagnoseBrokerResponse {
             // The service adds these.
             stalled_share_windows: Vec::new(),
@@ -195,6 +200,7 @@ impl BrokerDiagnostics {
                 .collect(),
             brokers,
             controllers,
+            follower_waits: waits.collect(),
             internal_port_bypasses_acls: has_default_password
                 || (config.authorizer.is_some() && !config.node_security.is_authenticated()),
             node_certificate_seconds_left: node_tls.map(|tls| seconds_left(&tls.certificate())),

@@ -304,7 +304,8 @@ fn producers_wait_for_a_member_that_is_slow_but_not_for_one_that_has_stopped() {
             .state
             .leader()
             .unwrap()
-            .has_overloaded_member(Offset(100), replica.now)
+            .overloaded_members(Offset(100), replica.now)
+            .eq([THREE])
     };
     assert!(!overloaded_after(0, 2), "a burst");
     assert!(overloaded_after(1, 4));

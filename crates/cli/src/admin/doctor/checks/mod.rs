@@ -17,6 +17,7 @@ mod restart;
 mod scrubber;
 mod security;
 mod share_groups;
+mod slow_followers;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -34,6 +35,7 @@ pub(super) fn validate(seen: &CollectedDiagnostics) -> DoctorReport {
         Some(cluster) => {
             peers::validate(cluster, &mut report);
             resources::validate(cluster, &mut report);
+            slow_followers::check(cluster, &mut report);
             client_state::check(cluster, &mut report);
             clocks::validate(cluster, &mut report);
             versions::validate(cluster, &mut report);
