@@ -63,7 +63,8 @@ pub(super) async fn wait(config: &Arc<BrokerConfig>, identity: Arc<NodeIdentity>
                 responding = replies.len(),
                 failures = failures.join("; "),
                 "{WAITING}: start all controllers with this release. To keep those of {FLOOR_RELEASE} running instead, start \
-                 this broker with {FLOOR_RELEASE} again, and run `ottla features upgrade` before you upgrade it"
+                 this broker with {FLOOR_RELEASE} again, and run `ottla features upgrade` before you upgrade it. \
+                 If the controllers' data is lost, recover the quorum with the release that this broker ran last"
             );
         }
         tokio::time::sleep(backoff.advance()).await;

@@ -30,6 +30,7 @@ use crate::identity::NodeIdentity;
 use crate::imported_metadata::ImportedMetadata;
 use crate::joins_quorum::{BootstrapChecks, StorageFormattingTrigger};
 use crate::metric;
+use crate::migration_guard::MigrationGuard;
 use crate::node_service::NodeProbeService;
 use crate::quorum_recovery::MetadataImageExportService;
 use crate::raft::{RaftNode, RaftSettings, RaftStartError, StartupScramCredentials};
@@ -231,6 +232,11 @@ impl Controller {
             "voter discovery",
             node.voter_discovery().clone().run(stop.clone()),
         );
+        supervision::spawn_optional(
+            "migration guard",
+            stop.clone()
+                .run_until_cancelled_owned(node.clone().stop_at_old_release()),
+        );
         supervision::spawn_essential("quorum membership", node.clone().follow_members(stop.clone()));
         let dialer = identity.dialer.clone();
         let lookups = broker_lookups::run(node.images(), move |address| {
@@ -372,5 +378,6 @@ async fn identify(
         directory_id: properties.directory_id,
         incarnation,
         dialer,
+        migration: MigrationGuard::default(),
     })
 }

@@ -6,6 +6,8 @@ use protocol::hello::{HandshakeMismatch, LocalNodeIdentity};
 use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
 use transport::{Dialer, NodeIdMismatch, check_caller};
 
+use crate::migration_guard::MigrationGuard;
+
 /// The identity that a controller process presents to other nodes: its cluster, node, directory and incarnation ids.
 #[derive(Clone, Debug)]
 pub struct NodeIdentity {
@@ -19,6 +21,8 @@ pub struct NodeIdentity {
     pub incarnation: IncarnationId,
     /// Opens connections to other nodes.
     pub dialer: Dialer,
+    /// Learns of every peer that is rejected for its old release.
+    pub(crate) migration: MigrationGuard,
 }
 
 /// Why a peer's handshake message (hello) is rejected.
@@ -127,7 +131,11 @@ impl NodeIdentity {
     }
 
     fn verify(&self, hello: &InternalHello) -> Result<VerifiedPeer, HandshakeError> {
-        self.local().check(hello)?;
+        self.local().check(hello).inspect_err(|mismatch| {
+            if let HandshakeMismatch::Release(old) = mismatch {
+                self.migration.on_old_release(*old);
+            }
+        })?;
         let peer = BrokerId(hello.node_id);
         Ok(VerifiedPeer {
             node_id: peer,
@@ -180,6 +188,7 @@ mod tests {
             directory_id: DirectoryId::random(),
             incarnation: IncarnationId::random(),
             dialer: Dialer::plain(),
+            migration: MigrationGuard::default(),
         }
     }
 

@@ -29,6 +29,7 @@ pub mod imported_metadata;
 pub mod initial_controllers;
 mod joins_quorum;
 mod metric;
+mod migration_guard;
 mod node_service;
 mod prober;
 pub mod quorum_recovery;

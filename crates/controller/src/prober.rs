@@ -123,6 +123,7 @@ mod tests {
             directory_id: DirectoryId::random(),
             incarnation: IncarnationId::random(),
             dialer: Dialer::plain(),
+            migration: crate::migration_guard::MigrationGuard::default(),
         }
     }
 

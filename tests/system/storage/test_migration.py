@@ -2,12 +2,14 @@
 
 import json
 import os
+import shutil
 import urllib.error
 import urllib.request
 
 import pytest
 
 from storage.test_released_data import ARCHIVES, FLOOR, WITH_POLICIES, check_everything, levels, unpacked
+from support.launcher import node_settings
 from support.waiting import wait_for
 
 BELOW_FLOOR = [archive for archive in ARCHIVES if archive not in WITH_POLICIES]
@@ -53,6 +55,18 @@ def test_the_migration_survives_a_killed_controller_and_a_late_broker(archive):
         cluster.resume()
         check_everything(cluster, archive)
         assert "replicas move" not in cluster.log(101)
+
+
+def test_a_quorum_below_the_floor_is_not_recovered():
+    with unpacked(RELEASE_0_5) as cluster:
+        shutil.rmtree(cluster.home(101))
+        address = cluster.internal_address(101)
+        settings = node_settings(101, [cluster.home(101)], {101: address}, {"CONTROLLER": address})
+        config = cluster.write_properties("101", settings)
+        options = ["--config", config, "--yes", "--log-dir", cluster.home(1)]
+        refused = cluster.ottla("quorum", "recover", *options, check=False)
+        assert refused.returncode == 1
+        assert "recover the quorum with that release" in refused.stderr
 
 
 @pytest.mark.release

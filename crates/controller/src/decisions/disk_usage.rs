@@ -1,5 +1,5 @@
-//! Replica sizes and free disk space, as brokers report them in heartbeats. Older brokers report no free space and
-//! only the sizes of large replicas; what is not reported is unknown, and never keeps a replica from being placed.
+//! Replica sizes and free disk space, as brokers report them in heartbeats.
+//! What is not reported is unknown, and never keeps a replica from being placed.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::LazyLock;

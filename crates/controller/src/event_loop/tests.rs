@@ -15,6 +15,7 @@ async fn active(dir: &std::path::Path) -> EventLoop {
         directory_id: DirectoryId::random(),
         incarnation: IncarnationId::random(),
         dialer: transport::Dialer::plain(),
+        migration: crate::migration_guard::MigrationGuard::default(),
     });
     let voters = [(identity.node_id, "127.0.0.1:1".to_owned())];
     let raft = RaftSettings::default();

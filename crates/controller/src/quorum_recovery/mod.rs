@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use metadata::{ClusterImage, MetadataLogPosition, with_epochs_of};
+use protocol::features::METADATA_FLOOR;
 use protocol::hello::LocalNodeIdentity;
 use protocol::{BrokerId, ClusterId, DirectoryId, IncarnationId};
 use storage::format::meta_properties;
@@ -35,6 +36,7 @@ pub(crate) use self::supersession::QuorumReplacementWatcher;
 pub use self::survey::{
     BrokerAppliedMetadata, BrokerMetadataQueryResult, KnownNodes, MetadataFoundOnNodes, RunningController,
 };
+use crate::event_loop::is_fresh;
 use crate::raft::{MetadataLogRecoveryError, OfflineMetadataLog, RecoveredLogState};
 use crate::removal;
 
@@ -105,6 +107,12 @@ pub enum QuorumRecoveryError {
         "the metadata has no cluster id. Run `ottla format --cluster-id ID` for this controller, then run the command again"
     )]
     NoClusterId,
+    /// Brokers would wait for the migration before they accept the recovery, and the migration for the recovery.
+    #[error(
+        "the newest metadata is at metadata.version {0}, and this release needs {METADATA_FLOOR}. Start the brokers with the release \
+         that they ran last, recover the quorum with that release, and then upgrade"
+    )]
+    BelowFloor(i16),
 }
 
 /// A planned quorum recovery that waits for the operator's confirmation.
@@ -189,6 +197,9 @@ impl SurvivingController {
                 .ok_or(QuorumRecoveryError::NoClusterId)?
                 .clone(),
         };
+        if base.image.metadata_version() < METADATA_FLOOR && !is_fresh(&base.image) {
+            return Err(QuorumRecoveryError::BelowFloor(base.image.metadata_version()));
+        }
         let is_excluded = |applied: &BrokerAppliedMetadata| {
             applied.position.is_some_and(|at| !at.is_in_log_of(&base.image))
                 || applied

@@ -179,7 +179,7 @@ impl MetadataFoundOnNodes {
     ) -> Result<BrokerAppliedMetadata, String> {
         let status = reply.metadata.as_ref();
         if status.is_some_and(|status| status.starting) {
-            return Err("the broker is still opening its log directories".to_owned());
+            return Err("the broker has not opened its log directories yet; its log says why".to_owned());
         }
         let position = status.and_then(MetadataLogPosition::from_status);
         // Most brokers are at the same entry, and an image can be large.

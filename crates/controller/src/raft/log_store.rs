@@ -20,7 +20,9 @@ use openraft::{LogState, OptionalSend};
 use parking_lot::Mutex;
 use prost::Message;
 use protocol::Offset;
+use protocol::features::METADATA_VERSION;
 use protocol::grpc::v1::MetadataEntry;
+use protocol::grpc::v1::metadata_record::Record;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use storage::{Log, LogConfig, OpenOptions, ReadRequest, StorageError};
@@ -32,7 +34,6 @@ use super::exhaustion::{ExhaustionRetry, is_exhaustion};
 use super::log_writer::{LogWriter, LogWriterJob, offset_after, purge_log};
 use super::quorum_state::{ALWAYS_BACKED_UP, QuorumState, QuorumStateError, StoredVoterDirectoryId};
 use super::start_error::DAMAGE_ADVICE;
-use super::startup_users::finalized_level;
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
 
 /// The lock file that prevents a second process from opening the log.
@@ -473,7 +474,11 @@ fn level_in(entry: &Entry) -> Option<i16> {
     let Payload::Normal(command) = &entry.payload else {
         return None;
     };
-    finalized_level(&MetadataEntry::decode(command.entry.clone()).ok()?.records)
+    let records = MetadataEntry::decode(command.entry.clone()).ok()?.records;
+    records.iter().rev().find_map(|record| match &record.record {
+        Some(Record::Feature(feature)) if feature.name == METADATA_VERSION => feature.level.try_into().ok(),
+        _ => None,
+    })
 }
 
 /// Creates the log's directory if it is absent, and locks it against other processes until the returned file is closed.

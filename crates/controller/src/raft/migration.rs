@@ -1,9 +1,11 @@
 //! The checks before a controller starts on a log from below the [floor](protocol::floor).
 //!
 //! The active controller raises such a log at once, and that cannot be undone. So a start after which the cluster could not serve is
-//! refused here, before Raft runs, and the release that wrote the log can still use it.
+//! refused here, before Raft runs, and the release that wrote the log can still use it. An old node that the probes miss stops the
+//! controller with its first handshake (`crate::migration_guard`).
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::time::Duration;
 
 use futures::future::join_all;
 use metadata::ClusterImage;
@@ -27,6 +29,10 @@ use crate::prober;
 /// have never had to list every broker.
 const ANONYMOUS_NODE_ACLS: i16 = 10;
 
+/// How long a controller below the floor holds no election. A running old broker calls it many times meanwhile, also if that broker
+/// rejects this controller's probes.
+pub(super) const LISTENING_TIME: Duration = Duration::from_secs(2);
+
 /// Refuses the start if the migration would lock nodes out. `authorizer` is set if it decides which anonymous callers are nodes.
 pub(super) async fn check(
     identity: &NodeIdentity,
@@ -45,6 +51,7 @@ pub(super) async fn check(
     if floor::is_reached(&probe_nodes(identity, &image, &voters).await).map_err(RaftStartError::OldRelease)? {
         return Ok(());
     }
+    identity.migration.begin();
     let enables_acls = image.metadata_version() < ANONYMOUS_NODE_ACLS
         && has_node_address_acls(&image, &Principal::anonymous());
     match authorizer {
@@ -90,6 +97,16 @@ async fn probe_nodes(
         prober::identify_node(&dialer, address, identity.hello(Some(id))).await
     });
     join_all(probes).await.into_iter().flatten().collect()
+}
+
+/// Whether the voter, which has just answered a request for its vote, may help to elect this controller. An old release grants votes to
+/// this one, and only a probe shows its release.
+pub(super) async fn accepts_vote(identity: &NodeIdentity, voter: BrokerId, address: &str) -> bool {
+    if !identity.migration.is_pending() {
+        return true;
+    }
+    let reply = prober::identify_node(&identity.dialer, address, identity.hello(Some(voter))).await;
+    reply.is_ok_and(|reply| identity.check_responder(reply.hello.as_ref()).is_ok())
 }
 
 async fn resolve(address: &str) -> Vec<IpAddr> {

@@ -25,6 +25,7 @@ use serde::de::DeserializeOwned;
 use tonic::{Code, Status};
 use transport::{PeerChannel, Traffic};
 
+use super::migration;
 use super::snapshot::SnapshotFile;
 use super::types::{Snapshot, TypeConfig, Vote, Voter};
 use super::voter_leases::VoterLeases;
@@ -152,7 +153,11 @@ impl RaftPeerClient {
         // The winner needs this connection for its first entry.
         self.channel(Traffic::MetadataLog)?.connect_in_background();
         let response = tokio::time::timeout(VOTE_TIMEOUT, self.response(Traffic::Control, call)).await;
-        response.map_err(|elapsed| NetworkError::new(&elapsed))?
+        let response = response.map_err(|elapsed| NetworkError::new(&elapsed))??;
+        if !migration::accepts_vote(&self.identity, self.target, &self.address).await {
+            return Err(Unreachable::from_string("the controller is not known to support the floor").into());
+        }
+        Ok(response)
     }
 
     fn failure(&mut self, status: &Status) -> RpcError {
@@ -209,7 +214,7 @@ impl RaftPeerClient {
     }
 }
 
-/// Reads and verifies a whole snapshot before any of it is sent, because a damaged or incomplete one stops a receiver of 0.4.0.
+/// Reads and verifies a whole snapshot before any of it is sent, so that no receiver gets a damaged one.
 /// After an error, Raft backs off and the state machine replaces the file.
 async fn read_chunks(file: SnapshotFile) -> Result<Vec<RaftSnapshotChunk>, RpcError> {
     let read = tokio::task::spawn_blocking(move || file.read_verified()).await;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use metadata::ClusterImage;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Config, Instant as _, RaftMetrics, ServerState, SnapshotPolicy};
+use protocol::features::METADATA_FLOOR;
 use protocol::grpc::v1::MetadataRecord;
 use protocol::grpc::v1::raft_server::RaftServer;
 use protocol::{BrokerId, LeaderEpoch, Offset};
@@ -30,6 +31,7 @@ use super::voter_leases::VoterLeases;
 use super::voters::VoterRegistry;
 use crate::identity::NodeIdentity;
 use crate::joins_quorum::BootstrapChecks;
+use crate::migration_guard::MigrationGuard;
 
 /// The leader lease duration of a sole voter, which in effect never expires.
 const FOREVER: Duration = Duration::from_hours(100 * 365 * 24);
@@ -108,6 +110,7 @@ pub(crate) struct RaftNode {
     leases: Arc<VoterLeases>,
     pub(super) voters: Arc<VoterRegistry>,
     voter_discovery: VoterDiscovery,
+    migration: MigrationGuard,
 }
 
 impl RaftNode {
@@ -155,6 +158,7 @@ impl RaftNode {
             images.clone(),
             SnapshotDirectory::new(directory),
         );
+        let migration = identity.migration.clone();
         let voter_discovery = VoterDiscovery::new(
             (identity, bootstrap_mode, log_dir),
             checks,
@@ -184,7 +188,22 @@ impl RaftNode {
             leases,
             voters: known,
             voter_discovery,
+            migration,
         })
+    }
+
+    /// Stops Raft if a handshake shows a node of an old release before the cluster has reached the floor.
+    pub(crate) async fn stop_at_old_release(self) {
+        let mut images = self.images();
+        let migrated = images.wait_for(|image| image.metadata_version() >= METADATA_FLOOR);
+        tokio::select! {
+            biased;
+            () = self.migration.refused() => {}
+            _ = migrated => return self.migration.end(),
+        }
+        if let Err(error) = self.raft.try_shutdown().await {
+            tracing::warn!(?error, "Raft did not stop cleanly");
+        }
     }
 
     /// Returns the SCRAM users according to the whole metadata log, including entries that are not applied yet. `first`
@@ -234,7 +253,10 @@ impl RaftNode {
             leading,
             leader,
             lease_until,
-            failed: metrics.running_state.err().map(|error| error.to_string()),
+            failed: metrics.running_state.err().map(|error| {
+                let refusal = self.migration.refusal();
+                refusal.map_or_else(|| error.to_string(), |old| old.to_string())
+            }),
         }
     }
 

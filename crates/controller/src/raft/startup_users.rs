@@ -25,16 +25,6 @@ pub struct StartupScramCredentials {
     pub offset: Option<Offset>,
 }
 
-/// The `metadata.version` that `records` finalize, if any.
-pub(super) fn finalized_level(records: &[MetadataRecord]) -> Option<i16> {
-    records.iter().rev().find_map(|record| match &record.record {
-        Some(Record::Feature(feature)) if feature.name == protocol::features::METADATA_VERSION => {
-            feature.level.try_into().ok()
-        }
-        _ => None,
-    })
-}
-
 impl StartupScramCredentials {
     /// Collects the SCRAM users from `image`, or from the initial credentials `first` if the image is empty, and then
     /// applies the credential changes in the rest of the log.

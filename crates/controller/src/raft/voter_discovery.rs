@@ -26,6 +26,7 @@ use super::bootstrap::{
 };
 use super::bootstrap_servers::{self, BootstrapServerProbeResult};
 use super::log_store::LogStore;
+use super::migration;
 use super::moved_voters::MovedVotersFile;
 use super::quorum_state::StoredVoterDirectoryId;
 use super::start_error::RaftStartError;
@@ -231,8 +232,7 @@ impl VoterDiscovery {
     /// Bootstraps the quorum or starts an election immediately if this controller is the sole voter. With several
     /// voters, that waits until the others have been probed once.
     pub(super) async fn start_if_sole_voter(&self) -> Result<(), RaftStartError> {
-        let was_recovered = !self.images.borrow().recoveries.is_empty();
-        if was_recovered || self.voters.is_removed() || !self.is_sole_voter() {
+        if self.elects_in_first_round() || self.voters.is_removed() || !self.is_sole_voter() {
             return Ok(());
         }
         if self.store.is_blank() {
@@ -245,6 +245,11 @@ impl VoterDiscovery {
         // Raft ignores this if the vote belongs to another disk.
         let elected = self.raft.trigger().elect(false).await;
         elected.map_err(|error| RaftStartError::Raft(error.to_string()))
+    }
+
+    /// Whether a sole voter must hear from other nodes before it becomes active.
+    fn elects_in_first_round(&self) -> bool {
+        !self.images.borrow().recoveries.is_empty() || self.identity.migration.is_pending()
     }
 
     fn is_sole_voter(&self) -> bool {
@@ -309,6 +314,12 @@ impl VoterDiscovery {
             .is_none()
         {
             return;
+        }
+        if self.identity.migration.is_pending() {
+            let listening = tokio::time::sleep(migration::LISTENING_TIME);
+            if stop.run_until_cancelled(listening).await.is_none() {
+                return;
+            }
         }
         let mut moved = MovedVotersFile::load(&self.log_dir, &self.voters).await;
         let mut is_first = true;
@@ -402,11 +413,7 @@ impl VoterDiscovery {
         if !self.store.is_blank() {
             self.find_moved_voters(&mut responses).await;
             self.check_removal(&responses).await;
-            if is_first
-                && self.is_sole_voter()
-                && self.is_participating()
-                && !self.images.borrow().recoveries.is_empty()
-            {
+            if is_first && self.is_sole_voter() && self.is_participating() && self.elects_in_first_round() {
                 // `start_if_sole_voter` left the election to this round.
                 let elected = self.raft.trigger().elect(false).await;
                 elected.map_err(|error| RaftStartError::Raft(error.to_string()))?;

@@ -417,6 +417,7 @@ mod tests {
             directory_id: DirectoryId::random(),
             incarnation: IncarnationId::random(),
             dialer: transport::Dialer::plain(),
+            migration: crate::migration_guard::MigrationGuard::default(),
         }
     }
 

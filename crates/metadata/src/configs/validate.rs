@@ -136,7 +136,7 @@ pub fn validate(scope: ConfigScope, key: &str, value: &str) -> Result<(), Config
                 why: format!("remove it here, and run `ottla configs alter --cluster --set {key}=true`"),
             })
         }
-        // An older broker would treat it as the default and delete data that should be kept.
+        // As a default, an empty `log.cleanup.policy` would stop the cleanup of every topic.
         (ConfigScope::Broker | ConfigScope::ClusterDefault, _)
             if matches!(def.valid, ValidValues::AnyOf(_)) && list_items(value).is_empty() =>
         {

@@ -14,7 +14,7 @@ use protocol::grpc::v1::{ClusterBackup, ConfigEntry, NewTopic, TopicBackup};
 /// table, but not the rows that the topic no longer has. So a restore leaves this key out.
 pub(super) const TABLE_MODE_KEY: &str = topic_keys::OTTLA_ICEBERG_MODE.name;
 
-const NO_SUCH_RACKS: &str = "because this cluster lacks those racks ";
+const NO_SUCH_RACKS: &str = "because this cluster lacks those racks";
 /// The most topics that one message names.
 const MAX_TOPICS_NAMED: usize = 20;
 

@@ -159,7 +159,7 @@ impl ClientCertVerifier for ClientVerifier {
                     now,
                     self.trust
                         .problem_of(error, leaf, intermediates, self.place.clone()),
-                )
+                );
             })?;
         Ok(ClientCertVerified::assertion())
     }

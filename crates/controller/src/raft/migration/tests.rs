@@ -45,6 +45,7 @@ fn identity() -> Arc<NodeIdentity> {
         directory_id: DirectoryId::random(),
         incarnation: IncarnationId::random(),
         dialer: transport::Dialer::plain(),
+        migration: crate::migration_guard::MigrationGuard::default(),
     })
 }
 
@@ -137,10 +138,37 @@ async fn a_running_broker_of_an_old_release_stops_the_start_only_below_the_floor
         match start(&identity, dir.path(), None).await {
             Ok(node) if level == METADATA_FLOOR => node.shutdown().await,
             Err(RaftStartError::OldRelease(old)) if level < METADATA_FLOOR => {
-                assert_eq!(old.node, BrokerId(1))
+                assert_eq!(old.node, BrokerId(1));
             }
             other => panic!("level {level}: {:?}", other.err()),
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(target_os = "macos", ignore = "macOS has no 127.0.0.2")]
+async fn an_old_node_that_the_first_probes_missed_stops_raft_before_an_election() {
+    let listener = TcpListener::bind("127.0.0.2:0").await.expect("a port");
+    let address = listener.local_addr().expect("an address").to_string();
+    let server = Server::builder().add_service(NodeServer::new(OldBroker));
+    tokio::spawn(server.serve_with_incoming(TcpIncoming::from(listener)));
+    for has_voted in [false, true] {
+        let (identity, dir) = (identity(), tempfile::tempdir().expect("a directory"));
+        write_log(&identity, dir.path(), (METADATA_FLOOR - 1).into(), 1).await;
+        let node = start(&identity, dir.path(), None).await.expect("starts");
+        if has_voted {
+            assert!(!accepts_vote(&identity, identity.node_id, &address).await);
+        } else {
+            let mut hello = identity.hello(None);
+            (hello.node_id, hello.features) = (1, Vec::new());
+            assert!(identity.check(Some(&hello)).is_err());
+        }
+        node.clone().stop_at_old_release().await;
+        let role = node.role();
+        let reason = role.failed.expect("Raft has stopped");
+        assert!(reason.starts_with("node 1 runs a release before"), "{reason}");
+        assert!(!role.leading);
+        node.shutdown().await;
     }
 }
 
