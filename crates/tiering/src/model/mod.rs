@@ -172,6 +172,18 @@ async fn end(task: JoinHandle<()>) {
     }
 }
 
+/// Waits until the last commit is so old that no unneeded object may be left. With a small map, compaction takes many passes.
+async fn await_last_commit(world: &World) {
+    for _ in 0..5 {
+        let sequence = world.lock().pointer().sequence();
+        sleep(DELETE_DELAY * 80).await;
+        if world.lock().pointer().sequence() == sequence {
+            return;
+        }
+    }
+    panic!("an idle partition keeps committing");
+}
+
 async fn run_seed(seed: u64) -> World {
     let world = World::new(seed);
     let observer = broker(&world);
@@ -184,7 +196,7 @@ async fn run_seed(seed: u64) -> World {
     let leader = run_with_faults(&world, reader).await;
     // One more commit makes the objects of the last failed attempts orphans.
     world.lock().finish_transactions();
-    sleep(DELETE_DELAY * 80).await;
+    await_last_commit(&world).await;
     let pointer = world.lock().pointer();
     let log_end = world.lock().records.end();
     assert_eq!(

@@ -300,7 +300,9 @@ impl WorldState {
         let (mut keys, mut segments) = (vec![summary.key.clone()], Vec::<RemoteSegment>::new());
         for page in &manifest.pages {
             self.seen.insert("a page");
-            segments.extend(self.read(&page.key, Page::decode)?.0.segments);
+            // A page still lists its expired segments, which lie below its summary.
+            let listed = self.read(&page.key, Page::decode)?.0.segments.into_iter();
+            segments.extend(listed.filter(|segment| segment.end_offset > page.base_offset));
             keys.push(page.key.clone());
         }
         if manifest.released.iter().any(|released| released.with_segments) {
@@ -345,7 +347,10 @@ impl WorldState {
         };
         assert_eq!(
             self.objects.keys().filter(is_leftover).collect::<Vec<_>>(),
-            Vec::<&String>::new()
+            Vec::<&String>::new(),
+            "at {}: {:?}",
+            self.now(),
+            self.pointer()
         );
     }
 }
