@@ -49,7 +49,7 @@ async fn replay_partition(cluster: &Cluster, mut client: Client, partition: Part
         kernel(|kernel| {
             cluster
                 .brokers()
-                .for_each(|node| kernel.evict_page_cache(node.machine))
+                .for_each(|node| kernel.evict_page_cache(node.machine));
         });
         let mut from = 0;
         while let Some((next, bytes)) = fetch(&mut client, partition, from).await {
