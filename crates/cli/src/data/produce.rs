@@ -437,7 +437,6 @@ fn create_producer(
     producer.context("cannot create a producer")
 }
 
-/// A user who may write to no topic is already denied a producer id, with the cluster's error code.
 /// Waits until every record is acknowledged or has failed.
 fn flush(producer: &ThreadedProducer<DeliveryReportContext>) -> Result<(), KafkaError> {
     let deadline = Instant::now() + FLUSH_TIMEOUT;
@@ -449,6 +448,7 @@ fn flush(producer: &ThreadedProducer<DeliveryReportContext>) -> Result<(), Kafka
     }
 }
 
+/// A user who may write to no topic is already denied a producer id, with the cluster's error code.
 fn is_denial(code: RDKafkaErrorCode) -> bool {
     matches!(
         code,

@@ -11,7 +11,7 @@ use protocol::grpc::v1::{
     OffsetQuery, TopicConsumerGroup, UnprocessedRecords,
 };
 use tokio::sync::Mutex;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use super::cause::{LagEvidence, diagnose};
 use super::history::GroupHistory;
@@ -21,7 +21,7 @@ use super::schedule::MeasurementSchedule;
 use super::selection::RankedGroup;
 use super::{ConsumerLag, positions, unprocessed};
 
-/// How long a request for an idle group waits for the partitions' leaders. The lag is an estimate without them.
+/// How long each round of queries for idle groups waits for the partitions' leaders. The lag is an estimate without them.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of groups that a worker authorizes before it runs its other tasks.
 const GROUPS_PER_STEP: usize = 256;
@@ -314,8 +314,7 @@ impl LagHistory {
         let Some((then, then_ms)) = measured_at.filter(|_| !idle.is_empty()) else {
             return described;
         };
-        let deadline = Instant::now() + SEARCH_TIMEOUT;
-        let find = |queries| timeout_at(deadline, find_offsets(queries));
+        let find = |queries| timeout(SEARCH_TIMEOUT, find_offsets(queries));
         let places = idle
             .iter()
             .flat_map(|group| positions(&group.lag).map(|(place, _)| place));

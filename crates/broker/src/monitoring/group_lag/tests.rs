@@ -290,3 +290,22 @@ fn only_many_stopped_groups_are_measured_less_often() {
     groups.push(group("consuming", 1, &[(1, 1), (2, 0)]));
     assert_eq!(interval(&groups), INTERVAL);
 }
+
+#[tokio::test(start_paused = true)]
+async fn slow_leaders_give_the_last_of_many_idle_groups_its_age_too() {
+    let groups: Vec<_> = (1..=200)
+        .map(|hours| group(&format!("g{hours}"), 50, &[(1000 - hours, hours)]))
+        .collect();
+    let (history, start) = (LagHistory::default(), Instant::now());
+    for round in 0..8 {
+        measure_once(&history, start + INTERVAL * 12 * round, &groups);
+    }
+    tokio::time::advance(INTERVAL * 12 * 7).await;
+    let names = (101..=200).map(|hours| format!("g{hours}")).collect();
+    let slow_search = |queries| async move {
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        search(queries)
+    };
+    let (last, _) = history.describe(names, slow_search).await.pop().unwrap().unwrap();
+    assert_eq!(last.samples[0].seconds as i64 / 3600, 200);
+}

@@ -24,6 +24,9 @@ use crate::service::{CallerScopedBrokerService, ForwardingPolicy, LeaderOffsetLo
 const MAX_LISTED_GROUPS: usize = 2000;
 /// The timeout for another broker's list.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long an offset query is retried. The lag monitor drops a whole round of queries after two seconds, so one partition
+/// without a leader must fail sooner.
+const QUERY_TIMEOUT: Duration = Duration::from_millis(1500);
 
 struct DescribeLagCall(DescribeGroupLagRequest);
 
@@ -86,8 +89,9 @@ impl CallerScopedBrokerService {
         if refresh {
             broker.lag_history.refresh().await;
         }
-        let find_offsets =
-            |queries| LeaderOffsetLookup(broker).find_offsets(queries, ForwardingPolicy::Cluster);
+        let find_offsets = |queries| {
+            LeaderOffsetLookup(broker).find_offsets_within(queries, ForwardingPolicy::Cluster, QUERY_TIMEOUT)
+        };
         let measured = broker.lag_history.describe(groups.to_vec(), find_offsets).await;
         let each = groups.iter().zip(measured).map(async |(group, measured)| {
             if let Some((mut known, partial)) = measured {

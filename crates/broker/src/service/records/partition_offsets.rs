@@ -67,7 +67,17 @@ impl LeaderOffsetLookup<'_> {
         queries: Vec<OffsetQuery>,
         forwarding: ForwardingPolicy,
     ) -> Vec<OffsetAnswer> {
-        let deadline = Instant::now() + TIMEOUT;
+        self.find_offsets_within(queries, forwarding, TIMEOUT).await
+    }
+
+    /// Like [`Self::find_offsets`]. A query whose leader has not answered after `limit` gets an error.
+    pub(crate) async fn find_offsets_within(
+        self,
+        queries: Vec<OffsetQuery>,
+        forwarding: ForwardingPolicy,
+        limit: Duration,
+    ) -> Vec<OffsetAnswer> {
+        let deadline = Instant::now() + limit;
         let mut answers = vec![None; queries.len()];
         loop {
             self.query_leaders(&queries, &mut answers, forwarding, deadline)

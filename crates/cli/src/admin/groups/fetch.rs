@@ -1,8 +1,10 @@
 //! Fetches the descriptions of groups, many in each request.
 
 use futures::{StreamExt, TryStreamExt, stream};
+use protocol::ErrorCode;
 use protocol::grpc::v1::{
-    DescribeGroupLagRequest, DescribeGroupRequest, DescribeManyGroupsRequest, GroupWithLag,
+    DescribeGroupLagRequest, DescribeGroupLagResponse, DescribeGroupRequest, DescribeManyGroupsRequest,
+    GroupWithLag, KafkaError,
 };
 use tonic::{Code, Status};
 
@@ -70,7 +72,16 @@ async fn alone(
             group_id: id.to_owned(),
             refresh,
         };
-        lag = Some(client.describe_group_lag(request).await?.into_inner());
+        // The offsets are useful without the lag, so its failure is only this group's error.
+        let failed = |status: Status| DescribeGroupLagResponse {
+            error: Some(KafkaError {
+                code: ErrorCode::UnknownServerError.code().into(),
+                message: status.message().to_owned(),
+            }),
+            ..DescribeGroupLagResponse::default()
+        };
+        let reply = client.describe_group_lag(request).await;
+        lag = Some(reply.map_or_else(failed, tonic::Response::into_inner));
     }
     Ok(GroupWithLag {
         group: Some(group),
