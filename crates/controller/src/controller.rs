@@ -262,6 +262,7 @@ impl Controller {
                 rack,
                 file_settings,
             ),
+            awaits_only_migration: node.awaits_only_migration(),
             waits: node.voter_discovery().waits(),
             awaits_brokers: node.voter_discovery().awaits_brokers(),
             voters: node.voter_discovery().advertised_voters(),
@@ -283,6 +284,7 @@ pub struct ControllerHandle {
     startup_users: StartupScramCredentials,
     routes: Routes,
     node_service: NodeProbeService,
+    awaits_only_migration: bool,
     waits: watch::Receiver<Option<String>>,
     awaits_brokers: watch::Receiver<bool>,
     voters: watch::Receiver<Vec<QuorumVoter>>,
@@ -319,6 +321,12 @@ impl ControllerHandle {
     /// the recovered quorum before it becomes active.
     pub fn awaits_brokers(&self) -> watch::Receiver<bool> {
         self.awaits_brokers.clone()
+    }
+
+    /// Whether this controller has started on a log from below the floor, and has applied all of it. It must then listen before it
+    /// becomes active, so that brokers of an old release can stop the migration.
+    pub fn awaits_only_migration(&self) -> bool {
+        self.awaits_only_migration
     }
 
     /// Watches the voters and their addresses. The list is empty until the metadata log records them.

@@ -192,14 +192,22 @@ impl RaftNode {
         })
     }
 
-    /// Stops Raft if a handshake shows a node of an old release before the cluster has reached the floor.
+    /// Whether the migration is still ahead, and the whole log is applied already.
+    pub(crate) fn awaits_only_migration(&self) -> bool {
+        let applied = self.images.borrow().offset.map(|offset| offset.get() as u64);
+        self.migration.is_pending() && applied == self.store.pointers().0.map(|last| last.index)
+    }
+
+    /// Stops Raft if a handshake shows a node of an old release before the migration. A leader migrates the cluster at once.
     pub(crate) async fn stop_at_old_release(self) {
-        let mut images = self.images();
+        let (mut images, mut changes) = (self.images(), self.role_changes());
         let migrated = images.wait_for(|image| image.metadata_version() >= METADATA_FLOOR);
+        let elected = async { while !self.role().leading && changes.changed().await {} };
         tokio::select! {
             biased;
-            () = self.migration.refused() => {}
+            () = elected => return self.migration.end(),
             _ = migrated => return self.migration.end(),
+            () = self.migration.refused() => {}
         }
         if let Err(error) = self.raft.try_shutdown().await {
             tracing::warn!(?error, "Raft did not stop cleanly");
@@ -255,7 +263,10 @@ impl RaftNode {
             lease_until,
             failed: metrics.running_state.err().map(|error| {
                 let refusal = self.migration.refusal();
-                refusal.map_or_else(|| error.to_string(), |old| old.to_string())
+                refusal.map_or_else(
+                    || error.to_string(),
+                    |old| format!("{old}. This controller has not migrated the cluster"),
+                )
             }),
         }
     }

@@ -206,7 +206,7 @@ async fn wait_for_acls(handle: &ControllerHandle, node: &NodeConfig) {
     const TIMEOUT: Duration = Duration::from_secs(10);
     let (mut active, mut voters) = (handle.active(), handle.voters());
     let (mut waits, mut awaits_brokers) = (handle.waits(), handle.awaits_brokers());
-    if voters.borrow().is_empty() && node.voters.len() > 1 {
+    if handle.awaits_only_migration() || (voters.borrow().is_empty() && node.voters.len() > 1) {
         return;
     }
     tokio::select! {
