@@ -46,6 +46,8 @@ const LASTING: Duration = Duration::from_secs(60);
 const LONG_SYNC: Duration = Duration::from_millis(8);
 /// While the disk transfers fewer bytes during a sync, it can still carry more, in larger groups.
 const LONG_SYNC_BYTES: f64 = 512.0 * 1024.0;
+/// A disk with capacity to spare has single long syncs. A saturated one reaches this share of them after about 13 s.
+const LOADED_SHARE: f64 = 0.2;
 
 /// The work of one volume since its log directory was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -312,9 +314,9 @@ impl DiskModel {
         self.best_write_rate
     }
 
-    /// Whether writes have queued behind a long sync within the last second.
+    /// Whether writes often queue behind long syncs, and have done so within the last second.
     pub(crate) fn is_loaded(&self, now: Instant) -> bool {
-        self.long_syncs.rate > 0.0 && now < self.long_syncs.updated + Duration::from_secs(1)
+        self.long_syncs.rate >= LOADED_SHARE && now < self.long_syncs.updated + Duration::from_secs(1)
     }
 
     pub(crate) fn load(&self, now: Instant) -> VolumeLoad {
