@@ -311,7 +311,7 @@ tests:
       - {expr: *firing, eval_time: 29m, exp_samples: []}
       - {expr: *firing, eval_time: 40m, exp_samples: [{labels: '{alertname="DiskSaturated"}', value: 1}]}
 
-  - name: producers wait for a follower during a burst, then for good
+  - name: commits wait for a follower during a burst, then for good
     interval: 1m
     input_series:
       - *controller

@@ -25,7 +25,12 @@ const WRITER_SHARE: f64 = 0.6;
 /// They no longer need to be slowed if they use less than this part.
 const UNUSED_SHARE: f64 = 0.4;
 /// A copy that is slower than the writes by more than this factor has a slow disk or link, for which no writer waits.
+/// That does not apply if it mostly waits for the source disk, where the writers go first.
 const MAX_SLOWDOWN: f64 = 8.0;
+/// The source disk holds a copy back if its reads wait for this share of the time.
+const QUEUED_SHARE: f64 = 0.4;
+/// A shorter time is no wait, and must not hide the longer waits of other reads beside it.
+const MIN_QUEUED: Duration = Duration::from_millis(1);
 /// A copy has stopped if nothing was copied for this long, and for as long as these bytes usually take.
 const STOPPED_AFTER: (Duration, f64) = (Duration::from_millis(700), 4e6);
 
@@ -47,8 +52,10 @@ struct PaceDecision {
     written: u64,
     /// The time for which a throttle has delayed the copy in this period, and the end of its last delay.
     throttled: (Duration, Instant),
-    /// The average bytes per second that were copied and written.
-    rates: Option<[f64; 2]>,
+    /// The time for which its reads have waited for the source disk in this period, and the end of the last such wait.
+    queued: (Duration, Instant),
+    /// The average bytes per second that were copied and written, and the average share of that waiting.
+    rates: Option<[f64; 3]>,
     /// Whether a throttle held the copy back in the last period.
     was_throttled: bool,
     periods_without_gain: u32,
@@ -64,6 +71,7 @@ impl PaceDecision {
             copied_at: now,
             written: 0,
             throttled: (Duration::ZERO, now),
+            queued: (Duration::ZERO, now),
             rates: None,
             was_throttled: false,
             periods_without_gain: 0,
@@ -78,6 +86,15 @@ impl PaceDecision {
         self.throttled = (total + more, until.max(now + delay));
     }
 
+    /// Records a wait that has just ended. Waits that overlap count once.
+    fn on_queued(&mut self, waited: Duration, now: Instant) {
+        if waited < MIN_QUEUED {
+            return;
+        }
+        let (total, until) = self.queued;
+        self.queued = (total + waited.min(now.saturating_duration_since(until)), now);
+    }
+
     fn is_pacing(&mut self, now: Instant) -> bool {
         let elapsed = now.saturating_duration_since(self.period_start);
         if elapsed >= 2 * PERIOD * PERIODS_WITHOUT_GAIN {
@@ -87,26 +104,33 @@ impl PaceDecision {
             self.end_period(elapsed, now);
         }
         let idle = now.saturating_duration_since(self.copied_at);
-        let missed_bytes = self.rates.map_or(0.0, |[copied, _]| copied * idle.as_secs_f64());
+        let missed_bytes = self.rates.map_or(0.0, |[copied, ..]| copied * idle.as_secs_f64());
         let has_stopped = idle >= 2 * PERIOD || (idle >= STOPPED_AFTER.0 && missed_bytes >= STOPPED_AFTER.1);
         self.unpaced_rate.is_some() && !self.was_throttled && !has_stopped
     }
 
     fn end_period(&mut self, elapsed: Duration, now: Instant) {
-        let last = [self.copied, self.written].map(|bytes| bytes as f64 / elapsed.as_secs_f64());
+        let last = [
+            self.copied as f64,
+            self.written as f64,
+            self.queued.0.as_secs_f64(),
+        ];
+        let last = last.map(|amount| amount / elapsed.as_secs_f64());
         let earlier = self.rates.unwrap_or(last);
-        let [copied, written] = [0, 1].map(|at| earlier[at] + PERIOD_WEIGHT * (last[at] - earlier[at]));
+        let [copied, written, queued] =
+            [0, 1, 2].map(|at| earlier[at] + PERIOD_WEIGHT * (last[at] - earlier[at]));
         let unpaced = self.unpaced_rate.unwrap_or(written);
         let share = self.unpaced_rate.map_or(NO_GAIN_SHARE, |_| UNUSED_SHARE);
-        let helps = written > share * copied && copied >= unpaced / MAX_SLOWDOWN;
+        let helps = written > share * copied && (copied >= unpaced / MAX_SLOWDOWN || queued >= QUEUED_SHARE);
         let periods = if helps {
             self.periods_without_gain.saturating_add(1)
         } else {
             0
         };
         *self = Self {
-            rates: Some([copied, written]),
+            rates: Some([copied, written, queued]),
             was_throttled: self.throttled.0 >= elapsed / 2,
+            queued: (Duration::ZERO, self.queued.1),
             copied_at: self.copied_at,
             periods_without_gain: periods,
             unpaced_rate: (periods >= PERIODS_WITHOUT_GAIN).then_some(unpaced),
@@ -181,6 +205,11 @@ impl CatchUpPaces {
         self.update(copy, |decision| decision.on_throttled(delay, Instant::now()));
     }
 
+    /// Records that a read of the copy has just waited for its turn on the source disk.
+    pub(crate) fn on_queued(&self, copy: PacedCopy, waited: Duration) {
+        self.update(copy, |decision| decision.on_queued(waited, Instant::now()));
+    }
+
     pub(crate) fn forget(&self, copy: PacedCopy) {
         if let Some(mut pace) = self.0.lock().remove(&copy) {
             pace.end();
@@ -220,6 +249,25 @@ mod tests {
     #[test]
     fn bursts_and_short_throttle_delays_do_not_hide_that_a_copy_does_not_gain() {
         assert_eq!(paced(&[(45, 20), (15, 40)].repeat(3), 200), [2, 3, 4, 5]);
+    }
+
+    #[test]
+    fn a_slow_copy_sets_the_pace_only_if_it_waits_for_the_source_disk() {
+        let is_paced = |queued_ms| {
+            let mut now = Instant::now();
+            let mut decision = PaceDecision::new(now);
+            let period = |_| {
+                now += PERIOD;
+                (decision.written, decision.copied, decision.copied_at) = (30 << 20, 2 << 20, now);
+                for _partition in 0..10 {
+                    decision.on_queued(Duration::from_millis(queued_ms), now);
+                }
+                decision.is_pacing(now)
+            };
+            (0..4).map(period).collect::<Vec<_>>()
+        };
+        assert_eq!(is_paced(1800), [false, false, true, true]);
+        assert_eq!(is_paced(200), [false; 4]);
     }
 
     #[test]

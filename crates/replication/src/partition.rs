@@ -106,6 +106,8 @@ pub struct Partition {
     writing_staged: Mutex<()>,
     /// Whether a move between disks is copying the log.
     is_moving: AtomicBool,
+    /// How long the latest read for a follower that is behind has waited for the disk, until it counts for that copy's pace.
+    copy_queued: Mutex<std::time::Duration>,
     /// The last leader epoch in which this follower had no records below the leader's local log, or −1.
     aligned_epoch: AtomicI32,
     pub(crate) repair: RepairTracker,
@@ -296,6 +298,7 @@ impl Partition {
             is_hosted: AtomicBool::new(true),
             writing_staged: Mutex::default(),
             is_moving: AtomicBool::new(false),
+            copy_queued: Mutex::default(),
             aligned_epoch: AtomicI32::new(-1),
             repair: RepairTracker::default(),
             me: Weak::clone(me),

@@ -50,7 +50,7 @@ pub(crate) struct SharedReplicaContext {
     /// The replication throttles for out-of-sync replicas.
     pub(crate) throttles: ReplicationThrottles,
     pub(crate) catch_up_paces: CatchUpPaces,
-    pub(crate) follower_waits: FollowerWaits,
+    pub(crate) follower_waits: Mutex<FollowerWaits>,
     /// How many bytes of a follower's log stay in the page cache (`ottla.follower.page.cache.bytes`).
     pub(crate) follower_cache_bytes: AtomicU64,
     /// The latest metadata image that was passed to the replica manager.
@@ -103,7 +103,7 @@ impl SharedReplicaContext {
             tails: Arc::default(),
             throttles: ReplicationThrottles::default(),
             catch_up_paces: CatchUpPaces::default(),
-            follower_waits: FollowerWaits::default(),
+            follower_waits: Mutex::default(),
             follower_cache_bytes: AtomicU64::new(u64::MAX),
             image: ArcSwap::default(),
             tier: SharedTierContext::default(),

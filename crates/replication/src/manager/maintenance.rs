@@ -1,6 +1,7 @@
 //! Periodic work: removing lagging followers from the ISR, retrying ISR proposals, saving high watermarks and updating
 //! gauges.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -26,6 +27,8 @@ struct MaintenancePass {
     waiting: Vec<TopicPartition>,
     /// The number of replicas that one tick processes.
     share: usize,
+    /// The followers that have delayed a commit of a replica in this pass.
+    late_followers: BTreeSet<BrokerId>,
 }
 
 /// Runs periodic maintenance on the manager's replicas until the manager is dropped or stopped. When a log directory
@@ -78,6 +81,8 @@ impl ReplicaManager {
     /// pass has not processed yet.
     fn tick(&self, round: &mut MaintenancePass) {
         if round.waiting.is_empty() {
+            let late = std::mem::take(&mut round.late_followers);
+            self.shared.follower_waits.lock().sample(&late, self.shared.now());
             round.waiting.extend(self.partitions.read().keys());
             round.share = self.share_of_tick(round.waiting.len());
         }
@@ -89,6 +94,7 @@ impl ReplicaManager {
         );
         for partition in due.into_iter().filter_map(|tp| self.partition(tp).ok()) {
             partition.contain_panic(|| partition.tick());
+            partition.collect_late_members(&mut round.late_followers);
         }
     }
 
@@ -120,9 +126,9 @@ impl ReplicaManager {
         metrics::gauge!(metric_names::SCRUB_AGE).set(Duration::from_millis(scrub_age_ms).as_secs_f64());
     }
 
-    /// Returns how long producers have waited for each follower that has ever held them back.
-    pub fn follower_waits(&self) -> Vec<(BrokerId, FollowerWait)> {
-        self.shared.follower_waits.measure(self.shared.now())
+    /// Returns how long commits have waited for each follower that has ever delayed one.
+    pub fn follower_waits(&self) -> BTreeMap<BrokerId, FollowerWait> {
+        self.shared.follower_waits.lock().all().clone()
     }
 
     /// Returns the high watermarks that have changed since they were last saved.

@@ -1,5 +1,7 @@
 //! The leader's side of replication: handling followers' fetches and reading batches for them.
 
+use std::time::{Duration, Instant};
+
 use protocol::batch::BatchHeader;
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset};
 use storage::{ReadRequest, Records, TransferMode};
@@ -20,6 +22,11 @@ fn read_from_memory(guard: &TruncationGuard, read: ReadRequest) -> Option<(Batch
 }
 
 impl Partition {
+    /// Returns how long the latest read for a follower that is behind has waited for the disk, once.
+    pub(crate) fn take_copy_queued(&self) -> Duration {
+        std::mem::take(&mut *self.copy_queued.lock())
+    }
+
     /// Returns the leader's epoch and offsets, or an error if this replica is not the leader.
     pub fn leading(&self) -> Result<LeaderOffsets, RoleError> {
         let core = self.core.lock();
@@ -169,7 +176,10 @@ impl Partition {
             });
         }
         let _turn = if from < high_watermark {
-            read_guard.turn(storage::ReaderKind::Broker, &read).await
+            let began = Instant::now();
+            let turn = read_guard.turn(storage::ReaderKind::Broker, &read).await;
+            *self.copy_queued.lock() = began.elapsed();
+            turn
         } else {
             None
         };

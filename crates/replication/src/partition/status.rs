@@ -97,6 +97,13 @@ impl Partition {
         }
     }
 
+    /// Adds the members of the ISR that delay this leader's commits to `late`.
+    pub(crate) fn collect_late_members(&self, late: &mut impl Extend<BrokerId>) {
+        if let Ok(leader) = self.core.lock().state.leader() {
+            late.extend(leader.late_members(self.shared.now()));
+        }
+    }
+
     /// Returns the high watermark to save to disk for use after a restart, if it has changed since the last call.
     pub(crate) fn take_hint(&self) -> Option<storage::hints::SavedHighWatermark> {
         let mut core = self.core.lock();

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use protocol::{BrokerId, Offset, grpc::DISK_STALL_TIME};
+use protocol::{Offset, grpc::DISK_STALL_TIME};
 use smallvec::SmallVec;
 use storage::{PendingWrite, WriteLimiter, WriteTicket, WriterKind};
 use tokio::sync::Notify;
@@ -66,7 +66,7 @@ impl AppendTurn {
 /// The other replicas for which a partition's producers may have to wait.
 #[derive(Default)]
 struct SlowReplicas {
-    lagging_members: SmallVec<BrokerId, 2>,
+    is_member_lagging: bool,
     copies: SmallVec<PacedCopy, 2>,
 }
 
@@ -103,7 +103,7 @@ impl Partition {
             let write = log.pending_write(WriterKind::Producer, request.bytes);
             log.write_limiter().is_none_or(|limiter| limiter.admits(write)) && !self.is_paused_for(write)
         };
-        if is_admitted && followers.lagging_members.is_empty() && followers.copies.is_empty() {
+        if is_admitted && !followers.is_member_lagging && followers.copies.is_empty() {
             return Ok(AppendTurn::default());
         }
         Box::pin(self.queue_for_turn(request, &followers.copies)).await
@@ -130,15 +130,15 @@ impl Partition {
             .followers_behind(high_watermark)
             .filter(|&id| !self.is_on_slow_disk(id))
             .map(PacedCopy::Follower);
-        let lagging = is_heavy.then(|| leader.overloaded_members(core.offsets.end(), self.shared.now()));
         SlowReplicas {
-            lagging_members: lagging.into_iter().flatten().collect(),
+            is_member_lagging: is_heavy
+                && leader.has_overloaded_member(core.offsets.end(), self.shared.now()),
             copies: behind.chain(self.move_between_disks()).collect(),
         }
     }
 
     /// A replica is demoted so that no producer waits for it.
-    fn is_on_slow_disk(&self, follower: BrokerId) -> bool {
+    fn is_on_slow_disk(&self, follower: protocol::BrokerId) -> bool {
         let (image, slow) = (self.shared.image.load(), self.shared.slow_disks.load());
         image
             .partition(self.tp)
@@ -151,7 +151,6 @@ impl Partition {
         copies: &[PacedCopy],
     ) -> Result<AppendTurn, PartitionAppendError> {
         let (began, paces) = (Instant::now(), &self.shared.catch_up_paces);
-        let (waits, clock) = (&self.shared.follower_waits, || self.shared.now());
         let mut waited_for_follower = false;
         for &copy in copies {
             let mut ticket = None;
@@ -161,20 +160,15 @@ impl Partition {
                     self.slow_replicas(request).copies.contains(&copy)
                         && paces.limiter(copy).is_some_and(|now| Arc::ptr_eq(&now, &limiter))
                 };
-                let follower = match copy {
-                    PacedCopy::Follower(id) => Some(id),
-                    PacedCopy::Move(_) => None,
-                };
-                let wait = self.wait_in(&limiter, write, request, applies);
-                ticket = waits.during(follower.as_slice(), clock, wait).await?;
+                ticket = self.wait_in(&limiter, write, request, applies).await?;
             }
             waited_for_follower |= ticket.is_some();
             paces.on_written(copy, request.bytes as u64);
         }
         let ticket = loop {
-            while let lagging @ [_, ..] = &*self.slow_replicas(request).lagging_members {
+            while self.slow_replicas(request).is_member_lagging {
                 waited_for_follower = true;
-                waits.during(lagging, clock, sleep(LAG_CHECK_INTERVAL)).await;
+                sleep(LAG_CHECK_INTERVAL).await;
                 self.check_may_wait(request)?;
             }
             let log = self.log();
@@ -190,7 +184,7 @@ impl Partition {
             let applies = || Arc::ptr_eq(&self.log.load(), &log);
             let ticket = self.wait_in(limiter, write, request, applies).await?;
             // The wait may have been long, and the replica may have moved to another disk.
-            if applies() && self.slow_replicas(request).lagging_members.is_empty() {
+            if applies() && !self.slow_replicas(request).is_member_lagging {
                 break ticket;
             }
         };

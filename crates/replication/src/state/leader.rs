@@ -440,11 +440,21 @@ impl LeaderState {
         self.followers.values()
     }
 
-    /// Returns the members of the ISR that would fall out of it if records kept arriving at their rate.
-    pub fn overloaded_members(&self, log_end: Offset, now: MonotonicTime) -> impl Iterator<Item = BrokerId> {
-        self.isr.committed().iter().copied().filter(move |id| {
-            let progress = self.followers.get(id);
-            progress.is_some_and(|progress| progress.is_overloaded(log_end, now))
+    /// Whether a member of the ISR would fall out of it if records kept arriving at their rate.
+    pub fn has_overloaded_member(&self, log_end: Offset, now: MonotonicTime) -> bool {
+        let members = self.isr.committed().iter();
+        members
+            .filter_map(|id| self.followers.get(id))
+            .any(|progress| progress.is_overloaded(log_end, now))
+    }
+
+    /// Returns the members of the ISR for which a commit has been waiting long, although they are storing records.
+    pub fn late_members(&self, now: MonotonicTime) -> impl Iterator<Item = BrokerId> {
+        let members = self.isr.committed().iter().copied();
+        members.filter(move |id| {
+            self.followers
+                .get(id)
+                .is_some_and(|progress| progress.is_late(now))
         })
     }
 

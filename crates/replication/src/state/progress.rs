@@ -179,6 +179,15 @@ impl FollowerProgress {
         })
     }
 
+    /// Whether the follower is storing records, but still lacks one that the leader had before a burst's time.
+    pub(super) fn is_late(&self, now: MonotonicTime) -> bool {
+        self.stored.zip(self.durable).is_some_and(|(stored, durable)| {
+            durable < self.mark.end
+                && now.since(self.mark.at) > BURST_TIME
+                && now.since(stored.advanced_at) < STOPPED_TIME
+        })
+    }
+
     pub(super) fn set_about_to_join(&mut self, is_about_to_join: bool, now: MonotonicTime) {
         self.about_to_join_since = is_about_to_join.then(|| self.about_to_join_since.unwrap_or(now));
     }

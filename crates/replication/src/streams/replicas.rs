@@ -156,10 +156,9 @@ impl LeaderPartitions for StreamReplicas {
     fn sent(&self, follower: BrokerId, partition: TopicPartition, bytes: u64) {
         if let Ok(replica) = self.partition(partition) {
             replica.sent(follower, bytes);
-            replica
-                .shared()
-                .catch_up_paces
-                .on_copied(PacedCopy::Follower(follower), bytes);
+            let (paces, copy) = (&replica.shared().catch_up_paces, PacedCopy::Follower(follower));
+            paces.on_queued(copy, replica.take_copy_queued());
+            paces.on_copied(copy, bytes);
         }
     }
 

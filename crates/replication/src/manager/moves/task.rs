@@ -197,7 +197,11 @@ impl LogDirMoveTask {
         let source = self.replica.log();
         let read = ReadRequest::new(self.future.log_end_offset()..source.log_end_offset(), CHUNK);
         let turn = crate::read_turn(source.queue_if_cold(ReaderKind::Broker, &read));
-        self.signals.cancel.run_until_cancelled(turn).await?
+        let began = Instant::now();
+        let ticket = self.signals.cancel.run_until_cancelled(turn).await?;
+        let paces = self.manager.catch_up_paces();
+        paces.on_queued(PacedCopy::Move(self.replica.tp()), began.elapsed());
+        ticket
     }
 
     /// Waits for the move's turn on the target disk, or until the move is cancelled. Returns the bytes that it may copy.

@@ -304,12 +304,32 @@ fn producers_wait_for_a_member_that_is_slow_but_not_for_one_that_has_stopped() {
             .state
             .leader()
             .unwrap()
-            .overloaded_members(Offset(100), replica.now)
-            .eq([THREE])
+            .has_overloaded_member(Offset(100), replica.now)
     };
     assert!(!overloaded_after(0, 2), "a burst");
     assert!(overloaded_after(1, 4));
     assert!(!overloaded_after(6, 4), "a fault");
     assert!(overloaded_after(1, 6));
     assert!(!overloaded_after(1, 70), "the rest takes less than two seconds");
+}
+
+#[test]
+fn a_member_is_late_while_it_stores_records_slowly() {
+    let mut replica = Replica::leading(10, &[1, 2, 3]);
+    replica.ack(TWO, 10);
+    replica.ack(THREE, 0);
+    replica.ack(THREE, 10);
+    let late_after = |replica: &mut Replica, millis| {
+        replica.now = replica.now.after(Duration::from_millis(millis));
+        let leader = replica.state.leader().unwrap();
+        leader.late_members(replica.now).collect::<Vec<_>>()
+    };
+    assert_eq!(late_after(&mut replica, 3000), []);
+    replica.appended(100, 100);
+    assert_eq!(late_after(&mut replica, 0), [], "a new record after a pause");
+    replica.ack(TWO, 100);
+    replica.ack(THREE, 20);
+    assert_eq!(late_after(&mut replica, 400), [], "a burst");
+    assert_eq!(late_after(&mut replica, 400), [THREE]);
+    assert_eq!(late_after(&mut replica, 4000), [], "a fault");
 }

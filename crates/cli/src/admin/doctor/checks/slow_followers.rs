@@ -1,4 +1,4 @@
-//! Names the followers for which producers wait.
+//! Names the followers for which commits wait.
 
 use std::collections::BTreeMap;
 
@@ -40,8 +40,7 @@ pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
             check: CheckKind::Broker,
             subject: format!("the pace of broker {follower}"),
             problem: format!(
-                "Broker {follower} replicates more slowly than records arrive: producers on {} have recently waited \
-                 for it up to {:.0} % of the time.",
+                "Broker {follower} replicates slowly: commits on {} have recently waited long for it, up to {:.0} % of the time.",
                 brokers(leaders),
                 share * 100.0
             ),

@@ -163,8 +163,7 @@ fn a_follower_that_holds_producers_back_is_named() {
     };
     assert_eq!(
         problem,
-        "Broker 3 replicates more slowly than records arrive: producers on brokers 1 and 2 have recently waited for \
-         it up to 90 % of the time."
+        "Broker 3 replicates slowly: commits on brokers 1 and 2 have recently waited long for it, up to 90 % of the time."
     );
     assert_eq!(next_step, "Check the network, the disks and the CPU of broker 3.");
     assert!(
