@@ -104,8 +104,12 @@ impl PaceDecision {
             self.end_period(elapsed, now);
         }
         let idle = now.saturating_duration_since(self.copied_at);
-        let missed_bytes = self.rates.map_or(0.0, |[copied, ..]| copied * idle.as_secs_f64());
-        let has_stopped = idle >= 2 * PERIOD || (idle >= STOPPED_AFTER.0 && missed_bytes >= STOPPED_AFTER.1);
+        let [copied, _, queued] = self.rates.unwrap_or_default();
+        // A copy that waits for the source disk comes in bursts, with long pauses between them.
+        let has_long_pause = queued < QUEUED_SHARE
+            && idle >= STOPPED_AFTER.0
+            && copied * idle.as_secs_f64() >= STOPPED_AFTER.1;
+        let has_stopped = idle >= 2 * PERIOD || has_long_pause;
         self.unpaced_rate.is_some() && !self.was_throttled && !has_stopped
     }
 
@@ -268,6 +272,20 @@ mod tests {
         };
         assert_eq!(is_paced(1800), [false, false, true, true]);
         assert_eq!(is_paced(200), [false; 4]);
+    }
+
+    #[test]
+    fn a_pause_in_the_source_disks_queue_does_not_end_the_pace() {
+        let start = Instant::now();
+        let is_paced = |queued, idle_ms| {
+            let mut decision = PaceDecision {
+                rates: Some([5e6, 3e6, queued]),
+                unpaced_rate: Some(9e6),
+                ..PaceDecision::new(start)
+            };
+            decision.is_pacing(start + Duration::from_millis(idle_ms))
+        };
+        assert!(is_paced(0.8, 1500) && !is_paced(0.0, 1500) && !is_paced(0.8, 4000));
     }
 
     #[test]
