@@ -18,7 +18,7 @@ const KAFKA_METRICS: &str = include_str!("../../../../docs/kafka-metrics.md");
 const DASHBOARD: &str = include_str!("../../../../deploy/monitoring/dashboard.json");
 
 /// Series that appear only with a fault, a certificate, a mirror link, a measured group or a quota. Other suites cover them.
-const CONDITIONAL: [&str; 10] = [
+const CONDITIONAL: [&str; 11] = [
     metric_names::USER_THROTTLED_SECONDS,
     metric_names::MIRROR_STALLED_PARTITIONS,
     metric_names::MIRROR_SYNC_PROBLEMS,
@@ -29,6 +29,7 @@ const CONDITIONAL: [&str; 10] = [
     metric_names::GROUP_UNPROCESSED,
     storage::metric_names::FLUSH_FAILURES_TOTAL,
     "ottla_controller_metadata_errors_total",
+    "ottla_follower_wait_seconds_total",
 ];
 
 /// The timeout for one step, allowing for a busy machine.

@@ -303,7 +303,7 @@ async fn slow_leaders_give_the_last_of_many_idle_groups_its_age_too() {
     tokio::time::advance(INTERVAL * 12 * 7).await;
     let names = (101..=200).map(|hours| format!("g{hours}")).collect();
     let slow_search = |queries| async move {
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
         search(queries)
     };
     let (last, _) = history.describe(names, slow_search).await.pop().unwrap().unwrap();
