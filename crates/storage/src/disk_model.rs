@@ -46,7 +46,7 @@ const LASTING: Duration = Duration::from_secs(60);
 const LONG_SYNC: Duration = Duration::from_millis(8);
 /// While the disk transfers fewer bytes during a sync, it can still carry more, in larger groups.
 const LONG_SYNC_BYTES: f64 = 512.0 * 1024.0;
-/// A disk with capacity to spare has single long syncs. A saturated one reaches this share of them after about 13 s.
+/// A disk with capacity to spare has single long syncs. A saturated one reaches this share of them after about a second.
 const LOADED_SHARE: f64 = 0.2;
 
 /// The work of one volume since its log directory was opened.
@@ -153,7 +153,9 @@ pub(crate) struct DiskModel {
     recent: Traffic,
     sustained: Traffic,
     best_write_rate: f64,
+    /// The share of the time in long syncs, over about a minute and over a few seconds.
     long_syncs: MovingRate,
+    sustained_long_syncs: MovingRate,
 }
 
 impl DiskModel {
@@ -181,6 +183,7 @@ impl DiskModel {
             sustained: traffic(SUSTAINED),
             best_write_rate: 0.0,
             long_syncs: over(LASTING),
+            sustained_long_syncs: over(SUSTAINED),
         }
     }
 
@@ -246,6 +249,7 @@ impl DiskModel {
     pub(crate) fn on_at_limit(&mut self, began: Instant, ended: Instant) {
         if let Some(time) = ended.checked_duration_since(began.max(self.long_syncs.updated)) {
             self.long_syncs.add(time.as_secs_f64(), time, ended);
+            self.sustained_long_syncs.add(time.as_secs_f64(), time, ended);
         }
     }
 
@@ -316,7 +320,8 @@ impl DiskModel {
 
     /// Whether writes often queue behind long syncs, and have done so within the last second.
     pub(crate) fn is_loaded(&self, now: Instant) -> bool {
-        self.long_syncs.rate >= LOADED_SHARE && now < self.long_syncs.updated + Duration::from_secs(1)
+        self.sustained_long_syncs.rate >= LOADED_SHARE
+            && now < self.long_syncs.updated + Duration::from_secs(1)
     }
 
     pub(crate) fn load(&self, now: Instant) -> VolumeLoad {

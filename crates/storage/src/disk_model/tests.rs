@@ -31,13 +31,13 @@ fn only_lasting_long_syncs_give_a_high_share() {
 #[test]
 fn a_disk_is_loaded_until_a_second_after_its_last_long_sync() {
     let is_loaded = |sync_ms, interval_ms, at_ms| {
-        let (model, start) = after_syncs(sync_ms, interval_ms, 100, 20);
+        let (model, start) = after_syncs(sync_ms, interval_ms, 100, 4);
         model.is_loaded(start + Duration::from_millis(at_ms))
     };
-    assert!(is_loaded(100, 100, 20_500));
-    assert!(!is_loaded(100, 100, 21_500));
-    assert!(!is_loaded(2, 100, 20_000));
-    assert!(!is_loaded(10, 500, 20_000), "single long syncs");
+    assert!(is_loaded(100, 100, 4_500));
+    assert!(!is_loaded(100, 100, 5_500));
+    assert!(!is_loaded(2, 100, 4_000));
+    assert!(!is_loaded(10, 500, 4_000), "single long syncs");
 }
 
 #[test]
