@@ -256,6 +256,7 @@ async fn run(
                         listed = Some(broker.connections.add(&client, &checked.client_id));
                     }
                     starter.set_mirror_link(gate.is_mirror_link());
+                    starter.set_pipelined(!in_flight.is_empty());
                     let memory = std::mem::take(&mut memory);
                     starting.set(Some(starter.start(&node, &client, checked, memory)?));
                 }

@@ -128,6 +128,13 @@ impl RequestStarter {
             .store(is_mirror_link, Ordering::Relaxed);
     }
 
+    /// Notes whether the next request follows others that have no response yet.
+    pub(super) fn set_pipelined(&self, is_pipelined: bool) {
+        self.connection
+            .is_pipelined
+            .store(is_pipelined, Ordering::Relaxed);
+    }
+
     /// Returns whether a request has waited for overloaded disks since the last call.
     pub(super) fn take_has_waited(&self) -> bool {
         self.connection.has_waited.swap(false, Ordering::Relaxed)

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use protocol::{ErrorCode, PartitionIndex, batch::BatchHeader};
+use protocol::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, batch::BatchHeader};
 use tokio::time::Instant;
 
 use super::topic_ref::TopicRef;
@@ -27,34 +27,39 @@ const KEPT_FOR: Duration = Duration::from_secs(30);
 /// too. One per partition is enough. Further rejections are not remembered.
 const LIMIT: usize = 4096;
 
-/// Identifies a sequence number of one producer epoch in one partition. It is stored as a hash, because topic names can
-/// be long. A collision only causes a retry.
+/// Stands for a topic, whose name can be long. A collision only causes a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct ProducerSequenceHash(u64);
+pub(crate) struct TopicHash(u64);
+
+impl TopicHash {
+    pub(crate) fn of(topic: &TopicRef) -> Self {
+        let mut hasher = DefaultHasher::new();
+        topic.hash(&mut hasher);
+        Self(hasher.finish())
+    }
+}
+
+/// One producer epoch in one partition.
+type PartitionProducer = (TopicHash, PartitionIndex, ProducerId, ProducerEpoch);
 
 /// The first sequence of an idempotent producer's batch, and that of its next batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BatchSequenceRange {
-    first: ProducerSequenceHash,
-    next: ProducerSequenceHash,
+    producer: PartitionProducer,
+    first: i32,
+    next: i32,
 }
 
 impl BatchSequenceRange {
     /// Reads a batch's sequences. Returns `None` if the producer is not idempotent or the header is invalid.
-    pub(crate) fn of(topic: &TopicRef, partition: PartitionIndex, batch: &[u8]) -> Option<Self> {
+    pub(crate) fn of(topic: TopicHash, partition: PartitionIndex, batch: &[u8]) -> Option<Self> {
         let header = BatchHeader::parse_header(batch).ok()?;
-        let mut producer = DefaultHasher::new();
-        (header.producer_id?, header.producer_epoch, topic, partition).hash(&mut producer);
-        let position = |sequence: i32| {
-            let mut hasher = producer.clone();
-            // Sequences wrap from `i32::MAX` to 0.
-            (sequence & i32::MAX).hash(&mut hasher);
-            ProducerSequenceHash(hasher.finish())
-        };
         let last = header.base_sequence.wrapping_add(header.last_offset_delta);
+        // Sequences wrap from `i32::MAX` to 0.
         Some(Self {
-            first: position(header.base_sequence),
-            next: position(last.wrapping_add(1)),
+            producer: (topic, partition, header.producer_id?, header.producer_epoch),
+            first: header.base_sequence & i32::MAX,
+            next: last.wrapping_add(1) & i32::MAX,
         })
     }
 }
@@ -64,7 +69,7 @@ impl BatchSequenceRange {
 #[derive(Debug, Default)]
 pub(crate) struct RejectedProduceBatches {
     /// The error of each rejected batch, keyed by the first sequence number of the batch that follows it.
-    errors: HashMap<ProducerSequenceHash, ErrorCode>,
+    errors: HashMap<(PartitionProducer, i32), ErrorCode>,
     last_rejection: Option<Instant>,
 }
 
@@ -77,7 +82,7 @@ impl RejectedProduceBatches {
             return None;
         }
         // This may be a retry of a rejected batch.
-        self.errors.remove(&batch.next);
+        self.errors.remove(&(batch.producer, batch.next));
         self.pass_on(batch, now)
     }
 
@@ -95,7 +100,7 @@ impl RejectedProduceBatches {
     }
 
     fn pass_on(&mut self, batch: BatchSequenceRange, now: Instant) -> Option<ErrorCode> {
-        let error = self.errors.remove(&batch.first)?;
+        let error = self.errors.remove(&(batch.producer, batch.first))?;
         self.keep(batch, error, now);
         Some(error)
     }
@@ -104,7 +109,7 @@ impl RejectedProduceBatches {
         if self.errors.len() == LIMIT {
             self.errors.clear();
         }
-        self.errors.insert(batch.next, error);
+        self.errors.insert((batch.producer, batch.next), error);
         self.last_rejection = Some(now);
     }
 }

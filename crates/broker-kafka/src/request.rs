@@ -38,6 +38,8 @@ pub(crate) struct ConnectionState {
     pub(crate) share_sessions: ConnectionShareSessions,
     /// Whether a batch of the request that is starting has waited long for overloaded disks.
     pub(crate) has_waited: std::sync::atomic::AtomicBool,
+    /// Whether the request that is starting follows others that have no response yet.
+    pub(crate) is_pipelined: std::sync::atomic::AtomicBool,
     /// Whether the client has introduced itself as a mirror link.
     pub(crate) is_mirror_link: std::sync::atomic::AtomicBool,
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
 
 use smallvec::SmallVec;
-use storage::FlushRequest;
+use storage::{FlushRequest, RequestFlow};
 use tokio::sync::Notify;
 
 use crate::Partition;
@@ -27,6 +27,8 @@ struct DeferredHandOffs {
     tasks: SmallVec<Waker, 4>,
     flushes: SmallVec<Arc<Partition>, 16>,
     writes: Vec<Arc<Partition>>,
+    /// That of the client request whose flushes these are.
+    flow: RequestFlow,
 }
 
 /// Ends the outermost scope when it is dropped. A panic must not leave a partition's flush unrequested.
@@ -42,7 +44,7 @@ impl Drop for DeferredWorkScopeGuard {
         }
         pending.tasks.into_iter().for_each(Waker::wake);
         Partition::request_writes(pending.writes);
-        request_flushes(&pending.flushes);
+        request_flushes(&pending.flushes, pending.flow);
     }
 }
 
@@ -58,10 +60,17 @@ pub fn merge_hand_offs<T>(work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// Runs each poll of `future` inside [`merge_hand_offs`], so that its hand-offs happen whenever it waits or ends.
-pub async fn merge_hand_offs_of<F: Future>(future: F) -> F::Output {
+/// Runs each poll of a client request's `future` inside [`merge_hand_offs`], so that its hand-offs happen whenever it waits
+/// or ends.
+pub async fn merge_hand_offs_of<F: Future>(flow: RequestFlow, future: F) -> F::Output {
     let mut future = pin!(future);
-    poll_fn(|context| merge_hand_offs(|| future.as_mut().poll(context))).await
+    poll_fn(|context| {
+        merge_hand_offs(|| {
+            PENDING.with_borrow_mut(|pending| pending.as_mut().expect("is in a scope").flow = flow);
+            future.as_mut().poll(context)
+        })
+    })
+    .await
 }
 
 /// Calls [`Notify::notify_one`], at the end of the current [`merge_hand_offs`] scope if there is one.
@@ -120,7 +129,7 @@ pub(crate) fn schedule_flush(partition: Arc<Partition>) {
         None => Some(partition),
     });
     if let Some(partition) = alone {
-        request_flushes(&[partition]);
+        request_flushes(&[partition], RequestFlow::Single);
     }
 }
 
@@ -133,14 +142,14 @@ pub(crate) fn schedule_write(partition: Arc<Partition>) {
     });
 }
 
-fn request_flushes(flushes: &[Arc<Partition>]) {
+fn request_flushes(flushes: &[Arc<Partition>], flow: RequestFlow) {
     // A thread may serve several brokers if they share a process.
     for of_broker in flushes.chunk_by(|a, b| std::ptr::eq(a.flusher(), b.flusher())) {
         let requests = of_broker.iter().map(|partition| FlushRequest {
             log: partition.log(),
             listener: Arc::clone(partition) as _,
         });
-        of_broker[0].flusher().request_many(requests);
+        of_broker[0].flusher().request_many(requests, flow);
     }
 }
 
@@ -212,7 +221,7 @@ mod tests {
     #[tokio::test]
     async fn a_future_can_wait_for_its_own_hand_offs() {
         let notify = Arc::default();
-        let waited = merge_hand_offs_of(async {
+        let waited = merge_hand_offs_of(RequestFlow::Single, async {
             notify_after_hand_offs(&notify);
             assert!(!is_notified(&notify));
             notify.notified().await;

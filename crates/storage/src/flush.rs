@@ -23,6 +23,7 @@ use protocol::Offset;
 
 use self::direct_pool::DirectFlushPool;
 use self::group_commit::GroupCommitQueue;
+pub use self::pacing::RequestFlow;
 use crate::journal::{Journal, PerLog};
 use crate::{error::StorageError, log::Log, metric_names};
 
@@ -160,15 +161,15 @@ impl Flusher {
     /// Requests that everything appended to `log` becomes durable, and notifies `listener` afterwards. A listener that is
     /// already waiting for the log's next flush may be notified only once. Not blocking.
     pub fn request(&self, log: Arc<Log>, listener: Arc<dyn FlushListener>) {
-        self.request_many([FlushRequest { log, listener }]);
+        self.request_many([FlushRequest { log, listener }], RequestFlow::Single);
     }
 
     /// [`Flusher::request`] for several logs at once. Pass all logs of one client request in one call, because the
     /// number of calls is the measure of load by which group commits are delayed. Not blocking.
-    pub fn request_many(&self, requests: impl IntoIterator<Item = FlushRequest>) {
+    pub fn request_many(&self, requests: impl IntoIterator<Item = FlushRequest>, flow: RequestFlow) {
         let mut requests = requests.into_iter().collect();
         for group in &self.shared.groups {
-            group.submit(&mut requests);
+            group.submit(&mut requests, flow);
         }
         self.shared.enqueue(requests);
     }

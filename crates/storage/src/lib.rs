@@ -87,7 +87,7 @@ pub use compaction::{
 pub use damaged_ranges::DamagedRange;
 pub use disk_model::{VolumeLoad, VolumeTotals};
 pub use error::{CorruptionKind, StorageError};
-pub use flush::{FlushFailed, FlushListener, FlushRequest, Flusher};
+pub use flush::{FlushFailed, FlushListener, FlushRequest, Flusher, RequestFlow};
 pub use format::clean_shutdown::boot_id;
 pub use fs::disk_probe::{DiskProbe, probe_disks};
 pub use fs::durable_file::{

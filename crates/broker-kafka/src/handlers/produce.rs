@@ -27,11 +27,12 @@ use protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, batch::Transact
 use replication::{Acks, AppendResult, PendingAppendHandle, merge_hand_offs_of};
 use security::acl::Operation;
 use smallvec::SmallVec;
+use storage::RequestFlow;
 use tokio::time::Instant;
 
 use crate::api::KafkaApi;
 use crate::dispatch::{FatalRequestError, ResponseFuture, decode};
-use crate::rejected_batches::BatchSequenceRange;
+use crate::rejected_batches::{BatchSequenceRange, RejectedProduceBatches, TopicHash};
 use crate::topic_ref::TopicRef;
 use crate::{EncodedResponse, RequestContext, cluster_view, known_codes, topic_ref};
 use broker::partitions::append::{AppendError, StartedAppend};
@@ -109,17 +110,16 @@ struct ProduceTopicEntry {
 }
 
 impl ProducePartitionEntry {
-    fn new(request: &RequestContext, topic: &TopicRef, data: PartitionProduceData) -> Self {
+    fn new(
+        rejected: &mut RejectedProduceBatches,
+        topic: TopicHash,
+        data: PartitionProduceData,
+        now: Instant,
+    ) -> Self {
         let records = data.records.as_deref();
         let sequences =
             records.and_then(|batch| BatchSequenceRange::of(topic, PartitionIndex(data.index), batch));
-        let refused = sequences.and_then(|batch| {
-            request
-                .connection
-                .rejected_batches
-                .lock()
-                .arrive(batch, Instant::now())
-        });
+        let refused = sequences.and_then(|batch| rejected.arrive(batch, now));
         Self {
             index: data.index,
             sequences,
@@ -225,7 +225,8 @@ async fn begin(
     } else {
         Duration::ZERO
     };
-    let deadline = Instant::now() + timeout.max(least);
+    let now = Instant::now();
+    let deadline = now + timeout.max(least);
     let options = acks.map(|acks| ProduceOptions {
         acks,
         // A producer with `acks=0` could not retry.
@@ -233,7 +234,12 @@ async fn begin(
         // Zstandard requires version 7 (KIP-110).
         zstd: request.version >= 7,
     });
-    let mut topics = arrive(&request, message.topic_data);
+    let mut topics = arrive(&request, message.topic_data, now);
+    let flow = if request.connection.is_pipelined.load(Ordering::Relaxed) {
+        RequestFlow::Pipelined
+    } else {
+        RequestFlow::Single
+    };
     match (
         options,
         message.transactional_id.as_ref().filter(|id| !id.is_empty()),
@@ -249,22 +255,23 @@ async fn begin(
             };
             // Boxed, so that other requests do not allocate and copy the state of this large future.
             let appending = Box::pin(append_in_transaction(&request, &mut topics, transaction, options));
-            merge_hand_offs_of(appending).await;
+            merge_hand_offs_of(flow, appending).await;
         }
-        (Some(options), None) => merge_hand_offs_of(pin!(append(&request, &mut topics, options))).await,
+        (Some(options), None) => merge_hand_offs_of(flow, pin!(append(&request, &mut topics, options))).await,
         (None, _) => reject_acks(&mut topics, message.acks),
     }
     finish(request, topics, acks, deadline)
 }
 
-fn arrive(request: &RequestContext, topics: Vec<TopicProduceData>) -> ProduceTopics {
+fn arrive(request: &RequestContext, topics: Vec<TopicProduceData>, now: Instant) -> ProduceTopics {
+    let rejected = &mut *request.connection.rejected_batches.lock();
     let topics = topics.into_iter().map(|topic| {
         let reference = topic_ref::by_version(request.version >= 13, &topic.name, topic.topic_id);
-        let partitions = topic.partition_data.into_iter();
+        let (hash, partitions) = (TopicHash::of(&reference), topic.partition_data.into_iter());
         ProduceTopicEntry {
             name: topic.name,
             entries: partitions
-                .map(|data| ProducePartitionEntry::new(request, &reference, data))
+                .map(|data| ProducePartitionEntry::new(rejected, hash, data, now))
                 .collect(),
             reference,
         }

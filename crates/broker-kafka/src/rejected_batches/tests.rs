@@ -11,7 +11,7 @@ const GAP: ErrorCode = ErrorCode::OutOfOrderSequenceNumber;
 fn sequences(partition: i32, header: &BatchBuilder) -> Option<BatchSequenceRange> {
     let batch = header.build_records(&[(None, None)]);
     BatchSequenceRange::of(
-        &TopicRef::Name("orders".into()),
+        TopicHash::of(&TopicRef::Name("orders".into())),
         PartitionIndex(partition),
         &batch,
     )

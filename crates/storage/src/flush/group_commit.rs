@@ -10,7 +10,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::direct_syncs::DirectSyncs;
 use super::pacing::{
-    Arrivals, CommittedGroup, GroupCommitPacer, SingleActiveLogDetector, SustainedLoadDetector,
+    Arrivals, CommittedGroup, GroupCommitPacer, RequestFlow, SingleActiveLogDetector, SustainedLoadDetector,
 };
 use super::write_policy::WritePolicyTuner;
 use super::{FLUSH_REQUESTS, FlushRequest, FlusherInner, NoopFlushListener};
@@ -83,7 +83,7 @@ impl GroupCommitQueue {
     }
 
     /// Moves the requests that should go through this journal from `requests` to the queue.
-    pub(super) fn submit(&self, requests: &mut PerLog<FlushRequest>) {
+    pub(super) fn submit(&self, requests: &mut PerLog<FlushRequest>, flow: RequestFlow) {
         if !self.journal.is_enabled() {
             return;
         }
@@ -114,6 +114,7 @@ impl GroupCommitQueue {
             return;
         }
         state.arrivals.submissions += 1;
+        state.arrivals.flow = state.arrivals.flow.max(flow);
         let was_parked = std::mem::take(&mut state.is_parked);
         if Self::may_overlap(state, state.bytes) {
             self.wake_for_full_group(state);
@@ -212,7 +213,8 @@ impl GroupCommitQueue {
             state.pacer.on_direct_syncs(duration.clone(), in_flight);
         }
         let flushed_bytes = self.journal.flushed_bytes.load(Ordering::Relaxed);
-        let latency = self.journal.disk().model.lock().latency();
+        let model = self.journal.disk().model.lock();
+        let latency = model.is_loaded(duration.end).then(|| model.latency());
         state.tuner.on_group(duration, flushed_bytes, latency);
     }
 

@@ -25,6 +25,16 @@ const LONE_AFTER: u32 = 32;
 /// The number of requests without a pause after which even a lone log uses the journal.
 const JOURNAL_AFTER: u32 = 1000;
 
+/// Whether a client had other requests in flight when it sent one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RequestFlow {
+    /// It had none, or that is unknown.
+    #[default]
+    Single,
+    /// It does not wait for each acknowledgement.
+    Pipelined,
+}
+
 /// What has arrived for a group commit. A submission is one client request or replication message.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Arrivals {
@@ -32,6 +42,8 @@ pub(super) struct Arrivals {
     /// The sum of the submissions' logs.
     pub(super) requests: usize,
     pub(super) records: u64,
+    /// Whether any submission was pipelined.
+    pub(super) flow: RequestFlow,
 }
 
 /// A group commit that has ended.
@@ -152,6 +164,10 @@ impl GroupCommitPacer {
         let arrivals = group.arrivals;
         self.by_requests
             .on_group(arrivals.requests as u64, queued.requests as u64);
+        if arrivals.flow == RequestFlow::Pipelined {
+            // Such a producer also keeps a constant number of requests in flight, but a delay makes its batches larger.
+            self.by_requests = WaitingClients::default();
+        }
         self.by_records.on_group(arrivals.records, queued.records);
         self.may_start_early = group.bytes <= EARLY_GROUP_BYTES && group.interval() == GROUP_INTERVAL;
         self.load = match arrivals.submissions {
@@ -234,6 +250,7 @@ mod tests {
             submissions,
             requests: submissions,
             records: submissions as u64,
+            flow: RequestFlow::Single,
         }
     }
 
@@ -313,6 +330,19 @@ mod tests {
                     "{per_second} per second: {rate} groups instead of {paced}"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn a_constant_number_of_growing_batches_ends_the_interval_only_if_they_are_not_pipelined() {
+        for (flow, waits) in [(RequestFlow::Single, false), (RequestFlow::Pipelined, true)] {
+            let (mut pacer, now) = (GroupCommitPacer::default(), Instant::now());
+            let mut committed = group(5, 1, 5, now..now + SYNC);
+            for round in 0..50 {
+                (committed.arrivals.records, committed.arrivals.flow) = (6 + round % 3, flow);
+                pacer.on_group(&committed, submitted(0));
+            }
+            assert_eq!(pacer.wait_until(committed.arrivals, now).is_some(), waits);
         }
     }
 

@@ -171,7 +171,9 @@ fn flush_all(manager: &LogManager, logs: &[Arc<Log>]) {
             listener: Arc::new(ChannelListener(sender)),
         });
     }
-    manager.flusher().request_many(requests);
+    manager
+        .flusher()
+        .request_many(requests, crate::RequestFlow::Single);
     for (end, receiver) in waiting {
         let flushed = receiver
             .recv_timeout(Duration::from_secs(60))
