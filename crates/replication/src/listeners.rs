@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use protocol::TopicPartition;
+use smallvec::SmallVec;
 
 use crate::ProgressListener;
 
@@ -25,12 +26,46 @@ pub(crate) enum ProgressChangeKind {
 
 type ListenerEntry = (ProgressChangeKind, Arc<dyn ProgressListener>);
 
+/// The listeners that are stored inline: the streams of a leader's followers, and some consumers.
+const INLINE_LISTENERS: usize = 4;
+
 /// A partition's listeners. Thousands of fetches may wait on one partition, and each subscribes and unsubscribes with
-/// every append, so neither operation scans the other listeners.
+/// every append, so neither operation scans more than a few of the other listeners.
 #[derive(Default)]
 pub(crate) struct ProgressListeners {
-    by_id: Mutex<BTreeMap<u64, ListenerEntry>>,
+    by_id: Mutex<ListenersById>,
     next_id: AtomicU64,
+}
+
+/// Each batch notifies the listeners several times, and a tree's node would be another miss in the CPU's cache.
+#[derive(Default)]
+struct ListenersById {
+    inline: SmallVec<(u64, ListenerEntry), INLINE_LISTENERS>,
+    others: BTreeMap<u64, ListenerEntry>,
+}
+
+impl ListenersById {
+    fn insert(&mut self, id: u64, entry: ListenerEntry) {
+        if self.inline.len() < INLINE_LISTENERS {
+            self.inline.push((id, entry));
+        } else {
+            self.others.insert(id, entry);
+        }
+    }
+
+    fn remove(&mut self, id: u64) -> Option<ListenerEntry> {
+        match self.inline.iter().position(|&(other, _)| other == id) {
+            Some(at) => Some(self.inline.remove(at).1),
+            None => self.others.remove(&id),
+        }
+    }
+
+    fn values(&self) -> impl Iterator<Item = &ListenerEntry> {
+        self.inline
+            .iter()
+            .map(|(_, entry)| entry)
+            .chain(self.others.values())
+    }
 }
 
 /// Keeps a listener subscribed for as long as it is held.
@@ -89,8 +124,41 @@ impl Drop for ListenerSubscription {
     fn drop(&mut self) {
         if let Some(listeners) = self.listeners.upgrade() {
             // Drop the listener after the lock is released, because its destructor may run arbitrary code.
-            let listener = listeners.by_id.lock().remove(&self.id);
+            let listener = listeners.by_id.lock().remove(self.id);
             drop(listener);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::{PartitionIndex, TopicId};
+
+    use super::*;
+
+    #[derive(Default)]
+    struct CountingListener(AtomicU64);
+
+    impl ProgressListener for CountingListener {
+        fn progressed(&self, _: TopicPartition) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    #[test]
+    fn each_subscribed_listener_is_notified_once_however_many_there_are() {
+        let (listeners, counter) = (
+            Arc::<ProgressListeners>::default(),
+            Arc::<CountingListener>::default(),
+        );
+        let subscribe = || listeners.subscribe(ProgressChangeKind::Log, Arc::clone(&counter) as _);
+        let mut subscriptions: Vec<_> = std::iter::repeat_with(subscribe).take(10).collect();
+        for removed in [0, 8, 2, 5, 0] {
+            drop(subscriptions.remove(removed));
+            subscriptions.extend((removed == 2).then(subscribe));
+            let partition = TopicPartition::new(TopicId::random(), PartitionIndex(0));
+            listeners.notify(partition, ProgressChangeKind::Log);
+            assert_eq!(counter.0.swap(0, Ordering::Relaxed), subscriptions.len() as u64);
         }
     }
 }

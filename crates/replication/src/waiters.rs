@@ -71,14 +71,16 @@ impl ProduceWaiters {
             self.prune_at = self.waiting.len() * 2;
         }
         // Only the retry of an earlier batch does not go to the end.
+        if self.waiting.back().is_none_or(|(last, ..)| *last <= until) {
+            return self.waiting.push_back((until, result, reply));
+        }
         let at = self.waiting.partition_point(|(offset, ..)| *offset <= until);
         self.waiting.insert(at, (until, result, reply));
     }
 
     /// Completes every request whose offset is at most `reached`.
     pub(crate) fn release(&mut self, reached: Offset, due: &mut DueResponses) {
-        let count = self.waiting.partition_point(|(offset, ..)| *offset <= reached);
-        for (_, result, reply) in self.waiting.drain(..count) {
+        while let Some((_, result, reply)) = self.waiting.pop_front_if(|(offset, ..)| *offset <= reached) {
             due.push(CompletedProduceResponse::new(reply, Ok(result)));
         }
         if self.waiting.is_empty() {

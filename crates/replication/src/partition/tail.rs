@@ -184,7 +184,7 @@ impl TailCache {
         {
             self.drop_oldest();
         }
-        if self.pieces.is_empty() && self.pieces.capacity() > 4 {
+        if self.pieces.is_empty() && self.pieces.capacity() > 16 {
             // Free the capacity, so that thousands of partitions do not keep the memory of a burst.
             self.pieces = VecDeque::new();
         }

@@ -11,6 +11,8 @@ use super::wire::{OutgoingMessage, PartitionUpdate, PartitionUpdateBody};
 const MIN_CHARGED_BYTES: usize = 1 << 10;
 /// The maximum bytes of batches that are packed into one message.
 const MESSAGE_BYTES: usize = 1 << 20;
+/// A larger update begins a new message. A follower reads only whole messages, so the updates before it would wait for its transfer.
+const LARGE_BYTES: usize = 256 << 10;
 /// The maximum number of partition updates in one message.
 const MESSAGE_UPDATES: usize = 4_096;
 /// How long an update without batches is delayed, so that it can share a message with later updates. Every commit
@@ -27,6 +29,8 @@ pub(super) struct FollowerOutbox {
     /// The time until which sending is delayed so that updates can share a message. It is set only while the queue is
     /// not empty and its updates carry no batches.
     lingers_until: Option<Instant>,
+    /// The number of updates in the last message. The next one probably has as many, and a list that grows copies them.
+    last_update_count: usize,
 }
 
 impl FollowerOutbox {
@@ -76,17 +80,19 @@ impl FollowerOutbox {
         self.update_count += 1;
         match self.messages.back_mut() {
             Some((message, size))
-                if *size + bytes <= MESSAGE_BYTES && message.updates.len() < MESSAGE_UPDATES =>
+                if bytes < LARGE_BYTES
+                    && *size + bytes <= MESSAGE_BYTES
+                    && message.updates.len() < MESSAGE_UPDATES =>
             {
                 message.updates.push(update.into_wire());
                 *size += bytes;
             }
             _ => {
-                let mut updates = Vec::with_capacity(16);
+                let mut updates = Vec::with_capacity(self.last_update_count.next_power_of_two());
                 updates.push(update.into_wire());
                 let message = OutgoingMessage {
                     updates,
-                    heartbeat: false,
+                    ..OutgoingMessage::default()
                 };
                 self.messages.push_back((message, bytes));
             }
@@ -95,8 +101,8 @@ impl FollowerOutbox {
 
     pub(super) fn push_heartbeat(&mut self) {
         let message = OutgoingMessage {
-            updates: Vec::new(),
             heartbeat: true,
+            ..OutgoingMessage::default()
         };
         self.messages.push_back((message, 0));
     }
@@ -105,6 +111,7 @@ impl FollowerOutbox {
         let (message, bytes) = self.messages.pop_front()?;
         self.bytes -= bytes;
         self.update_count -= message.updates.len();
+        self.last_update_count = message.updates.len();
         Some(message)
     }
 }

@@ -341,7 +341,8 @@ impl PreparedLogRead {
         if len > COPY_BYTES_MAX || self.has_missed.load(Ordering::Relaxed) {
             return None;
         }
-        let mut buffer = match self.share_only_batch() {
+        let copy_buffered = || Some(self.segment.copy_buffered(start..start + len as u64)?.into());
+        let mut buffer = match self.share_only_batch().or_else(copy_buffered) {
             Some(batch) => batch,
             None => {
                 let mut buffer = vec![0; len];

@@ -18,6 +18,9 @@ const LIFETIME: Duration = Duration::from_secs(60);
 /// is limited because the whole range must be verified again once its oldest byte's verification expires.
 const GROWS_FOR: Duration = Duration::from_secs(20);
 const RUNS_MAX: usize = 16;
+/// The newest range grows within a block of this size whatever its age, which saves reading the clock for each small batch.
+/// At worst, these bytes expire early.
+const UNTIMED_BLOCK_BYTES: u64 = 64 << 10;
 
 /// Identifies the contents of a segment: its id, and the number of times that the log has been truncated. While both stay
 /// the same, the bytes at a position never change.
@@ -35,6 +38,19 @@ struct ChecksumVerifiedRange {
 }
 
 impl ChecksumVerifiedRangeCache {
+    /// Adds bytes that continue or overlap the newest range within its last block. Returns false for any others.
+    fn extend_newest(&mut self, of: SegmentIdAndGeneration, bytes: &Range<u64>) -> bool {
+        let newest = self.0.last_mut().filter(|run| {
+            run.of == of
+                && (run.bytes.start..=run.bytes.end).contains(&bytes.start)
+                && bytes.start / UNTIMED_BLOCK_BYTES == run.bytes.end / UNTIMED_BLOCK_BYTES
+                && bytes.end / UNTIMED_BLOCK_BYTES == run.bytes.end / UNTIMED_BLOCK_BYTES
+        });
+        newest
+            .map(|run| run.bytes.end = run.bytes.end.max(bytes.end))
+            .is_some()
+    }
+
     pub(super) fn note(&mut self, of: SegmentIdAndGeneration, bytes: Range<u64>, now: Instant) {
         let grows = |run: &&mut ChecksumVerifiedRange| {
             run.of == of
@@ -83,8 +99,10 @@ impl Log {
 
     /// Records that these bytes of a segment are whole batches with valid checksums in this log generation.
     pub(super) fn note_verified(&self, segment: &Segment, generation: u64, bytes: Range<u64>) {
-        let of = (segment.id(), generation);
-        self.caches.lock().verified.note(of, bytes, Instant::now());
+        let (of, verified) = ((segment.id(), generation), &mut self.caches.lock().verified);
+        if !verified.extend_newest(of, &bytes) {
+            verified.note(of, bytes, Instant::now());
+        }
     }
 }
 
@@ -109,6 +127,19 @@ mod tests {
         assert_eq!(verified.end(of, 15, began + LIFETIME), 15);
         assert_eq!(verified.end(of, 20, began + LIFETIME), 30);
         assert_eq!(verified.end((of.0, 1), 5, later), 5);
+    }
+
+    #[test]
+    fn a_range_that_grows_without_the_clock_still_expires_and_has_no_holes() {
+        let (mut verified, of, began) = (ChecksumVerifiedRangeCache::default(), segment(), Instant::now());
+        verified.note(of, 0..10, began);
+        assert!(verified.extend_newest(of, &(10..20)));
+        for other in [21..30, 20..UNTIMED_BLOCK_BYTES] {
+            assert!(!verified.extend_newest(of, &other));
+        }
+        assert!(!verified.extend_newest((of.0, 1), &(20..30)));
+        assert_eq!(verified.end(of, 0, began), 20);
+        assert_eq!(verified.end(of, 10, began + LIFETIME), 10);
     }
 
     #[test]

@@ -269,6 +269,18 @@ impl Segment {
         from_file
     }
 
+    /// Returns a copy of the bytes in `range`, if all of them are buffered. Not blocking.
+    pub(crate) fn copy_buffered(&self, range: Range<u64>) -> Option<Vec<u8>> {
+        let state = self.write_buffer.state.lock();
+        (state.start() <= range.start && range.end <= state.end).then(|| {
+            let mut copy = Vec::with_capacity((range.end - range.start) as usize);
+            state
+                .slices(range)
+                .for_each(|slice| copy.extend_from_slice(slice));
+            copy
+        })
+    }
+
     /// Returns the buffered bytes from `position` to the end of their chunk without a copy, unless they are few. They keep
     /// an allocation alive that is no larger than 16 KiB or their append. Not blocking.
     pub(crate) fn share_buffered(&self, position: u64) -> Option<Bytes> {

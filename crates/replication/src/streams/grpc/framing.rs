@@ -14,7 +14,7 @@ use crate::streams::wire::{OutgoingMessage, OutgoingUpdate};
 /// batch size limits may have changed, so only a batch's 32-bit length bounds it.
 const MESSAGE_BYTES: usize = i32::MAX as usize + (1 << 20);
 /// The largest list of updates that a stream keeps between messages.
-const SPARE_UPDATES_MAX: usize = 32;
+const SPARE_UPDATES_MAX: usize = 256;
 const PREFIX_BYTES: usize = 5;
 const UNCOMPRESSED: u8 = 0;
 /// The protobuf field number of `LeaderMessage.data`.
@@ -27,6 +27,7 @@ pub(super) fn encode(mut message: OutgoingMessage, out: &mut EncodedChunks) {
     let rest = LeaderMessage {
         data: Vec::new(),
         heartbeat: message.heartbeat,
+        sent_ms: message.sent_ms,
     };
     let (mut len, mut shared) = (rest.encoded_len(), 0);
     for update in &message.updates {
