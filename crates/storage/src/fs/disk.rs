@@ -164,6 +164,13 @@ pub(crate) fn sync_if_present(path: &Path) -> Result<(), StorageError> {
     }
 }
 
+/// Submits a file's dirty pages to the disk, if it exists. This makes nothing durable, and the next sync reports any error.
+pub(crate) fn start_writeback(path: &Path) {
+    if let Ok(file) = open(path) {
+        track(|| crate::os::start_writeback(&file));
+    }
+}
+
 /// Removes a file if it exists.
 pub(crate) fn remove(path: &Path) -> Result<(), StorageError> {
     let removed = step("remove", path).and_then(|()| track(|| std::fs::remove_file(path)));

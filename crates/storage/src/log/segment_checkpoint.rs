@@ -1,9 +1,12 @@
 //! Checkpoints inside the active segment, from which recovery resumes.
 //!
 //! A checkpoint consists of the files that a clean close writes: the indexes, a producer snapshot and the segment's summary.
-//! It begins by writing the first two. Once the stored recovery point has reached it, they are synced, and the summary
-//! replaces that of the previous checkpoint. So one checkpoint stays usable throughout, and appends wait for no sync.
+//! It begins by writing and syncing the first two. Once the stored recovery point has reached it, the summary replaces that of
+//! the previous checkpoint. So one checkpoint stays usable throughout, and appends wait for no sync.
+//!
+//! The steps are separate, so that many logs can take each step together and share its wait for the disk.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use protocol::Offset;
@@ -25,11 +28,18 @@ pub(crate) struct CheckpointPosition {
     pub(crate) size: u64,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct BegunCheckpoint {
+    offset: Offset,
+    summary: SegmentSummary,
+    is_synced: bool,
+}
+
 /// The checkpoints of the active segment.
 #[derive(Debug, Default)]
 pub(super) struct SegmentCheckpoints {
     complete: Option<CheckpointPosition>,
-    begun: Option<(Offset, SegmentSummary)>,
+    begun: Option<BegunCheckpoint>,
     /// The producer snapshot of the checkpoint before the complete one. A truncation of the last few batches replays from there.
     previous: Option<Offset>,
 }
@@ -49,7 +59,7 @@ impl SegmentCheckpoints {
 
     /// Forgets the checkpoints above `end`, and returns whether a complete one remains.
     pub(super) fn truncate(&mut self, end: Offset) -> bool {
-        self.begun.take_if(|(offset, _)| *offset > end);
+        self.begun.take_if(|begun| begun.offset > end);
         self.complete.take_if(|complete| complete.offset > end);
         self.previous.take_if(|offset| *offset >= end);
         self.complete.is_some()
@@ -90,58 +100,100 @@ impl Log {
         })
     }
 
-    /// Begins a checkpoint at the log end offset, unless one has begun or nothing was appended since the last.
+    /// The files that the checkpoint at `offset` needs, besides the batches and the summary.
+    fn checkpoint_files(&self, offset: Offset) -> [PathBuf; 4] {
+        let active = self.active();
+        [
+            active.path(FileKind::OffsetIndex),
+            active.path(FileKind::TimeIndex),
+            active.path(FileKind::TransactionIndex),
+            self.files.path(FileKind::ProducerSnapshot, offset),
+        ]
+    }
+
+    /// Begins a checkpoint at the log end offset, unless one has begun or nothing was appended since the last. Its files
+    /// are then on their way to the disk. Only one thread may take a log's checkpoints.
     pub(crate) fn begin_checkpoint(&self) -> Result<(), StorageError> {
         let mut writer = self.writer.lock();
         self.check_usable(&writer)?;
-        let (active, end) = (self.active(), self.log_end_offset());
+        let (active, offset) = (self.active(), self.log_end_offset());
         let covered = writer.checkpoints.complete.map_or(0, |complete| complete.size);
-        if writer.checkpoints.begun.is_none() && active.size() > covered {
-            let summary = active.store_indexes()?;
-            let snapshot = self.producers.lock().snapshot_bytes();
-            disk::replace(&self.files.path(FileKind::ProducerSnapshot, end), &snapshot)?;
-            writer.checkpoints.begun = Some((end, summary));
+        if writer.checkpoints.begun.is_some() || active.size() <= covered {
+            return Ok(());
+        }
+        let summary = active.store_indexes()?;
+        let snapshot = self.producers.lock().snapshot_bytes();
+        disk::replace(&self.files.path(FileKind::ProducerSnapshot, offset), &snapshot)?;
+        writer.checkpoints.begun = Some(BegunCheckpoint {
+            offset,
+            summary,
+            is_synced: false,
+        });
+        drop(writer);
+        for path in self.checkpoint_files(offset) {
+            disk::start_writeback(&path);
         }
         Ok(())
     }
 
-    /// Flushes the batches of the checkpoint that has begun, and completes it if the stored recovery point covers them.
-    /// Returns whether it did. Only one thread may take a log's checkpoints.
-    pub(crate) fn complete_checkpoint(&self) -> Result<bool, StorageError> {
+    /// Waits until the files of the checkpoint that has begun are durable. A failure cancels the checkpoint.
+    ///
+    /// The directory is not synced, because that would cost ext4 one commit for each log. Common file systems store a new
+    /// file's name with its first sync, and a lost name only makes the next recovery longer.
+    pub(crate) fn sync_checkpoint(&self) -> Result<(), StorageError> {
         let begun = self.writer.lock().checkpoints.begun;
-        let Some((offset, summary)) = begun else {
-            return Ok(false);
+        let Some(BegunCheckpoint { offset, .. }) = begun else {
+            return Ok(());
         };
-        if self.recovery_point() < offset {
+        let files @ [.., snapshot] = &self.checkpoint_files(offset);
+        let synced = files
+            .iter()
+            .try_for_each(|path| disk::sync_if_present(path))
+            .inspect_err(|error| self.note_error(error))
+            // All files are missing if the directory was renamed meanwhile.
+            .and_then(|()| disk::open(snapshot).map(drop));
+        let mut writer = self.writer.lock();
+        // A roll, a truncation or a repair may have cancelled it.
+        if let Some(begun) = &mut writer.checkpoints.begun {
+            if synced.is_err() {
+                writer.checkpoints.begun = None;
+                self.check_usable(&writer)?;
+                disk::remove(&self.files.path(FileKind::ProducerSnapshot, offset))?;
+                return synced;
+            }
+            begun.is_synced = true;
+        }
+        Ok(())
+    }
+
+    /// Flushes the batches of the checkpoint that has begun, unless they are synced already.
+    pub(crate) fn flush_for_checkpoint(&self) -> Result<(), StorageError> {
+        let begun = self.writer.lock().checkpoints.begun;
+        if begun.is_some_and(|begun| self.recovery_point() < begun.offset) {
             self.flush()?;
         }
+        Ok(())
+    }
+
+    /// Completes the checkpoint that has begun, if its files are synced and the stored recovery point covers its batches.
+    /// Returns whether it did. It does not wait for the summary, because the previous one stays valid until then.
+    pub(crate) fn complete_checkpoint(&self) -> Result<bool, StorageError> {
+        let Some(mut writer) = self.writer.try_lock_for(LOCK_TIMEOUT) else {
+            return Ok(false);
+        };
+        self.check_usable(&writer)?;
         let active = self.active();
         // A checkpoint would hide from the next start that the file was cut.
-        if !self.own_checkpoint.covers(offset) || active.has_hole() {
+        let is_ready = |begun: &mut BegunCheckpoint| {
+            begun.is_synced && self.own_checkpoint.covers(begun.offset) && !active.has_hole()
+        };
+        let Some(BegunCheckpoint { offset, summary, .. }) = writer.checkpoints.begun.take_if(is_ready) else {
             return Ok(false);
-        }
+        };
         let snapshot = |offset| self.files.path(FileKind::ProducerSnapshot, offset);
-        let synced = active
-            .sync_indexes()
-            .and_then(|()| disk::sync_if_present(&active.path(FileKind::TransactionIndex)))
-            .and_then(|()| disk::sync_if_present(&snapshot(offset)))
-            .and_then(|()| disk::sync_dir(&self.files.dir()))
-            .inspect_err(|error| {
-                // The directory may have been renamed meanwhile.
-                if !error.is_not_found() {
-                    self.note_error(error);
-                }
-            });
-
-        let mut writer = self.writer.lock();
-        self.check_usable(&writer)?;
-        // A roll, a truncation or a repair may have cancelled it.
-        if writer.checkpoints.begun.take().is_none() {
-            return Ok(false);
-        }
-        if synced.is_err() || !active.write_summary(summary) {
+        if !active.write_summary(summary) {
             disk::remove(&snapshot(offset))?;
-            return synced.map(|()| false);
+            return Ok(false);
         }
         let position = CheckpointPosition {
             offset,
@@ -151,7 +203,7 @@ impl Log {
         let unused = replaced.and_then(|replaced| writer.checkpoints.previous.replace(replaced.offset));
         let generation = self.generation();
         drop(writer);
-        disk::sync_if_present(&active.summary_path())?;
+        disk::start_writeback(&active.summary_path());
 
         let _structure = self.structure.lock();
         self.check_open()?;
@@ -177,7 +229,7 @@ impl Log {
             .map(|complete| complete.offset)
             .into_iter()
             .chain(previous)
-            .chain(begun.map(|(offset, _)| offset));
+            .chain(begun.map(|begun| begun.offset));
         self.remove_unused_snapshots(offsets.filter(|&offset| offset < self.log_end_offset()))
     }
 

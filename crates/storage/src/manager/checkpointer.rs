@@ -1,4 +1,7 @@
 //! The thread that stores the index entries and takes the checkpoints of active segments. It visits only logs that have grown.
+//!
+//! Every sync on a busy disk waits for the whole queue. So a round first submits the files of all its logs, and then syncs them.
+//! The first syncs wait for everything, and the others find their work done.
 
 use std::{
     cmp::Reverse,
@@ -14,26 +17,45 @@ use crate::error::StorageError;
 use crate::log::{CheckpointBacklog, Log};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The time per interval that checkpoints take on average, so that their syncs leave a slow disk to the producers.
-const BUDGET: Duration = Duration::from_millis(50);
-/// The most time that counts for one checkpoint, so that a stall postpones the others by at most a minute.
-const MAX_CHARGE: Duration = Duration::from_secs(3);
-/// The longest time for which a checkpoint that is worth taking is postponed, if the budget allows it.
+/// The number of rounds in which all growing logs can get a checkpoint.
+const ROUNDS_PER_CYCLE: usize = 20;
+/// The most checkpoints that begin in one round. Producers' syncs wait behind their requests.
+const MAX_PER_ROUND: usize = 64;
+/// The most time that a round's duration adds to the pause after it. A stall therefore postpones no checkpoint for long.
+const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// The longest time for which a checkpoint that is worth taking is postponed, if the disk allows it.
 const MAX_WAIT: Duration = Duration::from_secs(120);
-/// A smaller fraction of `segment.bytes` is cheaper to scan than to checkpoint. By default it is 256 KiB.
-const MIN_FRACTION: u64 = 4096;
+/// The time that a checkpoint waits for other syncs to store its batches. The journal's checkpoints need less.
+const FLUSH_WAIT: Duration = Duration::from_secs(25);
+/// A smaller fraction of `segment.bytes` is cheaper to scan than to checkpoint. By default it is 512 KiB.
+const MIN_FRACTION: u64 = 2048;
+/// Checkpoints do not wait once all backlogs together are this part of a segment. By default it is 128 MiB.
+const URGENT_SEGMENTS: f64 = 0.125;
 /// The bytes that must be appended per producer, so that snapshots cost little beside the appends.
 const MIN_BYTES_PER_PRODUCER: u64 = 2048;
 
-/// Whether a log needs a checkpoint sooner or later.
-fn needs_checkpoint(backlog: CheckpointBacklog) -> bool {
-    backlog.has_begun || backlog.bytes > backlog.segment_bytes / MIN_FRACTION
+/// A log that has grown since its last checkpoint.
+#[derive(Clone, Copy, Debug)]
+struct Candidate {
+    serial: usize,
+    backlog: CheckpointBacklog,
+    /// The time since its last checkpoint began, or since it has been growing.
+    waited: Duration,
 }
 
-/// Whether a log that has needed a checkpoint for the time `waited` gets it now. The more it has grown, the less it waits.
-fn is_due(backlog: CheckpointBacklog, waited: Duration) -> bool {
-    let has_waited = waited >= MAX_WAIT || backlog.bytes * waited.as_secs() >= backlog.segment_bytes;
-    backlog.has_begun || (has_waited && backlog.bytes >= backlog.producers * MIN_BYTES_PER_PRODUCER)
+fn is_worth_a_checkpoint(backlog: CheckpointBacklog) -> bool {
+    backlog.bytes > backlog.segment_bytes / MIN_FRACTION
+        && backlog.bytes >= backlog.producers * MIN_BYTES_PER_PRODUCER
+}
+
+/// The logs whose checkpoints begin in this round. Spreading them over the cycle keeps the sum of the backlogs even.
+fn choose(mut candidates: Vec<Candidate>) -> Vec<usize> {
+    let count = candidates.len().div_ceil(ROUNDS_PER_CYCLE).min(MAX_PER_ROUND);
+    let in_segments = |log: &Candidate| log.backlog.bytes as f64 / log.backlog.segment_bytes as f64;
+    let is_urgent = candidates.iter().map(in_segments).sum::<f64>() >= URGENT_SEGMENTS;
+    candidates.retain(|log| !log.backlog.has_begun && (is_urgent || log.waited >= MAX_WAIT));
+    candidates.sort_unstable_by_key(|log| (Reverse(log.backlog.bytes), log.serial));
+    candidates.iter().take(count).map(|log| log.serial).collect()
 }
 
 /// Logs by their serial numbers, each with the time since which it waits.
@@ -54,46 +76,64 @@ impl Checkpointer {
     }
 }
 
-/// Runs until the thread is stopped.
+/// Runs until the thread is stopped. Rounds take at most a third of the time, so that they leave a slow disk to the producers.
 pub(super) fn run(changed: &Mutex<WaitingLogs>, signal: &BackgroundThreadWakeSignal) {
-    let (mut waiting, mut spent) = (WaitingLogs::new(), Duration::ZERO);
-    while signal.wait(Instant::now() + INTERVAL) {
+    let (mut waiting, mut pause) = (WaitingLogs::new(), INTERVAL);
+    while signal.wait(Instant::now() + pause) {
+        let began = Instant::now();
         let changed = std::mem::take(&mut *changed.lock());
         for (serial, log) in changed {
             waiting.entry(serial).or_insert(log);
         }
-        let mut due = Vec::new();
-        waiting.retain(|&serial, (log, since)| {
-            let Some(log) = log.upgrade().filter(|log| !log.is_closed() && !log.has_failed()) else {
-                return false;
-            };
-            log.contain_panic("checkpoint", || report(&log, log.store_index_entries()));
-            let Some(backlog) = log.checkpoint_backlog() else {
-                return true;
-            };
-            if needs_checkpoint(backlog) && is_due(backlog, since.elapsed()) {
-                due.push((Reverse((backlog.has_begun, backlog.bytes)), serial));
-            }
-            needs_checkpoint(backlog)
-        });
-        due.sort_unstable();
-        spent = spent.saturating_sub(BUDGET);
-        for (_, serial) in due {
-            if spent < BUDGET
-                && let Some((log, since)) = waiting.get_mut(&serial)
-                && let Some(log) = log.upgrade()
-            {
+        let mut chosen = Vec::new();
+        for serial in choose(visit(&mut waiting)) {
+            if let Some((log, since)) = waiting.get_mut(&serial) {
                 *since = Instant::now();
-                log.contain_panic("checkpoint", || {
-                    report(
-                        &log,
-                        log.begin_checkpoint().and_then(|()| log.complete_checkpoint()),
-                    );
-                });
-                spent += since.elapsed().min(MAX_CHARGE);
+                chosen.push(Weak::clone(log));
             }
         }
+        for step in [Log::begin_checkpoint, Log::sync_checkpoint] {
+            for log in chosen.iter().filter_map(Weak::upgrade) {
+                log.contain_panic("checkpoint", || report(&log, step(&log)));
+            }
+        }
+        let took = began.elapsed();
+        pause = INTERVAL.saturating_sub(took).max(2 * took).min(MAX_PAUSE);
     }
+}
+
+/// Stores the logs' index entries and completes their checkpoints. Forgets the logs that need no checkpoint, and returns the others.
+fn visit(waiting: &mut WaitingLogs) -> Vec<Candidate> {
+    // The stored recovery points reach many checkpoints at once, and each completion is a request to the disk.
+    let (mut candidates, mut completions_left) = (Vec::new(), 3 * MAX_PER_ROUND);
+    let flushes_end = Instant::now() + INTERVAL;
+    waiting.retain(|&serial, (log, since)| {
+        let Some(log) = log.upgrade().filter(|log| !log.is_closed() && !log.has_failed()) else {
+            return false;
+        };
+        log.contain_panic("checkpoint", || {
+            report(&log, log.store_index_entries());
+            if completions_left > 0 {
+                let completed = log.complete_checkpoint();
+                completions_left -= usize::from(matches!(completed, Ok(true)));
+                report(&log, completed);
+            }
+            if since.elapsed() >= FLUSH_WAIT && Instant::now() < flushes_end {
+                report(&log, log.flush_for_checkpoint());
+            }
+        });
+        let Some(backlog) = log.checkpoint_backlog() else {
+            return true;
+        };
+        let is_needed = backlog.has_begun || is_worth_a_checkpoint(backlog);
+        candidates.extend(is_needed.then(|| Candidate {
+            serial,
+            backlog,
+            waited: since.elapsed(),
+        }));
+        is_needed
+    });
+    candidates
 }
 
 /// A failure only makes the next recovery longer. Appends and the directory's probe report a full or failed disk.
@@ -110,25 +150,67 @@ fn report<T>(log: &Log, outcome: Result<T, StorageError>) {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_larger_backlog_waits_less() {
-        let wait = |kib: u64, producers| {
-            let backlog = CheckpointBacklog {
-                bytes: kib << 10,
-                producers,
-                segment_bytes: 1 << 30,
-                has_begun: false,
+    fn backlog(bytes: u64) -> CheckpointBacklog {
+        CheckpointBacklog {
+            bytes,
+            producers: 1,
+            segment_bytes: 1 << 30,
+            has_begun: false,
+        }
+    }
+
+    /// Runs rounds of a second while the logs grow by `bytes_per_second` together, and checkpoints complete after `delay`
+    /// rounds. Returns the largest sum of the backlogs in seconds of writing, and the number of checkpoints.
+    fn run_rounds(logs: usize, bytes_per_second: u64, delay: u64) -> (u64, usize) {
+        let mut rounds = vec![(0, None); logs];
+        let (mut most, mut checkpoints) = (0, 0);
+        for now in 0..600 {
+            for (covered, begun) in &mut rounds {
+                *covered = begun.take_if(|at| *at + delay <= now).unwrap_or(*covered);
+            }
+            let candidate = |(serial, &(covered, begun)): (usize, &(u64, Option<u64>))| Candidate {
+                serial,
+                backlog: CheckpointBacklog {
+                    has_begun: begun.is_some(),
+                    ..backlog((now - covered) * bytes_per_second / logs as u64)
+                },
+                waited: Duration::from_secs(now - covered),
             };
-            (0..1000)
-                .find(|&seconds| needs_checkpoint(backlog) && is_due(backlog, Duration::from_secs(seconds)))
+            let mut all: Vec<_> = rounds.iter().enumerate().map(candidate).collect();
+            if now >= 60 {
+                most = most.max(all.iter().map(|log| log.backlog.bytes).sum());
+            }
+            all.retain(|log| is_worth_a_checkpoint(log.backlog));
+            for serial in choose(all) {
+                rounds[serial].1 = Some(now);
+                checkpoints += 1;
+            }
+        }
+        (most / bytes_per_second, checkpoints)
+    }
+
+    #[test]
+    fn the_backlog_of_a_busy_broker_does_not_grow_with_time_or_with_its_logs() {
+        for logs in [1, 10, 100, 1000] {
+            let (seconds, _) = run_rounds(logs, 60_000_000, 8);
+            assert!(seconds <= 20, "{logs} logs: {seconds} s");
+        }
+    }
+
+    #[test]
+    fn a_light_load_gets_a_checkpoint_every_two_minutes() {
+        assert_eq!(run_rounds(10, 500_000, 8).1, 10 * 4);
+    }
+
+    #[test]
+    fn a_small_backlog_is_not_worth_a_checkpoint() {
+        assert!(!is_worth_a_checkpoint(backlog(512 << 10)) && is_worth_a_checkpoint(backlog(513 << 10)));
+        let crowded = CheckpointBacklog {
+            producers: 100_000,
+            ..backlog(1 << 20)
         };
-        assert_eq!(
-            [256, 257, 32 << 10, 512 << 10].map(|kib| wait(kib, 1)),
-            [None, Some(120), Some(32), Some(2)]
-        );
-        assert_eq!(
-            wait(1024, 100_000),
-            None,
+        assert!(
+            !is_worth_a_checkpoint(crowded),
             "the snapshot would be larger than the batches"
         );
     }

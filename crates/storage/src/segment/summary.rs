@@ -3,7 +3,7 @@
 //! Kafka's formats cannot show that an index was removed or cut at an entry's end, and either changes what consumers
 //! read. The summary can. A failed write is ignored: without a valid summary the batches are scanned.
 //!
-//! An active segment's summary describes the files up to its last checkpoint. Only a checkpoint syncs it.
+//! An active segment's summary describes the files up to its last checkpoint.
 //!
 //! ```text
 //! segment bytes u64 | largest timestamp i64 (−1: none) | .txnindex bytes u64 | .txnindex crc32c u32 | crc32c u32

@@ -7,8 +7,8 @@ use protocol::batch::{BatchBuilder, EndMarker, TransactionOutcome};
 use protocol::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId};
 
 use crate::format::FileKind;
-use crate::fs::disk::faults;
 use crate::fs::disk::power_loss::{DirectoryWriteOrdering, PowerLossRecorder, SeededRng};
+use crate::fs::disk::{self, faults};
 use crate::log::crash_tests::copy;
 use crate::test_support::{TestLog, batch, clean, lead, read_all, synced_below, try_read};
 use crate::{Log, LogConfig, ReadRequest};
@@ -77,7 +77,8 @@ fn assert_lookups(log: &Log) {
 
 fn checkpoint(log: &Log) {
     log.begin_checkpoint().unwrap();
-    log.flush().unwrap();
+    log.sync_checkpoint().unwrap();
+    log.flush_for_checkpoint().unwrap();
     log.store_recovery_point().unwrap();
     log.complete_checkpoint().unwrap();
 }
@@ -146,6 +147,8 @@ fn recovery_does_not_read_below_the_checkpoint_but_readers_and_the_scrubber_veri
 fn a_checkpoint_waits_for_the_stored_recovery_point_and_replaces_the_previous_one() {
     let log = checkpointed();
     log.begin_checkpoint().unwrap();
+    log.sync_checkpoint().unwrap();
+    log.flush_for_checkpoint().unwrap();
     assert!(!log.complete_checkpoint().unwrap());
     let (log, _) = log.reopen(synced_below(1201));
     assert_eq!(checkpoint_offset(&log), Some(1201));
@@ -161,6 +164,17 @@ fn a_checkpoint_waits_for_the_stored_recovery_point_and_replaces_the_previous_on
     append(&log, 2);
     log.roll(0).unwrap();
     assert_eq!(snapshots(&log), [Offset(1506)]);
+}
+
+#[test]
+fn a_checkpoint_waits_for_the_syncs_of_its_files() {
+    let log = checkpointed();
+    log.begin_checkpoint().unwrap();
+    log.flush().unwrap();
+    log.store_recovery_point().unwrap();
+    assert!(!log.complete_checkpoint().unwrap());
+    log.sync_checkpoint().unwrap();
+    assert!(log.complete_checkpoint().unwrap());
 }
 
 #[test]
@@ -260,7 +274,12 @@ fn a_power_loss_during_a_checkpoint_changes_no_result() {
     let mut resumed = Vec::new();
     after_power_losses(
         &log,
-        || checkpoint(&log),
+        || {
+            checkpoint(&log);
+            // The kernel does this soon afterwards.
+            disk::sync_if_present(&log.active().summary_path()).unwrap();
+            disk::sync_dir(&log.dir()).unwrap();
+        },
         |log| {
             assert_lookups(log);
             resumed.push(checkpoint_offset(log));
