@@ -49,6 +49,12 @@ const LONG_SYNC_BYTES: f64 = 512.0 * 1024.0;
 /// A disk with capacity to spare has single long syncs. A saturated one reaches this share of them after about a second.
 const LOADED_SHARE: f64 = 0.2;
 
+/// About the time for which a byte waits on a saturated disk with this latency.
+pub(crate) fn horizon(latency: Duration) -> Duration {
+    let half = latency * (HORIZON_LATENCIES / 2);
+    (half + half.min(MAX_EXTRA_HORIZON)).clamp(MIN_HORIZON, MAX_HORIZON)
+}
+
 /// The work of one volume since its log directory was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct VolumeTotals {
@@ -260,8 +266,7 @@ impl DiskModel {
     }
 
     fn update_horizon(&mut self) {
-        let half = self.latency() * (HORIZON_LATENCIES / 2);
-        self.transferred.period = (half + half.min(MAX_EXTRA_HORIZON)).clamp(MIN_HORIZON, MAX_HORIZON);
+        self.transferred.period = horizon(self.latency());
     }
 
     /// The duration of a small sync without a queue.

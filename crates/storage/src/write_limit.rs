@@ -166,12 +166,17 @@ impl WriteLimiter {
         self.logs.model.lock().is_loaded(Instant::now())
     }
 
-    /// Whether the write may be appended now.
+    /// Whether the write may be appended now. Ask once for each write, because a light producer's bytes are counted.
     pub fn admits(&self, write: PendingWrite) -> bool {
         let is_overtaking = self.first_waiting.load(SeqCst) <= write.kind as u8;
-        self.load()
-            .held_if(self.is_held.load(SeqCst))
-            .admits(write, is_overtaking)
+        let load = self.load().held_if(self.is_held.load(SeqCst));
+        load.admits(write, is_overtaking, |light| {
+            self.state
+                .lock()
+                .schedule
+                .writes
+                .take_light(write, light, load.limit)
+        })
     }
 
     /// Whether to append replicated batches that have arrived although they are not [admitted](Self::admits). The

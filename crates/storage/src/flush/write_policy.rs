@@ -170,12 +170,13 @@ impl WritePolicyTuner {
             .any(|limit| self.throughput > limit * MIN_GAIN)
     }
 
-    /// Records a group commit, the directory's total of flushed bytes after it, and the duration of a sync on the idle disk.
+    /// Records a group commit, the directory's total of flushed bytes after it, and the duration of a sync on the idle disk. That is
+    /// `None` while the disk's syncs are short, because a long group has then waited for the CPU.
     pub(super) fn on_group(
         &mut self,
         Range { start, end }: Range<Instant>,
         flushed_bytes: u64,
-        latency: Duration,
+        latency: Option<Duration>,
     ) {
         let new = |is_settling| {
             Some(Window {
@@ -202,8 +203,8 @@ impl WritePolicyTuner {
             return;
         }
         let bytes = flushed_bytes - std::mem::replace(&mut window.last_flushed_bytes, flushed_bytes);
-        let is_delayed =
-            took > 2 * latency + Duration::from_secs_f64(bytes as f64 / UNDELAYED_BYTES_PER_SECOND);
+        let transfer = Duration::from_secs_f64(bytes as f64 / UNDELAYED_BYTES_PER_SECOND);
+        let is_delayed = latency.is_some_and(|latency| took > 2 * latency + transfer);
         window.busy += took;
         window.delayed += if is_delayed { took } else { Duration::ZERO };
         let (window, time) = (*window, end - window.start);

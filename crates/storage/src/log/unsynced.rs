@@ -62,7 +62,7 @@ impl Log {
         PendingWrite {
             kind,
             bytes: self.counted_by_append(bytes),
-            log: self.serial,
+            writer: self.serial,
             log_unsynced: self.unsynced.counted.load(Ordering::Relaxed),
         }
     }

@@ -167,7 +167,7 @@ impl World {
                 let write = PendingWrite {
                     kind: WriterKind::Producer,
                     bytes: self.batch_bytes,
-                    log: 0,
+                    writer: 0,
                     log_unsynced: 0,
                 };
                 self.ticket = Some(self.schedule.writes.push(write, (), self.now));

@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::disk_model::{NEGLIGIBLE_LATENCY, UNLOADED_BYTES};
+use crate::disk_model::{NEGLIGIBLE_LATENCY, UNLOADED_BYTES, horizon};
 
 /// The least time with waiting writers or readers between two checks.
 const MIN_INTERVAL: Duration = Duration::from_secs(2);
@@ -14,7 +14,7 @@ const MIN_INTERVAL: Duration = Duration::from_secs(2);
 const INTERVAL_CHECKS: u32 = 10;
 /// Writes that are never held, such as a checkpoint's, can keep the queue from emptying.
 const MAX_PROBES: u32 = 8;
-/// A probe that takes longer ends the hold, and the latency stays as it was.
+/// A probe that takes this much longer than the disk's queue ends the hold, and the latency stays as it was.
 const MAX_HOLD: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Default)]
@@ -29,6 +29,8 @@ pub(super) struct LatencyCheck {
 struct RunningCheck {
     began: Instant,
     probe_began: Instant,
+    /// How long the running probe may hold the others.
+    max_hold: Duration,
     shortest: Duration,
     probes: u32,
     /// The probes that began with few unsynced bytes. The first of them may still have waited for reads.
@@ -56,6 +58,7 @@ impl LatencyCheck {
             self.running = Some(RunningCheck {
                 began: now,
                 probe_began: now,
+                max_hold: Duration::ZERO,
                 shortest: Duration::MAX,
                 probes: 0,
                 unloaded_probes: 0,
@@ -67,7 +70,7 @@ impl LatencyCheck {
     /// Whether heavy writers and cold reads must wait.
     pub(super) fn holds(&self, now: Instant) -> bool {
         self.running
-            .is_some_and(|check| check.probes > 0 && now < check.probe_began + MAX_HOLD)
+            .is_some_and(|check| now < check.probe_began + check.max_hold)
     }
 
     /// Records the end of a probe, after which the directory has `unsynced` bytes.
@@ -78,13 +81,15 @@ impl LatencyCheck {
         let took = now.saturating_duration_since(std::mem::replace(&mut check.probe_began, now));
         check.shortest = check.shortest.min(took);
         check.probes += 1;
+        // A latency that is too high permits a long queue, and must not prevent its own correction.
+        check.max_hold = MAX_HOLD + horizon(known_latency);
         // While the queue drains, a probe takes the known time sooner or later.
         let confirms = (check.probes == 1 || check.unloaded_probes > 0)
             && took.abs_diff(known_latency) <= known_latency / 4;
         let outcome = if took <= NEGLIGIBLE_LATENCY {
             // It may have waited in the queue, so it proves only an upper limit.
             ProbeOutcome::Latency(took.min(known_latency))
-        } else if confirms || took >= MAX_HOLD {
+        } else if confirms || took >= check.max_hold {
             ProbeOutcome::Unchanged
         } else if check.unloaded_probes >= 2 || check.probes >= MAX_PROBES {
             ProbeOutcome::Latency(check.shortest)

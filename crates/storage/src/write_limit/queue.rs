@@ -4,12 +4,12 @@
 //! |---|---|
 //! | of a heavy producer, or of a copy | the limit |
 //! | of an in-sync follower | twice the limit |
-//! | to a log that has few unsynced bytes | three times the limit |
+//! | to a log that has few unsynced bytes, unless its producer writes much to other logs | three times the limit |
 //!
 //! Waiting writes are granted in the order of [`WriterKind`], except that each kind has a share of what the disk stores.
-//! Within a kind, the logs get equal numbers of bytes, so a log that writes rarely goes to the front.
+//! Within a kind, the writers get equal numbers of bytes, so one that writes rarely goes to the front.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use super::fair_queue::{FairQueue, RequestKey};
@@ -60,8 +60,8 @@ pub struct PendingWrite {
     pub kind: WriterKind,
     /// The size of the batches.
     pub bytes: u64,
-    /// The serial number of the log.
-    pub(crate) log: usize,
+    /// Identifies the writer among those of its kind. It is the log's serial number, unless the caller knows the producer.
+    pub writer: usize,
     /// The bytes of that log that count against the limit already.
     pub log_unsynced: u64,
 }
@@ -81,11 +81,19 @@ impl DirectoryLoad {
         }
     }
 
-    /// `is_overtaking` says whether a write of the same or a higher priority is waiting.
-    pub(super) fn admits(self, write: PendingWrite, is_overtaking: bool) -> bool {
+    /// `is_overtaking` says whether a write of the same or a higher priority is waiting. If a producer's write could pass
+    /// only because its log is light, `take_light` gets the most bytes that a light writer may have, and decides.
+    pub(super) fn admits(
+        self,
+        write: PendingWrite,
+        is_overtaking: bool,
+        take_light: impl FnOnce(u64) -> bool,
+    ) -> bool {
+        let log_unsynced = write.log_unsynced.saturating_add(write.bytes);
         let light = (3 * self.limit).saturating_sub(self.unsynced) / LIGHT_FRACTION;
-        write.log_unsynced.saturating_add(write.bytes) <= light.max(ALWAYS_ADMITTED)
-            || (!is_overtaking && self.has_room_for(write.kind))
+        (!is_overtaking && self.has_room_for(write.kind))
+            || log_unsynced <= ALWAYS_ADMITTED
+            || (log_unsynced <= light && (write.kind != WriterKind::Producer || take_light(light)))
     }
 
     /// The size of the write does not matter, so that a batch that exceeds the limit has its turn too.
@@ -123,6 +131,9 @@ pub(super) struct WriteQueue<T> {
     promised: u64,
     /// When a write first waited after the last sync or grant. It outlasts the writes that give up.
     stalled_since: Option<Instant>,
+    /// The bytes with which each producer has recently passed the queue, and the bytes that were stored in that time.
+    light_bytes: BTreeMap<usize, u64>,
+    stored_meanwhile: u64,
 }
 
 impl<T> Default for WriteQueue<T> {
@@ -136,6 +147,8 @@ impl<T> Default for WriteQueue<T> {
             promises: VecDeque::new(),
             promised: 0,
             stalled_since: None,
+            light_bytes: BTreeMap::new(),
+            stored_meanwhile: 0,
         }
     }
 }
@@ -143,13 +156,26 @@ impl<T> Default for WriteQueue<T> {
 impl<T> WriteQueue<T> {
     pub(super) fn push(&mut self, write: PendingWrite, waiter: T, now: Instant) -> TicketKey {
         self.serial += 1;
-        let (kind, log, serial) = (write.kind, write.log, self.serial);
-        let request = RequestKey { log, serial };
+        let (kind, owner, serial) = (write.kind, write.writer, self.serial);
+        let request = RequestKey { owner, serial };
         self.kinds[kind as usize]
             .waiting
             .push(request, write.bytes, waiter);
         self.stalled_since.get_or_insert(now);
         TicketKey { kind, request }
+    }
+
+    /// Counts a write to a light log for its producer, unless that producer would then exceed `light` bytes. Otherwise one
+    /// producer could take the whole disk by spreading its records over many logs. The counts start again when twice the
+    /// `limit` has been stored, because the counted writes are then synced.
+    pub(super) fn take_light(&mut self, write: PendingWrite, light: u64, limit: u64) -> bool {
+        if self.stored_meanwhile >= 2 * limit {
+            (self.light_bytes, self.stored_meanwhile) = (BTreeMap::new(), 0);
+        }
+        let taken = self.light_bytes.entry(write.writer).or_default();
+        let fits = *taken + write.bytes <= light;
+        *taken += if fits { write.bytes } else { 0 };
+        fits
     }
 
     /// Removes a waiting write, or frees the room of a granted one.
@@ -164,6 +190,7 @@ impl<T> WriteQueue<T> {
 
     /// Gives each waiting kind its share of the bytes that a sync has stored.
     pub(super) fn on_stored(&mut self, bytes: u64, now: Instant) {
+        self.stored_meanwhile += bytes;
         self.stalled_since = self.first_waiting().map(|_| now);
         for (kind, queue) in WriterKind::ALL.into_iter().zip(&mut self.kinds) {
             queue.due += kind.share_of(bytes);

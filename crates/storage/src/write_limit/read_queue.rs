@@ -46,7 +46,7 @@ impl ReadQueue {
     pub(super) fn push(&mut self, kind: ReaderKind, log: usize, bytes: u64) -> ReadKey {
         self.serial += 1;
         let request = RequestKey {
-            log,
+            owner: log,
             serial: self.serial,
         };
         self.kinds[kind as usize].push(request, bytes, ());

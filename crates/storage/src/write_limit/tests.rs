@@ -8,11 +8,11 @@ use super::{PendingWrite, WriteLimiter, WriterKind};
 
 const MB: u64 = 1_000_000;
 
-fn write(kind: WriterKind, log: usize, bytes: u64) -> PendingWrite {
+fn write(kind: WriterKind, writer: usize, bytes: u64) -> PendingWrite {
     PendingWrite {
         kind,
         bytes,
-        log,
+        writer,
         log_unsynced: 0,
     }
 }
@@ -34,13 +34,30 @@ fn heavy_producers_wait_first_then_followers_and_then_light_logs() {
             write(WriterKind::Producer, 0, 50_000),
             write(WriterKind::Producer, 0, 1_000),
         ];
-        writes.map(|write| load(unsynced).admits(write, false))
+        writes.map(|write| load(unsynced).admits(write, false, |_| true))
     };
     assert_eq!(admitted(MB), [true; 5]);
     assert_eq!(admitted(2 * MB), [false, false, true, true, true]);
     assert_eq!(admitted(4 * MB), [false, false, false, true, true]);
     assert_eq!(admitted(100 * MB), [false, false, false, false, true]);
-    assert!(!load(0).admits(write(WriterKind::Producer, 0, MB), true));
+    assert!(!load(0).admits(write(WriterKind::Producer, 0, MB), true, |_| true));
+}
+
+#[test]
+fn a_producer_gains_nothing_by_spreading_its_records_over_light_logs() {
+    let mut queue = WriteQueue::<()>::default();
+    let admitted = |queue: &mut WriteQueue<()>, producer| {
+        let write = write(WriterKind::Producer, producer, 20_000);
+        let is_admitted =
+            |_: &u32| load(3 * MB).admits(write, true, |light| queue.take_light(write, light, 2 * MB));
+        (0..60).filter(is_admitted).count()
+    };
+    assert_eq!(
+        [1, 1, 2].map(|producer| admitted(&mut queue, producer)),
+        [4, 0, 4]
+    );
+    queue.on_stored(4 * MB, Instant::now());
+    assert_eq!(admitted(&mut queue, 1), 4);
 }
 
 #[test]

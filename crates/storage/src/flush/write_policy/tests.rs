@@ -19,7 +19,7 @@ struct Run {
     tuner: WritePolicyTuner,
     now: Instant,
     bytes: u64,
-    latency: Duration,
+    latency: Option<Duration>,
 }
 
 impl Run {
@@ -28,7 +28,7 @@ impl Run {
             tuner: WritePolicyTuner::default(),
             now: Instant::now(),
             bytes: 0,
-            latency: Duration::from_millis(1),
+            latency: Some(Duration::from_millis(1)),
         }
     }
 
@@ -154,8 +154,18 @@ fn one_fast_window_confirms_nothing() {
 #[test]
 fn a_steady_load_on_a_disk_without_a_limit_gets_no_trial() {
     let mut run = Run::new();
-    run.latency = GROUP * 9 / 10;
+    run.latency = Some(GROUP * 9 / 10);
     for _ in 0..600 {
+        run.load(1, GROUP, [[120; 5]; 2]);
+        assert_eq!(run.tuner.policy(), policy(false, 0));
+    }
+}
+
+#[test]
+fn groups_that_wait_for_the_cpu_start_no_trial() {
+    let mut run = Run::new();
+    run.latency = None;
+    for _ in 0..60 {
         run.load(1, GROUP, [[120; 5]; 2]);
         assert_eq!(run.tuner.policy(), policy(false, 0));
     }
