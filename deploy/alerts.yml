@@ -222,7 +222,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Commits on {{ $labels.instance }} wait long for broker {{ $labels.follower }} {{ $value | humanizePercentage }} of the time."
+          summary: "Writes on {{ $labels.instance }} wait long for broker {{ $labels.follower }} {{ $value | humanizePercentage }} of the time."
           runbook: docs/operations.md#followerslow
 
       - alert: ControllerDiskSlow

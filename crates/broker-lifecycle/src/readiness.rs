@@ -141,7 +141,7 @@ fn replicas_on_slow_disks(
             partition: tp,
             durable: replica.offsets().durable,
             leader_high_watermark: replica.leader_high_watermark(),
-            is_excluded: slow.excludes(partition, me, min_isr),
+            is_excluded: slow.excludes(image, partition, me, min_isr),
         })
     });
     replicas.collect()

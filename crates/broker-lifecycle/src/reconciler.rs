@@ -126,6 +126,10 @@ impl MetadataImageListener for ReplicaReconciler {
             .collect()
     }
 
+    fn slow_followers(&self) -> Vec<BrokerId> {
+        self.replicas.slow_followers()
+    }
+
     fn on_slow_disks(&self, slow: SlowDisks) {
         let (me, mut next_probe) = (self.identity.node_id(), self.next_probe.lock());
         if slow.directories.keys().any(|&(broker, _)| broker == me) && *next_probe <= Instant::now() {

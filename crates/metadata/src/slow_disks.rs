@@ -8,13 +8,15 @@ use std::time::Duration;
 use protocol::grpc::v1::{SlowLogDir, SlowLogDirs};
 use protocol::{BrokerId, DirectoryId};
 
-use crate::PartitionRegistration;
+use crate::{ClusterImage, PartitionRegistration};
 
 /// The log directories whose syncs are lastingly much slower than those of the other brokers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SlowDisks {
     /// Each slow directory, with the time of a sync.
     pub directories: BTreeMap<(BrokerId, DirectoryId), Duration>,
+    /// The brokers whose directories are listed because several leaders wait for them, although their disks are not the limit.
+    pub brokers: BTreeSet<BrokerId>,
     /// `ottla.slow.disk.demotion.enable`. Without it, slow disks are only reported.
     pub leave_isr: bool,
     /// The brokers that plan to shut down.
@@ -39,14 +41,38 @@ impl SlowDisks {
         members.filter(|id| !self.is_demoted(partition, *id) && !self.stopping.contains(id))
     }
 
-    /// Whether the broker's replica is slow, and neither the ISR nor a reassignment needs it.
-    pub fn excludes(&self, partition: &PartitionRegistration, broker: BrokerId, min_isr: usize) -> bool {
+    /// Whether the broker's replica is slow, and neither the ISR, its rack nor a reassignment needs it.
+    pub fn excludes(
+        &self,
+        image: &ClusterImage,
+        partition: &PartitionRegistration,
+        broker: BrokerId,
+        min_isr: usize,
+    ) -> bool {
         // A reassignment waits for its new replicas or, if the replication factor shrinks, for all that remain.
         let is_awaited = !partition.removing.contains(&broker)
             && (partition.adding.contains(&broker) || partition.adding.len() < partition.removing.len());
         self.is_demoted(partition, broker)
             && !is_awaited
+            && !self.is_last_of_rack(image, partition, broker)
             && self.reliable_members(partition).count() >= Self::needed_members(min_isr)
+    }
+
+    /// Whether a slow broker's rack would be left without a member of the ISR. The cause may be the link to that rack, and the
+    /// records must still reach it.
+    fn is_last_of_rack(
+        &self,
+        image: &ClusterImage,
+        partition: &PartitionRegistration,
+        broker: BrokerId,
+    ) -> bool {
+        let rack = |id| image.brokers.get(&id)?.rack.as_ref();
+        self.brokers.contains(&broker)
+            && rack(broker).is_some()
+            && !partition
+                .isr
+                .iter()
+                .any(|&id| id != broker && rack(id) == rack(broker))
     }
 
     /// Returns the list as a message, or `None` if no disk is slow.
@@ -61,6 +87,7 @@ impl SlowDisks {
             });
         (!self.directories.is_empty()).then(|| SlowLogDirs {
             directories: directories.collect(),
+            slow_brokers: self.brokers.iter().map(|id| id.get()).collect(),
             leave_isr: self.leave_isr,
             stopping_brokers: self.stopping.iter().map(|id| id.get()).collect(),
         })
@@ -80,6 +107,7 @@ impl SlowDisks {
         });
         Self {
             directories: directories.collect(),
+            brokers: message.slow_brokers.iter().copied().map(BrokerId).collect(),
             leave_isr: message.leave_isr,
             stopping: message.stopping_brokers.iter().copied().map(BrokerId).collect(),
         }

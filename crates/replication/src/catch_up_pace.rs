@@ -148,6 +148,8 @@ struct Pace {
     decision: PaceDecision,
     /// Counts the writers' bytes until enough has been copied. Set while the decision is to slow them.
     limiter: Option<Arc<WriteLimiter>>,
+    /// Whether a writer has waited for it since [`CatchUpPaces::take_awaited`].
+    was_awaited: bool,
 }
 
 impl Pace {
@@ -169,6 +171,7 @@ impl CatchUpPaces {
         let pace = paces.entry(copy).or_insert_with(|| Pace {
             decision: PaceDecision::new(now),
             limiter: None,
+            was_awaited: false,
         });
         let is_pacing = pace.decision.is_pacing(now);
         if pace.decision.period_start == now {
@@ -212,6 +215,21 @@ impl CatchUpPaces {
     /// Records that a read of the copy has just waited for its turn on the source disk.
     pub(crate) fn on_queued(&self, copy: PacedCopy, waited: Duration) {
         self.update(copy, |decision| decision.on_queued(waited, Instant::now()));
+    }
+
+    /// Records that a writer has waited for the copy.
+    pub(crate) fn on_waited(&self, copy: PacedCopy) {
+        if let Some(pace) = self.0.lock().get_mut(&copy) {
+            pace.was_awaited = true;
+        }
+    }
+
+    /// Returns the copies for which writers have waited since the last call.
+    pub(crate) fn take_awaited(&self) -> Vec<PacedCopy> {
+        let mut paces = self.0.lock();
+        let awaited =
+            |(&copy, pace): (&PacedCopy, &mut Pace)| std::mem::take(&mut pace.was_awaited).then_some(copy);
+        paces.iter_mut().filter_map(awaited).collect()
     }
 
     pub(crate) fn forget(&self, copy: PacedCopy) {

@@ -33,7 +33,7 @@ pub const THROTTLED_BYTES_IN: &str = "ottla_follower_replication_bytes_total";
 pub const DISK_BUSY: &str = "ottla_disk_busy_total";
 /// Counter: produced batches that waited for a follower that was falling behind, or for a copy that did not gain.
 pub const FOLLOWER_WAITS: &str = "ottla_partition_follower_waits_total";
-/// Counter for each follower of the seconds in which a commit had waited for it for over half a second. A rate near 1 means that it sets the pace.
+/// Counter for each follower of the seconds in which a commit had waited for it for over half a second, or writers for its copies. A rate near 1 means that it sets the pace.
 pub const FOLLOWER_WAIT_SECONDS: &str = "ottla_follower_wait_seconds_total";
 /// Gauge: damaged ranges that are neither repaired nor skipped.
 pub const DAMAGED_RANGES: &str = "ottla_replica_damaged_ranges";
@@ -89,7 +89,7 @@ pub fn describe() {
     metrics::describe_counter!(FOLLOWER_WAITS, "Produced batches that waited for a follower");
     metrics::describe_counter!(
         FOLLOWER_WAIT_SECONDS,
-        "Time in which commits waited long for the follower"
+        "Time in which commits waited long for the follower, or writers for its copies"
     );
     metrics::describe_counter!(DISK_BUSY, "Requests rejected because the disk queue was full");
     metrics::describe_gauge!(

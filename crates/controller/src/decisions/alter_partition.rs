@@ -99,8 +99,10 @@ fn alter(
     let isr = new_isr(view, old, sender, &requested_change.new_isr)?;
     let min_isr = min_insync_replicas(view.image, change.topic(), old);
     let mut joining = isr.iter().filter(|id| !old.isr.contains(id));
-    if let Some(&broker) = joining.find(|&&id| view.disks.speeds.slow().excludes(old, id, min_isr)) {
-        let why = "its disk is slow, and the ISR does not need it";
+    if let Some(&broker) =
+        joining.find(|&&id| view.disks.speeds.slow().excludes(view.image, old, id, min_isr))
+    {
+        let why = "it is slow, and the ISR does not need it";
         return Err(AlterPartitionError::Ineligible { broker, why });
     }
     Ok(match change.with_isr(isr).decide(|id| view.is_eligible(id)) {

@@ -30,6 +30,8 @@ pub(super) struct DiskMeasurement {
     means: [Option<(Duration, MonotonicTime)>; 2],
     /// The bytes per second that were written and read in the last period, if the disk was saturated in it.
     saturated_rate: Option<u64>,
+    /// The bytes per second that the disk has shown in the last period, saturated or not.
+    rate: u64,
     had_waiting_writers: bool,
     mostly_copies: bool,
     /// The bytes per second that the disk is known to store: the most since it was last at its limit. It does not expire,
@@ -51,6 +53,7 @@ impl DiskMeasurement {
             ended_at: now,
             means: [None; 2],
             saturated_rate: None,
+            rate: 0,
             had_waiting_writers: false,
             mostly_copies: false,
             shown_rate: None,
@@ -65,6 +68,10 @@ impl DiskMeasurement {
 
     pub(super) fn saturated_rate(&self) -> Option<u64> {
         self.saturated_rate
+    }
+
+    pub(super) fn rate(&self) -> u64 {
+        self.rate
     }
 
     /// Whether writers waited for the disk in most of the last period.
@@ -129,7 +136,7 @@ impl DiskMeasurement {
         // than it writes.
         let read_rate = read_bytes.saturating_mul(1_000_000) / period_micros;
         self.saturated_rate = (is_saturated || has_long_queue).then_some(rate.saturating_add(read_rate));
-        self.had_waiting_writers = is_saturated;
+        (self.rate, self.had_waiting_writers) = (rate, is_saturated);
         self.mostly_copies = syncs.copied_bytes.saturating_sub(last.copied_bytes) > bytes / 2;
         let is_at_write_limit = (is_saturated || is_queueing) && read_bytes <= bytes;
         if bytes > 0 && (is_at_write_limit || self.shown_rate < Some(rate)) {

@@ -1,5 +1,6 @@
 //! Finds the disks that are lastingly much slower than those of the other brokers: their syncs take much longer, or they are
-//! saturated at a fraction of what the others have stored.
+//! saturated at a fraction of what the others have stored. If several leaders wait for a broker whose disks are not the limit, its
+//! network or its CPU is. Its disks then count as saturated at what they get to store.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -17,6 +18,8 @@ const SLOW_SYNC: Duration = Duration::from_millis(500);
 const SLOW_FACTOR: u32 = 4;
 /// How long every measurement must contradict a disk's state before it changes. Older measurements say nothing.
 pub(super) const LASTING_MS: u64 = 25_000;
+/// The number of leaders that must find a follower slow. With one, the cause may be that leader's route to it.
+const SLOW_TOWARDS_LEADERS: usize = 2;
 
 type Disk = (BrokerId, DirectoryId);
 
@@ -24,6 +27,8 @@ type Disk = (BrokerId, DirectoryId);
 #[derive(Clone, Debug, Default)]
 pub struct DiskSpeeds {
     measured: BTreeMap<Disk, DiskMeasurement>,
+    /// The followers that each leader has last reported as slow, and when it did.
+    slow_followers: BTreeMap<BrokerId, (Vec<i32>, MonotonicTime)>,
     slow: SlowDisks,
 }
 
@@ -37,6 +42,7 @@ impl DiskSpeeds {
     pub(super) fn adopt(&mut self, previous: SlowDisks) {
         self.slow.leave_isr |= previous.leave_isr;
         self.slow.directories.extend(previous.directories);
+        self.slow.brokers.extend(previous.brokers);
     }
 
     /// Records a broker's sync times. Returns whether it has a slow disk whose replicas are to be demoted.
@@ -53,6 +59,10 @@ impl DiskSpeeds {
         } else {
             self.slow.stopping.remove(&broker);
         }
+        self.slow_followers
+            .insert(broker, (heartbeat.slow_followers.clone(), now));
+        self.slow_followers
+            .retain(|_, (followers, at)| !followers.is_empty() && now < at.plus(LASTING_MS));
         let reports = heartbeat.log_dir_syncs.iter();
         let reports: BTreeMap<Disk, _> = reports
             .filter_map(|syncs| Some(((broker, DirectoryId::from_slice(&syncs.directory_id)?), syncs)))
@@ -72,19 +82,42 @@ impl DiskSpeeds {
                 self.judge(disk, mean, now);
             }
         }
-        leave_isr
-            && reports
-                .keys()
-                .any(|disk| self.slow.directories.contains_key(disk))
+        let has_slow_disk = reports
+            .keys()
+            .any(|disk| self.slow.directories.contains_key(disk));
+        if !has_slow_disk {
+            self.slow.brokers.remove(&broker);
+        }
+        leave_isr && has_slow_disk
+    }
+
+    /// The rate of the broker's busiest disk, if leaders wait for the broker although none of its disks is saturated.
+    fn rate_of_slow_broker(&self, broker: BrokerId) -> Option<u64> {
+        let reports = self.slow_followers.values();
+        let leaders = reports.filter(|(followers, _)| followers.contains(&broker.get()));
+        // A broker stays slow while any leader waits for it, so that it does not change back and forth with their loads.
+        let needed = if self.slow.brokers.contains(&broker) {
+            1
+        } else {
+            SLOW_TOWARDS_LEADERS
+        };
+        if leaders.count() < needed {
+            return None;
+        }
+        let mut disks = self.measured.iter().filter(|(disk, _)| disk.0 == broker);
+        disks.try_fold(0, |most, (_, disk)| {
+            disk.saturated_rate().is_none().then(|| disk.rate().max(most))
+        })
     }
 
     /// Whether `disk` is slow compared with `other` by their last measurements.
     pub(super) fn is_much_slower(&self, disk: Disk, other: Disk) -> bool {
+        let broker_rate = self.rate_of_slow_broker(disk.0);
         let (Some(own), Some(other)) = (self.measured.get(&disk), self.measured.get(&other)) else {
             return false;
         };
         let means = own.mean().zip(other.mean());
-        let rates = own.saturated_rate().zip(other.shown_rate());
+        let rates = own.saturated_rate().or(broker_rate).zip(other.shown_rate());
         means.is_some_and(|(own, other)| own > limit(other))
             || rates.is_some_and(|(own, other)| own.saturating_mul(SLOW_FACTOR.into()) < other)
     }
@@ -95,14 +128,19 @@ impl DiskSpeeds {
         let others = self.median_without(disk.0, DiskMeasurement::mean);
         let shown = self.median_without(disk.0, |other| other.shown_rate().map(Reverse));
         let shown = shown.map(|Reverse(rate)| rate);
+        let broker_rate = self.rate_of_slow_broker(disk.0);
         let Some(measured) = self.measured.get_mut(&disk) else {
             return;
         };
         // A disk whose syncs are as long as the others' is always busy too, and may just have less load.
         let has_own_queue = measured.had_waiting_writers() || others.is_some_and(|others| mean > 2 * others);
+        let rate = measured
+            .saturated_rate()
+            .filter(|_| has_own_queue)
+            .or(broker_rate);
         let stores_less = |factor: u32| {
-            let rates = measured.saturated_rate().zip(shown);
-            has_own_queue && rates.is_some_and(|(own, shown)| own.saturating_mul(factor.into()) < shown)
+            rate.zip(shown)
+                .is_some_and(|(own, shown)| own.saturating_mul(factor.into()) < shown)
         };
         let is_slow = if was_slow {
             // The lower limits keep a disk that is close to a limit from changing back and forth.
@@ -112,13 +150,16 @@ impl DiskSpeeds {
             others.is_some_and(|others| mean > limit(others))
                 || (stores_less(SLOW_FACTOR) && !measured.mostly_copies())
         };
+        let is_broker_slow = broker_rate.is_some() && mean <= SLOW_SYNC;
         if is_slow != was_slow {
             if now < measured.differs_since.get_or_insert(now).plus(LASTING_MS) {
                 return;
             }
             let (broker, directory, sync_ms) = (disk.0, disk.1, mean.as_millis());
-            if is_slow {
-                let (bytes_per_second, others_bytes_per_second) = (measured.saturated_rate(), shown);
+            let (bytes_per_second, others_bytes_per_second) = (rate, shown);
+            if is_slow && is_broker_slow {
+                tracing::warn!(%broker, %directory, bytes_per_second, others_bytes_per_second, "a broker replicates much more slowly than the others, although its disk is not the limit");
+            } else if is_slow {
                 tracing::warn!(%broker, %directory, sync_ms, bytes_per_second, others_bytes_per_second, "a log directory is much slower than those of the other brokers");
             } else {
                 tracing::info!(%broker, %directory, sync_ms, "a log directory is no longer much slower than the others");
@@ -127,6 +168,11 @@ impl DiskSpeeds {
         measured.differs_since = None;
         if is_slow {
             self.slow.directories.insert(disk, mean);
+            if is_broker_slow {
+                self.slow.brokers.insert(disk.0);
+            } else {
+                self.slow.brokers.remove(&disk.0);
+            }
         } else {
             self.slow.directories.remove(&disk);
         }

@@ -41,7 +41,7 @@ fn demote_replica(view: DecisionContext<'_>, tp: TopicPartition, broker: BrokerI
     let min_isr = min_insync_replicas(view.image, change.topic(), partition);
     let leads = partition.leader == Some(broker);
     if faster.len() >= SlowDisks::needed_members(min_isr)
-        && speeds.slow().excludes(partition, broker, min_isr)
+        && speeds.slow().excludes(view.image, partition, broker, min_isr)
     {
         change = change.without(broker);
     } else if !leads || faster.is_empty() {

@@ -42,6 +42,10 @@ struct Syncing {
 impl Syncing {
     /// Also returns a partition on brokers 1, 2 and 3.
     fn new(brokers: i32) -> (Self, TopicPartition) {
+        Self::in_racks(brokers, |_| "")
+    }
+
+    fn in_racks(brokers: i32, rack: fn(i32) -> &'static str) -> (Self, TopicPartition) {
         let heartbeat = |id| Heartbeat {
             log_dir_syncs: vec![DirectorySyncs {
                 directory_id: dir(id as u128).to_vec().into(),
@@ -49,7 +53,7 @@ impl Syncing {
             }],
             ..Heartbeat::default()
         };
-        let mut cluster = Cluster::with_brokers(&(1..=brokers).collect::<Vec<_>>(), |_| "");
+        let mut cluster = Cluster::with_brokers(&(1..=brokers).collect::<Vec<_>>(), rack);
         let tp = cluster.create("orders", &[1, 2, 3], &[]);
         let heartbeats = (1..=brokers).map(heartbeat).collect();
         (
@@ -263,4 +267,45 @@ fn a_disk_that_is_saturated_by_reads_is_not_slow() {
     };
     assert_eq!(isr_after_reading(37), [1, 2, 3]);
     assert_eq!(isr_after_reading(1), [2, 3]);
+}
+
+/// All brokers have stored 40 MB/s. Then each stores `mb`, and the `leaders` find broker 1 slow.
+fn wait_for_broker_1(world: &mut Syncing, leaders: &[usize], mb: u64) {
+    world.store(20, &[(40, Load::Light); 3]);
+    for &leader in leaders {
+        world.heartbeats[leader - 1].slow_followers = vec![1];
+    }
+    world.store(40, &[(mb, Load::Light); 3]);
+}
+
+#[test]
+fn a_broker_that_is_slow_towards_several_leaders_is_demoted_until_it_is_fast_again() {
+    let (mut world, tp) = Syncing::new(3);
+    wait_for_broker_1(&mut world, &[2, 3], 2);
+    assert_eq!(world.leader_and_isr(tp), (2, vec![2, 3]));
+    world.heartbeats[2].slow_followers.clear();
+    world.store(60, &[(2, Load::Light), (40, Load::Light), (40, Load::Light)]);
+    assert!(!world.accepts_isr(tp, &[1, 2, 3]));
+    world.store(40, &[(40, Load::Light); 3]);
+    assert!(world.cluster.disks.speeds.slow().brokers.is_empty());
+    assert!(world.accepts_isr(tp, &[1, 2, 3]));
+}
+
+#[test]
+fn a_broker_is_not_demoted_for_one_leaders_route_or_for_its_load() {
+    for (leaders, mb) in [(&[2][..], 2), (&[2, 3], 20)] {
+        let (mut world, tp) = Syncing::new(3);
+        wait_for_broker_1(&mut world, leaders, mb);
+        assert_eq!(world.leader_and_isr(tp), (1, vec![1, 2, 3]));
+    }
+}
+
+#[test]
+fn a_slow_broker_stops_leading_but_stays_in_sync_if_it_is_the_last_of_its_rack() {
+    let (mut world, tp) = Syncing::in_racks(3, |id| if id == 1 { "far" } else { "near" });
+    wait_for_broker_1(&mut world, &[2, 3], 2);
+    assert_eq!(world.leader_and_isr(tp), (2, vec![1, 2, 3]));
+    let (mut world, tp) = Syncing::in_racks(3, |id| if id == 3 { "far" } else { "near" });
+    wait_for_broker_1(&mut world, &[2, 3], 2);
+    assert_eq!(world.leader_and_isr(tp), (2, vec![2, 3]));
 }

@@ -1,7 +1,7 @@
 //! Periodic work: removing lagging followers from the ISR, retrying ISR proposals, saving high watermarks and updating
 //! gauges.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,6 +16,8 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use super::{HostedReplica, ReplicaManager};
+use crate::catch_up_pace::PacedCopy;
+use crate::follower_waits::LateFollowers;
 use crate::{FollowerWait, metric_names, partition::ReplicaCounts, sweep::TICK};
 
 /// The number of maintenance ticks between two saves of the high watermarks to disk.
@@ -27,8 +29,7 @@ struct MaintenancePass {
     waiting: Vec<TopicPartition>,
     /// The number of replicas that one tick processes.
     share: usize,
-    /// The followers that have delayed a commit of a replica in this pass.
-    late_followers: BTreeSet<BrokerId>,
+    late_followers: LateFollowers,
 }
 
 /// Runs periodic maintenance on the manager's replicas until the manager is dropped or stopped. When a log directory
@@ -81,7 +82,12 @@ impl ReplicaManager {
     /// pass has not processed yet.
     fn tick(&self, round: &mut MaintenancePass) {
         if round.waiting.is_empty() {
-            let late = std::mem::take(&mut round.late_followers);
+            let mut late = std::mem::take(&mut round.late_followers);
+            let awaited = self.shared.catch_up_paces.take_awaited().into_iter();
+            late.copying.extend(awaited.map(|copy| match copy {
+                PacedCopy::Follower(follower) => follower,
+                PacedCopy::Move(_) => self.shared.broker,
+            }));
             self.shared.follower_waits.lock().sample(&late, self.shared.now());
             round.waiting.extend(self.partitions.read().keys());
             round.share = self.share_of_tick(round.waiting.len());
@@ -94,7 +100,7 @@ impl ReplicaManager {
         );
         for partition in due.into_iter().filter_map(|tp| self.partition(tp).ok()) {
             partition.contain_panic(|| partition.tick());
-            partition.collect_late_members(&mut round.late_followers);
+            partition.collect_late_followers(&mut round.late_followers);
         }
     }
 
@@ -126,9 +132,14 @@ impl ReplicaManager {
         metrics::gauge!(metric_names::SCRUB_AGE).set(Duration::from_millis(scrub_age_ms).as_secs_f64());
     }
 
-    /// Returns how long commits have waited for each follower that has ever delayed one.
+    /// Returns how long commits and writers have waited for each follower that has ever delayed one.
     pub fn follower_waits(&self) -> BTreeMap<BrokerId, FollowerWait> {
         self.shared.follower_waits.lock().all().clone()
+    }
+
+    /// Returns the followers that are lastingly slower than the other followers of the same partitions.
+    pub fn slow_followers(&self) -> Vec<BrokerId> {
+        self.shared.follower_waits.lock().slow()
     }
 
     /// Returns the high watermarks that have changed since they were last saved.

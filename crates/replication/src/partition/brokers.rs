@@ -33,6 +33,6 @@ impl BrokerLookup for PartitionBrokers<'_> {
     fn is_too_slow(&self, broker: BrokerId, min_isr: usize) -> bool {
         let slow = self.partition.shared.slow_disks.load();
         let registration = self.image.partition(self.partition.tp);
-        registration.is_some_and(|partition| slow.excludes(partition, broker, min_isr))
+        registration.is_some_and(|partition| slow.excludes(self.image, partition, broker, min_isr))
     }
 }

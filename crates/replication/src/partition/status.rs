@@ -3,6 +3,7 @@
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicName, TopicPartition};
 
 use super::{Partition, PartitionMutableState};
+use crate::follower_waits::LateFollowers;
 use crate::{RepairState, Role};
 
 /// A consistent snapshot of a replica's offsets.
@@ -98,9 +99,12 @@ impl Partition {
     }
 
     /// Adds the members of the ISR that delay this leader's commits to `late`.
-    pub(crate) fn collect_late_members(&self, late: &mut impl Extend<BrokerId>) {
+    pub(crate) fn collect_late_followers(&self, late: &mut LateFollowers) {
         if let Ok(leader) = self.core.lock().state.leader() {
-            late.extend(leader.late_members(self.shared.now()));
+            let now = self.shared.now();
+            late.members.extend(leader.late_members(now));
+            late.singled_out
+                .extend(leader.singled_out_followers(|id| self.is_on_slow_disk(id), now));
         }
     }
 

@@ -5,14 +5,16 @@
 //! batches, because they hold the credit of a stream that other partitions share. It asks the leader to pause the
 //! partition instead.
 
+use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use foldhash::fast::FixedState;
 use parking_lot::Mutex;
 use protocol::{Offset, grpc::DISK_STALL_TIME};
 use smallvec::SmallVec;
-use storage::{PendingWrite, WriteLimiter, WriteTicket, WriterKind};
+use storage::{Log, PendingWrite, WriteLimiter, WriteTicket, WriterKind};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -100,7 +102,7 @@ impl Partition {
         let followers = self.slow_replicas(request);
         let is_admitted = {
             let log = self.log.load();
-            let write = log.pending_write(WriterKind::Producer, request.bytes);
+            let write = produced(&log, request);
             log.write_limiter().is_none_or(|limiter| limiter.admits(write)) && !self.is_paused_for(write)
         };
         if is_admitted && !followers.is_member_lagging && followers.copies.is_empty() {
@@ -138,7 +140,7 @@ impl Partition {
     }
 
     /// A replica is demoted so that no producer waits for it.
-    fn is_on_slow_disk(&self, follower: protocol::BrokerId) -> bool {
+    pub(super) fn is_on_slow_disk(&self, follower: protocol::BrokerId) -> bool {
         let (image, slow) = (self.shared.image.load(), self.shared.slow_disks.load());
         image
             .partition(self.tp)
@@ -155,14 +157,17 @@ impl Partition {
         for &copy in copies {
             let mut ticket = None;
             if let Some(limiter) = paces.limiter(copy) {
-                let write = heavy(self.log.load().pending_write(WriterKind::Producer, request.bytes));
+                let write = heavy(produced(&self.log.load(), request));
                 let applies = || {
                     self.slow_replicas(request).copies.contains(&copy)
                         && paces.limiter(copy).is_some_and(|now| Arc::ptr_eq(&now, &limiter))
                 };
                 ticket = self.wait_in(&limiter, write, request, applies).await?;
             }
-            waited_for_follower |= ticket.is_some();
+            if ticket.is_some() {
+                waited_for_follower = true;
+                paces.on_waited(copy);
+            }
             paces.on_written(copy, request.bytes as u64);
         }
         let ticket = loop {
@@ -175,7 +180,7 @@ impl Partition {
             let Some(limiter) = log.write_limiter() else {
                 break None;
             };
-            let write = log.pending_write(WriterKind::Producer, request.bytes);
+            let write = produced(&log, request);
             if self.is_paused_for(write) {
                 sleep(LAG_CHECK_INTERVAL).await;
                 self.check_may_wait(request)?;
@@ -314,6 +319,15 @@ impl Partition {
         let ticket = self.follower_turn.ticket.lock();
         let waiting = ticket.as_ref().filter(|ticket| !ticket.poll());
         waiting.map(WriteTicket::limit)
+    }
+}
+
+/// The producers on a busy disk get equal shares, to however many partitions they write. A producer is known by its task, because
+/// each connection has one.
+fn produced(log: &Log, request: TurnRequest<'_>) -> PendingWrite {
+    PendingWrite {
+        writer: FixedState::default().hash_one(tokio::task::try_id()) as usize,
+        ..log.pending_write(WriterKind::Producer, request.bytes)
     }
 }
 

@@ -458,6 +458,26 @@ impl LeaderState {
         })
     }
 
+    /// Returns the followers that are late although a member of the ISR keeps up with the same records. Outside the ISR,
+    /// only those count that were demoted, because any other is just catching up.
+    pub fn singled_out_followers(
+        &self,
+        is_demoted: impl Fn(BrokerId) -> bool,
+        now: MonotonicTime,
+    ) -> impl Iterator<Item = BrokerId> {
+        let is_member = |id: &BrokerId| self.isr.committed().contains(id);
+        let has_prompt_member = move || {
+            let mut followers = self.followers.iter();
+            followers.any(|(id, progress)| is_member(id) && progress.is_prompt(now))
+        };
+        let late = self
+            .followers
+            .iter()
+            .filter(move |(_, progress)| progress.is_late(now));
+        late.map(|(&id, _)| id)
+            .filter(move |id| (is_member(id) || is_demoted(*id)) && has_prompt_member())
+    }
+
     /// Returns the followers outside the ISR that have fetched, and lack committed records.
     pub fn followers_behind(&self, high_watermark: Offset) -> impl Iterator<Item = BrokerId> {
         let is_complete = self.isr.committed().len() == self.replicas.len();

@@ -188,6 +188,13 @@ impl FollowerProgress {
         })
     }
 
+    /// Whether the follower has all records that the leader had before a burst's time.
+    pub(super) fn is_prompt(&self, now: MonotonicTime) -> bool {
+        self.durable
+            .is_some_and(|durable| durable >= self.mark.end || now.since(self.mark.at) <= BURST_TIME)
+            && self.keeps_up(now, STOPPED_TIME)
+    }
+
     pub(super) fn set_about_to_join(&mut self, is_about_to_join: bool, now: MonotonicTime) {
         self.about_to_join_since = is_about_to_join.then(|| self.about_to_join_since.unwrap_or(now));
     }

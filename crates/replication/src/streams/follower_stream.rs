@@ -264,6 +264,9 @@ impl FollowerStreamTask {
         }
         let bytes = message.data.iter().map(|data| data.batches.len()).sum();
         self.window.on_received(bytes);
+        if let Some(sent_ms) = message.sent_ms {
+            self.state.on_trip(sent_ms, bytes as u64, now);
+        }
         if bytes > 0 {
             self.count_by_rack(bytes);
         }

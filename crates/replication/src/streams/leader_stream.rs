@@ -266,7 +266,7 @@ impl LeaderStreamTask {
         outbound: mpsc::Sender<Result<OutgoingMessage, Status>>,
     ) -> Result<(), Status> {
         self.on_message(first)?;
-        let mut timer = DeadlineTimer::default();
+        let (mut timer, began) = (DeadlineTimer::default(), Instant::now());
         loop {
             let commits_due = self
                 .moved
@@ -275,9 +275,10 @@ impl LeaderStreamTask {
             while self.outbox.is_due()
                 && let Ok(permit) = outbound.try_reserve()
             {
-                if let Some(message) = self.outbox.pop() {
-                    permit.send(Ok(message));
+                if let Some(mut message) = self.outbox.pop() {
                     self.sent = Instant::now();
+                    message.sent_ms = Some((self.sent - began).as_millis() as u64);
+                    permit.send(Ok(message));
                 }
                 self.serve();
             }

@@ -26,6 +26,7 @@ pub mod stream_state;
 #[cfg(test)]
 mod tests;
 mod timer;
+mod transit_limit;
 pub mod wire;
 
 pub use completed_appends::AppendCompletion;

@@ -85,6 +85,8 @@ pub struct OutgoingMessage {
     pub updates: Vec<OutgoingUpdate>,
     /// `LeaderMessage.heartbeat`.
     pub heartbeat: bool,
+    /// `LeaderMessage.sent_ms`.
+    pub sent_ms: Option<u64>,
 }
 
 /// A `PartitionData` whose batches may be in several buffers.

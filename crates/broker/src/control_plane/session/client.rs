@@ -617,6 +617,13 @@ impl ControllerSessionClient {
                             .collect(),
                         replica_bytes,
                         log_dir_syncs: self.shared.consumer.directory_syncs(),
+                        slow_followers: self
+                            .shared
+                            .consumer
+                            .slow_followers()
+                            .iter()
+                            .map(|id| id.get())
+                            .collect(),
                         plans_shutdown: self.shared.consumer.plans_shutdown(),
                         logs: self.shared.consumer.log_reports(),
                         log_dir_space: self.shared.consumer.directory_space(),

@@ -79,6 +79,11 @@ pub trait MetadataImageListener: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// The followers that are lastingly slower than this broker's other followers.
+    fn slow_followers(&self) -> Vec<protocol::BrokerId> {
+        Vec::new()
+    }
+
     /// Receives the cluster's slow disks from the controller.
     fn on_slow_disks(&self, _slow: SlowDisks) {}
 

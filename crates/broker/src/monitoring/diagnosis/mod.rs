@@ -119,6 +119,7 @@ impl BrokerDiagnostics {
         Some(DiskDiagnosis {
             stalled_moves: stalled.collect(),
             slow_sync_ms: slow_sync.map(|time| time.as_millis() as u64),
+            is_broker_slow: slow.brokers.contains(&self.config.node_id),
             long_sync_share: loads.map(|loads| loads.logs.long_sync_share),
             read_share: loads.map(|loads| loads.logs.read_share),
             journal_volume_unused: directory.is_journal_volume_unused,
@@ -185,6 +186,7 @@ impl BrokerDiagnostics {
         let waits = waits.map(|(follower, wait)| FollowerWait {
             broker_id: follower.get(),
             recent_share: wait.recent_share,
+            is_copying: wait.is_copying,
         });
         Ok(DiagnoseBrokerResponse {
             // The service adds these.

@@ -314,6 +314,27 @@ fn producers_wait_for_a_member_that_is_slow_but_not_for_one_that_has_stopped() {
 }
 
 #[test]
+fn a_late_follower_is_singled_out_only_if_another_keeps_up() {
+    let singled_out = |acknowledged_by_two| {
+        let mut replica = Replica::leading(10, &[1, 2, 3]);
+        for end in [0, 10] {
+            replica.ack(TWO, end);
+            replica.ack(THREE, end);
+        }
+        replica.appended(100, 100);
+        replica.ack(TWO, acknowledged_by_two);
+        replica.ack(THREE, 20);
+        replica.now = replica.now.after(Duration::from_secs(1));
+        let leader = replica.state.leader().unwrap();
+        leader
+            .singled_out_followers(|_| false, replica.now)
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(singled_out(100), [THREE]);
+    assert_eq!(singled_out(20), [], "the leader's own link may be slow");
+}
+
+#[test]
 fn a_member_is_late_while_it_stores_records_slowly() {
     let mut replica = Replica::leading(10, &[1, 2, 3]);
     replica.ack(TWO, 10);

@@ -28,6 +28,7 @@ fn message(sizes: &[usize]) -> LeaderMessage {
     LeaderMessage {
         data: sizes.iter().map(data).collect(),
         heartbeat: sizes.len() % 2 == 1,
+        sent_ms: sizes.first().map(|&size| size as u64),
     }
 }
 
@@ -42,6 +43,7 @@ fn outgoing(message: LeaderMessage, chunk_bytes: usize) -> OutgoingMessage {
     OutgoingMessage {
         updates: message.data.into_iter().map(update).collect(),
         heartbeat: message.heartbeat,
+        sent_ms: message.sent_ms,
     }
 }
 

@@ -17,6 +17,7 @@ use super::work::{
 };
 use crate::MonotonicTime;
 use crate::exchange::FollowerFetch;
+use crate::streams::transit_limit::TransitLimit;
 use crate::streams::wire::{PartitionFetchInSession, PartitionUpdate, PartitionUpdateBody};
 use crate::streams::{HEARTBEAT, IDLE_TIMEOUT};
 
@@ -42,6 +43,7 @@ pub struct FollowerStream {
     /// A smaller window and its expiry. A partition that waits for its disk gets the stream's whole credit when it resumes,
     /// which must fit within the disk's bound.
     small_window: Option<(u64, MonotonicTime)>,
+    transit_limit: TransitLimit,
     in_flight: OperationsInFlight,
     /// The time in throttle pauses that the leader has not been told of, and the end of the last pause.
     throttled: (Duration, MonotonicTime),
@@ -73,6 +75,7 @@ impl FollowerStream {
             window,
             partitions: PartitionMap::default(),
             small_window: None,
+            transit_limit: TransitLimit::default(),
             throttled: (Duration::ZERO, now),
             in_flight: OperationsInFlight::default(),
             to_report: VecDeque::new(),
@@ -166,6 +169,7 @@ impl FollowerStream {
     /// restarts with a new first fetch.
     pub fn connected(&mut self, now: MonotonicTime) {
         self.unused_credit = 0;
+        self.transit_limit = TransitLimit::default();
         self.stop.clear();
         self.connected = true;
         self.last_received = now;
@@ -215,6 +219,11 @@ impl FollowerStream {
     /// Records that data has arrived from the leader.
     pub fn on_leader_activity(&mut self, now: MonotonicTime) {
         self.last_received = self.last_received.max(now);
+    }
+
+    /// Records the arrival of a message with `bytes` of batches, which the leader sent at `sent_ms` by its own clock.
+    pub fn on_trip(&mut self, sent_ms: u64, bytes: u64, now: MonotonicTime) {
+        self.transit_limit.on_message(sent_ms, bytes, self.window, now);
     }
 
     /// Whether the leader has been silent for too long.
@@ -438,6 +447,7 @@ impl FollowerStream {
         // traffic.
         self.small_window.take_if(|(_, expiry)| *expiry <= now);
         let small = self.small_window.map_or(self.window, |(small, _)| small);
+        let small = small.min(self.transit_limit.bytes());
         // The appends in flight count against the disk's bound already. If they took the small window too, the light
         // partitions would wait for them.
         let room = self.window as i64 - self.in_flight.held_credit() as i64;

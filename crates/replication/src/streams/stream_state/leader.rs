@@ -114,6 +114,8 @@ struct LeaderFetchSession {
     queued: bool,
     /// Whether the partition is in the `starved` queue, where it waits for flow-control credit.
     starved: bool,
+    /// The stream's total of sent bytes after the partition's last batches, and their size.
+    last_batches: (u64, u64),
     /// Whether the partition is in the `throttled` list, where it waits for a replication throttle.
     throttled: bool,
     /// The high watermark and log start offset that were last sent to the follower.
@@ -134,19 +136,20 @@ impl LeaderFetchSession {
 /// Invariants:
 /// - A partition has at most one read in flight.
 /// - Until the follower grants more flow-control credit, at most the granted bytes plus one batch is sent.
-/// - Partitions that are ready are served in round-robin order.
+/// - Partitions that are ready are served in round-robin order. When credit is short, those that send little go first.
 #[derive(Debug, Default)]
 pub struct LeaderStream {
     /// The flow-control credit: the bytes that the follower still allows to be sent, minus those reserved for reads in
     /// flight. It is negative after a batch that was larger than the remaining credit.
     credit: i64,
+    sent_bytes: u64,
     sessions: PartitionMap<LeaderFetchSession>,
     /// The keys of `sessions`, in the order in which heartbeats visit them.
     ordered: BTreeSet<TopicPartition>,
     /// The partitions to serve, in order.
     ready: VecDeque<TopicPartition>,
     /// The partitions that have batches to send and wait for flow-control credit from the follower.
-    starved: VecDeque<TopicPartition>,
+    starved: Vec<TopicPartition>,
     /// Partitions that have batches to send but are throttled until [`LeaderStream::resume`].
     throttled: Vec<TopicPartition>,
     /// The shortest remaining delay among the throttled partitions, as of when each was checked.
@@ -180,8 +183,16 @@ impl LeaderStream {
 
     fn set_credit(&mut self, credit: i64) {
         self.credit = credit;
-        if credit > 0 {
-            for partition in std::mem::take(&mut self.starved) {
+        if credit > 0 && !self.starved.is_empty() {
+            // A partition is due when the stream has sent twice as much for each of the others as it last sent for this one. Busy
+            // partitions are served before that, so a light one overtakes them, and cannot do so for ever.
+            let mut starved = std::mem::take(&mut self.starved);
+            let others = starved.len() as u64;
+            starved.sort_by_cached_key(|partition| {
+                let (after, bytes) = self.sessions.get(partition)?.last_batches;
+                Some(after + 2 * others * bytes)
+            });
+            for partition in starved {
                 if let Some(session) = self.sessions.get_mut(&partition) {
                     session.starved = false;
                 }
@@ -327,6 +338,7 @@ impl LeaderStream {
                 moved: false,
                 queued: !diverged,
                 starved: false,
+                last_batches: (self.sent_bytes, 0),
                 throttled: false,
                 last_sent: None,
                 is_new: true,
@@ -424,7 +436,7 @@ impl LeaderStream {
                     self.throttled.push(partition);
                 }
             } else if wanted && !std::mem::replace(&mut session.starved, true) {
-                self.starved.push_back(partition);
+                self.starved.push(partition);
             }
             let last_sent = (positions.high_watermark, positions.log_start);
             if session.last_sent != Some(last_sent) {
@@ -475,6 +487,8 @@ impl LeaderStream {
         let has_changes = session.last_sent != Some(last_sent) || sent > 0;
         session.last_sent = Some(last_sent);
         session.next = session.next.max(read.next);
+        self.sent_bytes += sent as u64;
+        session.last_batches = (self.sent_bytes, sent as u64);
         // After an empty read, there is nothing to send until the partition changes.
         if (sent > 0 || session.moved) && !session.queued {
             session.queued = true;

@@ -1,6 +1,7 @@
 //! Tests both stream state machines against each other on in-memory logs, with delayed messages, broken connections,
 //! leader changes, switches between the in-sync and the catch-up stream and slow disks.
 
+mod order;
 mod world;
 
 use std::cell::RefCell;

@@ -126,6 +126,20 @@ pub(super) fn shrinkable_topic(disk: &DiskDiagnosis) -> Option<&str> {
 
 fn slow_disk_finding(node: NodeRole, disk: &DiskDiagnosis) -> Option<Finding> {
     let (path, sync_ms) = (&disk.path, units::count(disk.slow_sync_ms?));
+    if disk.is_broker_slow {
+        return Some(Finding {
+            level: FindingSeverity::Warning,
+            check: CheckKind::Broker,
+            subject: format!("the speed of {path} of {node}"),
+            problem: format!(
+                "{} replicates far less than the other brokers have, and several leaders wait for it. The disk under {path} is not the limit.",
+                capitalized(node.to_string())
+            ),
+            next_step: "Check its network and its CPU. Replicas that have left the ISR for this reason rejoin when the broker is \
+                        fast again."
+                .to_owned(),
+        });
+    }
     Some(Finding {
         level: FindingSeverity::Warning,
         check: CheckKind::Disk,

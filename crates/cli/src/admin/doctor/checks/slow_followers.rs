@@ -1,4 +1,4 @@
-//! Names the followers for which commits wait.
+//! Names the followers for which commits wait, and the copies that slow the writers.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +17,10 @@ pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
     for (leader, diagnosis) in cluster.diagnosed() {
         let waits = diagnosis.follower_waits.iter();
         for wait in waits.filter(|wait| wait.recent_share >= NOTABLE_SHARE) {
+            if wait.is_copying {
+                report.notes.push(copy_note(leader, BrokerId(wait.broker_id)));
+                continue;
+            }
             let (leaders, share) = followers.entry(wait.broker_id).or_default();
             leaders.push(leader);
             *share = share.max(wait.recent_share);
@@ -46,5 +50,24 @@ pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
             ),
             next_step,
         });
+    }
+}
+
+fn copy_note(leader: BrokerId, copier: BrokerId) -> Finding {
+    let copy = if leader == copier {
+        format!("a move between the disks of broker {leader}")
+    } else {
+        format!("broker {copier}, which is catching up")
+    };
+    Finding {
+        level: FindingSeverity::Note,
+        check: CheckKind::Broker,
+        subject: format!("the copy from broker {leader} to broker {copier}"),
+        problem: format!(
+            "Writers on broker {leader} are slowed for {copy}. The copy would not gain at their full rate."
+        ),
+        next_step: format!(
+            "That ends with the copy. If it takes long, check the disks and the network of broker {copier}."
+        ),
     }
 }

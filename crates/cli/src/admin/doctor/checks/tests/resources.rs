@@ -9,6 +9,7 @@ fn low_resources_are_reported_at_their_thresholds() {
         usable_bytes: hours * 3600,
         growth_bytes_per_second: Some(1.0),
         slow_sync_ms: None,
+        is_broker_slow: false,
         long_sync_share: None,
         read_share: None,
         journal_long_sync_share: None,
@@ -44,6 +45,7 @@ fn an_internal_topic_is_not_offered_for_shrinking() {
             usable_bytes: 5 * 3600,
             growth_bytes_per_second: Some(1.0),
             slow_sync_ms: None,
+            is_broker_slow: false,
             long_sync_share: None,
             read_share: None,
             journal_long_sync_share: None,
@@ -142,6 +144,26 @@ fn the_note_on_a_volume_at_its_limit_names_heavy_reads() {
 }
 
 #[test]
+fn a_copy_that_slows_the_writers_is_named() {
+    let report = report(|cluster| {
+        diagnosis(cluster, 1)
+            .follower_waits
+            .push(protocol::grpc::v1::FollowerWait {
+                broker_id: 3,
+                recent_share: 0.9,
+                is_copying: true,
+            });
+    });
+    let problems: Vec<_> = report.notes.iter().map(|note| note.problem.as_str()).collect();
+    assert_eq!(
+        problems,
+        [
+            "Writers on broker 1 are slowed for broker 3, which is catching up. The copy would not gain at their full rate."
+        ]
+    );
+}
+
+#[test]
 fn a_follower_that_holds_producers_back_is_named() {
     let notes = |waits: &[(i32, i32, f64)]| {
         let report = report(|cluster| {
@@ -149,6 +171,7 @@ fn a_follower_that_holds_producers_back_is_named() {
                 let wait = protocol::grpc::v1::FollowerWait {
                     broker_id,
                     recent_share,
+                    is_copying: false,
                 };
                 diagnosis(cluster, leader).follower_waits.push(wait);
             }
