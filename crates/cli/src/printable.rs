@@ -10,8 +10,16 @@ use regex::{Captures, Regex};
 static INVISIBLE: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]").expect("a valid pattern"));
 
+/// Whether the text has only spaces and visible ASCII characters, which is much quicker to check than [`INVISIBLE`].
+pub(crate) fn is_visible_ascii(text: &str) -> bool {
+    text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+}
+
 /// Returns the text on one line, with control and other invisible characters escaped, as in `\n` or `\u{202e}`.
 pub fn printable(text: &str) -> String {
+    if is_visible_ascii(text) {
+        return text.to_owned();
+    }
     let escape = |found: &Captures<'_>| found[0].escape_default().to_string();
     INVISIBLE.replace_all(text, escape).into_owned()
 }

@@ -4,7 +4,7 @@ use ratatui::text::Span;
 use serde_json::{Map, Value};
 
 use super::units;
-use crate::printable::{eprint_line, print_line, printable, printable_json};
+use crate::printable::{eprint_line, is_visible_ascii, print_line, printable, printable_json};
 
 /// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -105,6 +105,7 @@ impl OutputTable {
     /// Each cell has a space on either side, and is padded to the width of its column.
     fn table(self) -> String {
         let text = |cell| match cell {
+            Value::String(text) if is_visible_ascii(&text) => text,
             Value::String(text) => printable(&text),
             Value::Null => "-".to_owned(),
             Value::Array(items) => printable(
@@ -141,11 +142,12 @@ impl OutputTable {
                 *widest = width(cell).max(*widest);
             }
         }
-        let mut table = String::new();
-        for row in &rows {
-            for (widest, cell) in widths.iter().zip(row) {
-                table.extend([" ", cell]);
-                table.extend(std::iter::repeat_n(' ', widest - width(cell) + 1));
+        let spaces = " ".repeat(widths.iter().max().map_or(0, |widest| widest + 1));
+        let mut table =
+            String::with_capacity(rows.len() * (widths.iter().sum::<usize>() + 2 * widths.len() + 1));
+        for row in rows {
+            for (widest, cell) in widths.iter().zip(&row) {
+                table.extend([" ", cell, &spaces[..=widest - width(cell)]]);
             }
             table.push('\n');
         }

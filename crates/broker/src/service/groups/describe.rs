@@ -81,7 +81,8 @@ impl CallerScopedBrokerService {
     async fn describe_without_ends(&self, group: &str) -> Result<DescribeGroupResponse, ErrorCode> {
         let mut described = self.describe_by_protocol(group).await?;
         described.offsets = if described.group_type == GroupKind::Share.name() {
-            self.share_progress(group).await?
+            // The rarer futures are boxed, because those of thousands of groups are moved.
+            Box::pin(self.share_progress(group)).await?
         } else {
             partitions_of(self.committed_offsets(group).await?, &described.members)
         };
@@ -112,7 +113,7 @@ impl CallerScopedBrokerService {
         {
             GroupReply::Describe(described) if described.error_code == 0 => described,
             GroupReply::Describe(described) if described.error_code == ErrorCode::GroupIdNotFound.code() => {
-                return self.describe_share_or_streams(id).await;
+                return Box::pin(self.describe_share_or_streams(id)).await;
             }
             GroupReply::Describe(described) => return Err(error_code(described.error_code)),
             _ => return Err(ErrorCode::UnknownServerError),

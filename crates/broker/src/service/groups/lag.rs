@@ -99,7 +99,7 @@ impl CallerScopedBrokerService {
                 return known;
             }
             // The group is either newer than the last measurement or does not exist.
-            match self.describe_by_protocol(group).await {
+            match Box::pin(self.describe_by_protocol(group)).await {
                 Ok(_) => DescribeGroupLagResponse {
                     group_id: group.clone(),
                     ..DescribeGroupLagResponse::default()
@@ -193,7 +193,7 @@ impl CallerScopedBrokerService {
         match partial {
             PartialDiagnosis::Complete(diagnosis) => diagnosis,
             PartialDiagnosis::NeedsMembers(evidence) => {
-                diagnose(&evidence, &self.describe_by_protocol(group).await.ok()?)
+                diagnose(&evidence, &Box::pin(self.describe_by_protocol(group)).await.ok()?)
             }
         }
     }

@@ -1,5 +1,6 @@
 //! Fetches the descriptions of groups, many in each request.
 
+use futures::future::OptionFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use protocol::ErrorCode;
 use protocol::grpc::v1::{
@@ -23,15 +24,15 @@ pub(super) async fn groups(
     ids: &[String],
     include_lag: bool,
 ) -> anyhow::Result<Vec<GroupWithLag>> {
-    let calls = ids
+    let mut calls = ids
         .chunks(GROUPS_PER_REQUEST)
         .enumerate()
         .map(async |(number, some)| {
             let request = DescribeManyGroupsRequest {
                 group_ids: some.to_vec(),
                 include_lag,
-                // A coordinator measures all its groups at once, and later requests begin after one of these has ended.
-                refresh: number < CONCURRENT_REQUESTS,
+                // A coordinator measures all its groups at once.
+                refresh: number == 0,
             };
             match client.clone().describe_many_groups(request.clone()).await {
                 // The broker runs the previous release, or the groups have too many partitions for one response.
@@ -51,10 +52,18 @@ pub(super) async fn groups(
                 reply => Ok(response_of(reply)?.groups),
             }
         });
-    stream::iter(calls)
-        .buffered(CONCURRENT_REQUESTS)
-        .try_concat()
+    // The others begin after that measurement. If they asked for one too, they would wait for the pause before the next.
+    let mut described = OptionFuture::from(calls.next())
         .await
+        .transpose()?
+        .unwrap_or_default();
+    described.extend(
+        stream::iter(calls)
+            .buffered(CONCURRENT_REQUESTS)
+            .try_concat()
+            .await?,
+    );
+    Ok(described)
 }
 
 async fn alone(

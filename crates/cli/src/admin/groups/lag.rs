@@ -12,19 +12,6 @@ use crate::admin::output::OutputTable;
 use crate::admin::{AuthenticatedAdminClient, OutputFormat, or_none, response_of, units};
 use crate::printable::{eprint_line, printable};
 
-/// The columns that a table leaves out, because the lines below it or `ottla groups describe` show them.
-const JSON_ONLY: [&str; 9] = [
-    "member",
-    "trend",
-    "cause",
-    "explanation",
-    "next step",
-    "expired",
-    "given up",
-    "awaiting redrive",
-    "left over",
-];
-
 /// `measured` has the lag of each of `groups`.
 pub(super) fn print(
     groups: &[DescribeGroupResponse],
@@ -32,26 +19,42 @@ pub(super) fn print(
     format: OutputFormat,
 ) {
     let is_table = format == OutputFormat::Table;
-    let mut rows = OutputTable::new([
-        "group",
-        "topic",
-        "partition",
-        offset_heading(groups, format),
-        "end offset",
-        "lag",
-        "member",
-        if is_table { "age" } else { "lag seconds" },
-        "client",
-        "host",
-        "trend",
-        "cause",
-        "explanation",
-        "next step",
-        "expired",
-        "given up",
-        "awaiting redrive",
-        "left over",
-    ]);
+    let offset = offset_heading(groups, format);
+    // A table leaves out what the lines below it or `ottla groups describe` show.
+    let mut rows = if is_table {
+        OutputTable::new([
+            "group",
+            "topic",
+            "partition",
+            offset,
+            "end offset",
+            "lag",
+            "age",
+            "client",
+            "host",
+        ])
+    } else {
+        OutputTable::new([
+            "group",
+            "topic",
+            "partition",
+            offset,
+            "end offset",
+            "lag",
+            "member",
+            "lag seconds",
+            "client",
+            "host",
+            "trend",
+            "cause",
+            "explanation",
+            "next step",
+            "expired",
+            "given up",
+            "awaiting redrive",
+            "left over",
+        ])
+    };
     for (group, lag) in groups.iter().zip(measured) {
         let partitions = lag
             .partitions
@@ -84,19 +87,34 @@ pub(super) fn print(
             let reader = group.members.iter().find(|member| member.member_id == *reader);
             let is_only_sharer = group.group_type == "share" && group.members.len() == 1;
             let reader = reader.or_else(|| group.members.first().filter(|_| is_only_sharer));
-            rows.push([
+            let [id, topic, index, committed, end, records, age, client, host] = [
                 group.group_id.clone().into(),
                 offset.topic.clone().into(),
                 offset.partition.into(),
                 offset.committed_offset.into(),
                 offset.end_offset.into(),
                 offset.lag.into(),
-                or_none(offset.member_id.clone()),
                 age(offset, partition.map(|found| found.seconds), format),
                 reader.map(|member| member.client_id.as_str()).into(),
                 reader
                     .map(|member| member.client_host.trim_start_matches('/'))
                     .into(),
+            ];
+            if is_table {
+                rows.push([id, topic, index, committed, end, records, age, client, host]);
+                continue;
+            }
+            rows.push([
+                id,
+                topic,
+                index,
+                committed,
+                end,
+                records,
+                or_none(offset.member_id.clone()),
+                age,
+                client,
+                host,
                 trend(lag.trend()).into(),
                 or_none(diagnosis.title.clone()),
                 or_none(diagnosis.explanation.clone()),
@@ -110,14 +128,21 @@ pub(super) fn print(
             ]);
         }
     }
-    rows.hide_in_table(format, |heading, _| JSON_ONLY.contains(&heading));
     rows.print(format);
+    let mut lines = Vec::new();
     for (group, lag) in groups.iter().zip(measured) {
         if is_table && (!group.offsets.is_empty() || group.members.is_empty()) {
-            let lines = [summary(group, lag), remarks(lag)].concat();
-            let lines: Vec<_> = lines.iter().map(|line| printable(line)).collect();
-            crate::standard_output::print(&format!("\n{}", lines.join("\n")));
+            lines.push(String::new());
+            lines.extend(
+                summary(group, lag)
+                    .iter()
+                    .chain(&remarks(lag))
+                    .map(|line| printable(line)),
+            );
         }
+    }
+    if !lines.is_empty() {
+        crate::standard_output::print(&lines.join("\n"));
     }
 }
 
