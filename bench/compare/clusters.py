@@ -129,6 +129,7 @@ class Ottla(Cluster):
     """Brokers format an empty directory by themselves; controllers never do."""
 
     name = "ottla"
+    cluster_id = CLUSTER_ID
 
     def __init__(self, folder, base_port, properties, program, brokers=BROKERS, **layout):
         super().__init__(folder, base_port, properties, brokers, **layout)
@@ -139,7 +140,7 @@ class Ottla(Cluster):
     def format(self, files):
         for role, _, path in files:
             if role == "controllers" or not self.controllers:
-                command = [self.program, "format", "--cluster-id", CLUSTER_ID, "--config", path]
+                command = [self.program, "format", "--cluster-id", self.cluster_id, "--config", path]
                 run(command, timeout=30)
 
     def command(self, path):

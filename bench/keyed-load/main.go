@@ -7,6 +7,8 @@
 //  2. The first input line starts the schedule.
 //  3. The second line opens the measurement window.
 //  4. The end of the input closes the window. The program prints its results as JSON and exits.
+//
+// With -repeat, it instead runs clients that wait for each operation, as repeat.go describes.
 package main
 
 import (
@@ -19,6 +21,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"math"
 	"os"
 	"strings"
 	"time"
@@ -40,6 +43,11 @@ type options struct {
 	replicas                                 int
 	topicConfigs                             []kmsg.CreateTopicsRequestTopicConfig
 	consumeOnly, deleteOnly                  bool
+	// These apply only with -repeat.
+	repeat, url, body, contentType string
+	clients, records, groups       int
+	seconds                        float64
+	units                          int64
 }
 
 func main() {
@@ -56,12 +64,21 @@ func main() {
 	flag.Func("config", "a setting of the created topic, as KEY=VALUE; may be repeated", o.addTopicConfig)
 	flag.BoolVar(&o.consumeOnly, "consume-only", false, "count the records of another producer; latencies are then meaningless")
 	flag.BoolVar(&o.deleteOnly, "delete", false, "delete the topic and exit")
+	flag.StringVar(&o.repeat, "repeat", "", "repeat one of the operations in operations.go")
+	flag.IntVar(&o.clients, "clients", 1, "with -repeat: number of clients")
+	flag.IntVar(&o.records, "records", 1, "with -repeat: records in an operation")
+	flag.IntVar(&o.groups, "groups", 1, "with -repeat: number of groups")
+	flag.Float64Var(&o.seconds, "seconds", math.Inf(1), "with -repeat: end after this time")
+	flag.Int64Var(&o.units, "units", math.MaxInt64, "with -repeat: end after this many records or other units of work")
+	flag.StringVar(&o.url, "url", "", "with -repeat post: the URL")
+	flag.StringVar(&o.body, "body", "", "with -repeat post: a file with the request's body")
+	flag.StringVar(&o.contentType, "content-type", "", "with -repeat post: its media type")
 	flag.Parse()
 	if o.bootstrap == "" || o.topic == "" || (o.partitions < 1 && !o.deleteOnly) {
 		log.Fatal("-bootstrap, -topic and -partitions are required; see -help")
 	}
-	if o.rate < 1 || o.producers < 1 || o.recordBytes < dueBytes {
-		log.Fatalf("-rate and -producers must be positive, and -record-bytes must be at least %d", dueBytes)
+	if o.rate < 1 || min(o.producers, o.clients, o.records, o.groups) < 1 || o.recordBytes < dueBytes {
+		log.Fatalf("-rate and the counts must be positive, and -record-bytes must be at least %d", dueBytes)
 	}
 	if err := run(o); err != nil {
 		log.Fatal(err)
@@ -72,10 +89,13 @@ func run(o options) error {
 	if o.deleteOnly {
 		return deleteTopic(o)
 	}
-	if o.replicas > 0 {
+	if o.replicas > 0 && o.repeat != "create" {
 		if err := createTopic(o); err != nil {
 			return fmt.Errorf("cannot create topic %s: %w", o.topic, err)
 		}
+	}
+	if o.repeat != "" {
+		return repeat(o)
 	}
 	consumer := o.connect(kgo.ConsumeTopics(o.topic), kgo.FetchMaxWait(500*time.Millisecond))
 	if err := awaitPartitions(o, consumer); err != nil {
@@ -127,17 +147,19 @@ func run(o options) error {
 	})
 }
 
-func (o options) connect(extra ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(append(extra,
+func (o options) clientOptions(extra ...kgo.Opt) []kgo.Opt {
+	return append(extra,
 		kgo.SeedBrokers(strings.Split(o.bootstrap, ",")...),
 		kgo.DefaultProduceTopic(o.topic),
 		kgo.ProducerBatchCompression(kgo.NoCompression()),
 		// The default of 5 s would only delay the start when a leader is not ready yet.
 		kgo.MetadataMinAge(250*time.Millisecond),
-	)...)
-	if err != nil {
-		log.Fatal(err)
-	}
+	)
+}
+
+func (o options) connect(extra ...kgo.Opt) *kgo.Client {
+	client, err := kgo.NewClient(o.clientOptions(extra...)...)
+	check(err)
 	return client
 }
 

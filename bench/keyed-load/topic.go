@@ -23,12 +23,16 @@ func (o *options) addTopicConfig(setting string) error {
 	return nil
 }
 
-// createTopic retries while a new cluster has too few registered brokers.
 func createTopic(o options) error {
 	ctx, cancel := context.WithTimeout(context.Background(), readyTimeout)
 	defer cancel()
 	client := o.connect(kgo.RetryTimeout(readyTimeout))
 	defer client.Close()
+	return requestTopic(ctx, o, client)
+}
+
+// requestTopic retries while a new cluster has too few registered brokers.
+func requestTopic(ctx context.Context, o options, client *kgo.Client) error {
 	request := kmsg.NewPtrCreateTopicsRequest()
 	request.Topics = []kmsg.CreateTopicsRequestTopic{{
 		Topic:             o.topic,
