@@ -6,6 +6,8 @@ use metrics::{Unit, describe_gauge};
 pub const CONNECTIONS: &str = "ottla_connections";
 /// Seconds until a `listener`'s certificate expires; negative once it has expired.
 pub const CERTIFICATE_EXPIRY: &str = "ottla_certificate_expiry_seconds";
+/// Whether a `listener` has rejected its changed key store or trust store, which a restart would read: 1 or 0.
+pub const CERTIFICATE_REJECTED: &str = "ottla_certificate_rejected";
 /// Connections from other nodes without TLS.
 pub const PLAIN_NODE_CONNECTIONS: &str = "ottla_internal_plain_connections";
 /// Whether this response omits the series that name topics and groups, because the caller may not describe the cluster: 1 or 0.
@@ -20,6 +22,10 @@ pub fn describe() {
         CERTIFICATE_EXPIRY,
         Unit::Seconds,
         "Time until a listener's certificate expires"
+    );
+    describe_gauge!(
+        CERTIFICATE_REJECTED,
+        "Whether a listener has rejected its changed key store or trust store"
     );
     describe_gauge!(PLAIN_NODE_CONNECTIONS, "Connections from other nodes without TLS");
 }

@@ -20,15 +20,18 @@ pub async fn describe_process(disk_problem: Option<String>) -> Result<Response<N
     }
 }
 
-/// Returns this process's version, current time, number of open files, open file limit and recent panics.
+/// Returns this process's version, current time, number of open files, open file limit, recent panics and rejected files.
 pub async fn own_process(disk_problem: Option<String>) -> NodeProcess {
     let max_open_files = getrlimit(Resource::Nofile).current;
     // A broker may have a hundred thousand.
-    let open_files = tokio::task::spawn_blocking(move || open_files(max_open_files)).await;
+    let files =
+        tokio::task::spawn_blocking(move || (open_files(max_open_files), crate::rejected_files::current()));
+    let (open_files, rejected_files) = files.await.unwrap_or_default();
     NodeProcess {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         clock_ms: wall_ms(),
-        open_files: open_files.ok().flatten(),
+        open_files,
+        rejected_files,
         max_open_files,
         disk_problem,
         panics: supervision::current_panics()

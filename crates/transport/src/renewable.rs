@@ -58,6 +58,11 @@ impl<T> Reloadable<T> {
         self.source.load_full()
     }
 
+    /// Why the files were rejected when they were last read, if they were.
+    pub(crate) fn rejection(&self) -> Option<String> {
+        self.seen.lock().rejected.as_ref().map(|(_, why)| why.clone())
+    }
+
     /// Switches to other files. `made` was built from `texts`, their contents.
     pub(crate) fn replace(&self, source: TlsMaterialSource, texts: TlsFileContents, made: T) {
         let mut seen = self.seen.lock();

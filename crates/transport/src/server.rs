@@ -202,6 +202,11 @@ impl ServerTls {
         self.renew_at(SystemTime::now())
     }
 
+    /// Why the last [`Self::renew`] has left the files unused, if it has.
+    pub fn rejection(&self) -> Option<String> {
+        self.material.rejection()
+    }
+
     /// As [`Self::renew`], with the dates checked against `now`.
     pub fn renew_at(&self, now: SystemTime) -> ReloadOutcome {
         let (node, allowed) = (self.node.as_ref(), self.settings.renewal);

@@ -59,6 +59,15 @@ impl KerberosAcceptor {
         kerberos::accept(token, &self.settings, &self.current_keytab(), &REPLAY_CACHE, now)
     }
 
+    /// Why a start with the keytab as it is now would fail, if it would. This blocks.
+    pub(super) fn rejection(&self) -> Option<String> {
+        let error = Self::new(self.settings.clone()).err()?;
+        Some(format!(
+            "the keytab {} cannot be used: {error}",
+            self.settings.keytab.display()
+        ))
+    }
+
     /// Reloads the keytab file and returns its keys. This happens for every login, as in MIT Kerberos, because the KDC
     /// uses a new key from the moment it is exported. A file that cannot be parsed may be half written, so the previous
     /// keys then stay in use.

@@ -68,6 +68,9 @@ impl CredentialVerifier {
                 .map_err(|error| VerifierSetupError::Keytab(kerberos.keytab.clone(), error))
         });
         let kerberos = kerberos.transpose()?.map(Arc::new);
+        if let Some(kerberos) = &kerberos {
+            transport::report_rejected_files(kerberos, KerberosAcceptor::rejection);
+        }
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Ok(Self {
             settings: Arc::new(settings),

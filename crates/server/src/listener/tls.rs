@@ -78,20 +78,31 @@ pub(super) async fn accept(
     Ok((MaybeTlsStream::Tls(Box::new(stream)), peer))
 }
 
+/// Reads a listener's files again, and returns why they are rejected. This blocks.
+fn reload(listener: &str, tls: &ServerTls) -> Option<String> {
+    match tls.renew() {
+        ReloadOutcome::Yes => {
+            info!(%listener, subject = tls.certificate().subject, "new connections use the renewed certificate");
+        }
+        ReloadOutcome::Refused(why) => {
+            error!(%listener, %why, "the renewed certificate was rejected; the previous one stays in use");
+        }
+        ReloadOutcome::No => {}
+    }
+    tls.rejection()
+}
+
 /// Reloads a listener's certificate when its files change, and reports its remaining lifetime, until `stop`.
 pub async fn watch_certificate(listener: Arc<str>, tls: Arc<ServerTls>, stop: CancellationToken) {
     let mut last_reported_at = 0;
     let mut reported = None;
+    let name = Arc::clone(&listener);
+    transport::report_rejected_files(&tls, move |tls| reload(&name, tls));
     loop {
-        let read = Arc::clone(&tls);
-        match tokio::task::spawn_blocking(move || read.renew()).await {
-            Ok(ReloadOutcome::Yes) => {
-                info!(%listener, subject = tls.certificate().subject, "new connections use the renewed certificate");
-            }
-            Ok(ReloadOutcome::Refused(why)) => {
-                error!(%listener, %why, "the renewed certificate was rejected; the previous one stays in use");
-            }
-            Ok(ReloadOutcome::No) | Err(_) => {}
+        let (name, read) = (Arc::clone(&listener), Arc::clone(&tls));
+        if let Ok(rejection) = tokio::task::spawn_blocking(move || reload(&name, &read)).await {
+            metrics::gauge!(metric_names::CERTIFICATE_REJECTED, "listener" => listener.to_string())
+                .set(u8::from(rejection.is_some()));
         }
         let now = wall_ms() / 1000;
         let left = tls.certificate().not_after - now;

@@ -7,7 +7,8 @@ mod gather;
 mod observation;
 mod report;
 
-use std::{process::ExitCode, time::Duration};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
 
 use protocol::grpc::DISK_STALL_TIME;
 
@@ -41,12 +42,15 @@ pub struct DoctorArgs {
     /// least 4 seconds apart.
     #[arg(long, env = "OTTLA_DOCTOR_BEFORE_RESTART")]
     before_restart: bool,
+    /// Check again until no problem is found, for at most this long, such as 5m. Only the last report is printed.
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| crate::unit_options::seconds(text, 0..=604_800))]
+    wait: Option<u64>,
 }
 
 impl DoctorArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> ExitCode {
-        match self.examine() {
+        match self.examine_until_healthy() {
             Ok(report) => {
                 let text = if self.is_json() {
                     crate::printable::printable_json(&report.json())
@@ -83,6 +87,24 @@ impl DoctorArgs {
             Some(interval.max(checks::SILENT_AFTER.max(DISK_STALL_TIME) + DIAGNOSIS_CACHE_TIME))
         } else {
             (first != HealthVerdict::Healthy).then_some(interval)
+        }
+    }
+
+    fn examine_until_healthy(&self) -> anyhow::Result<DoctorReport> {
+        let deadline = Instant::now() + Duration::from_secs(self.wait.unwrap_or(0));
+        let mut awaited = None;
+        loop {
+            let report = self.examine()?;
+            if report.verdict() == HealthVerdict::Healthy || Instant::now() >= deadline {
+                return Ok(report);
+            }
+            if let Some(first) = report.findings.first()
+                && awaited.replace((first.check, first.subject.clone()))
+                    != Some((first.check, first.subject.clone()))
+            {
+                eprint_line!("ottla: waiting: {}", first.problem);
+            }
+            std::thread::sleep(DIAGNOSIS_CACHE_TIME);
         }
     }
 

@@ -12,6 +12,7 @@ mod identity_provider;
 mod names;
 mod panics;
 mod peers;
+mod rejected_files;
 mod resources;
 mod restart;
 mod scrubber;
@@ -35,6 +36,7 @@ pub(super) fn validate(seen: &CollectedDiagnostics) -> DoctorReport {
         Some(cluster) => {
             peers::validate(cluster, &mut report);
             resources::validate(cluster, &mut report);
+            rejected_files::check(cluster, &mut report);
             slow_followers::check(cluster, &mut report);
             client_state::check(cluster, &mut report);
             clocks::validate(cluster, &mut report);

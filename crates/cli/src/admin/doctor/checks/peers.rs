@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use protocol::BrokerId;
-use protocol::grpc::v1::{PeerDiagnosis, PeerFailure, PeerStep};
+use protocol::grpc::v1::{NodeProcess, PeerDiagnosis, PeerFailure, PeerStep};
 
 use super::names::{NodeRole, brokers, capitalized, listed};
 use super::resources::disk_problem;
@@ -115,7 +115,11 @@ fn quorum(cluster: &CollectedClusterDiagnostics, report: &mut DoctorReport) -> B
             check: CheckKind::Quorum,
             subject: QUORUM.to_owned(),
             problem: format!("{responding} of {all} controllers {verb}, {needed} needed."),
-            next_step: format!("Start or reconnect {}.", listed(absent.values())),
+            next_step: format!(
+                "Start or reconnect {}. If a controller's machine is lost, set up a new one with `ottla init FOLDER --replace \
+                 old-host=new-host`. If its replacement is already running, run `ottla quorum replace ID ADDRESS`.",
+                listed(absent.values())
+            ),
         });
     }
     absent.into_keys().collect()
@@ -192,6 +196,22 @@ pub(super) fn undescribed_quorum(cluster: &CollectedClusterDiagnostics, report: 
             Err(error) => report.skip(QUORUM, error),
         }
     }
+}
+
+/// The process of each node that responded. A node with both roles counts as a broker.
+pub(super) fn processes(
+    cluster: &CollectedClusterDiagnostics,
+) -> impl Iterator<Item = (NodeRole, &NodeProcess)> {
+    let brokers = cluster
+        .diagnosed()
+        .map(|(id, diagnosis)| (NodeRole::Broker(id), &diagnosis.process));
+    let controllers = voters(cluster)
+        .into_iter()
+        .map(|(id, voter)| (NodeRole::of(cluster, id), &voter.process));
+    let controllers = controllers.filter(|(node, _)| matches!(node, NodeRole::Controller(_)));
+    brokers
+        .chain(controllers)
+        .filter_map(|(node, process)| Some((node, process.as_ref()?)))
 }
 
 /// Each controller's status, preferably from a broker that reached it.

@@ -205,6 +205,7 @@ fn is_risk(finding: &Finding) -> bool {
     match finding.check {
         CheckKind::Quorum
         | CheckKind::IdentityProvider
+        | CheckKind::RejectedFile
         | CheckKind::Broker
         | CheckKind::MinIsr
         | CheckKind::Partition

@@ -50,6 +50,7 @@ fn healthy() -> CollectedClusterDiagnostics {
         max_open_files: Some(1024),
         disk_problem: None,
         panics: Vec::new(),
+        rejected_files: Vec::new(),
     };
     let peer = |node_id| PeerDiagnosis {
         node_id,

@@ -271,3 +271,23 @@ fn missing_information_blocks_a_restart() {
         assert_eq!(restart_verdict(gap), HealthVerdict::Unknown, "gap {index}");
     }
 }
+
+#[test]
+fn a_rejected_file_of_any_node_is_a_risk() {
+    let reject = |process: &mut Option<NodeProcess>| {
+        process.as_mut().unwrap().rejected_files = vec!["node.pem lacks kafka.example".to_owned()];
+    };
+    let of_broker = |cluster: &mut CollectedClusterDiagnostics| reject(&mut diagnosis(cluster, 2).process);
+    let of_controller = |cluster: &mut CollectedClusterDiagnostics| {
+        for id in BROKERS {
+            reject(&mut diagnosis(cluster, id).controllers[0].process);
+        }
+    };
+    assert_eq!(restart_verdict(of_broker), HealthVerdict::Unhealthy);
+    assert_eq!(
+        problems(of_controller),
+        [
+            "Controller 101 has rejected a changed file, which a restart would read: node.pem lacks kafka.example."
+        ]
+    );
+}
