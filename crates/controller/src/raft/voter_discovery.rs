@@ -336,6 +336,7 @@ impl VoterDiscovery {
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = self.voters.first_call_for_predecessor() => {}
+                () = self.voters.own_member_changed() => {}
                 () = tokio::time::sleep(if settled { STEADY_PROBE_INTERVAL } else { backoff.delay() }) => {}
             }
             backoff.advance();
@@ -402,6 +403,7 @@ impl VoterDiscovery {
         if self.leave_second_quorum() {
             return Ok(true);
         }
+        self.correct_own_address().await;
         let voters = self.known_voters();
         let others = voters.iter().filter(|voter| **voter != self.identity.node_id);
         let requested = others.map(async |&voter| (voter, self.ask(voter).await));
@@ -460,6 +462,21 @@ impl VoterDiscovery {
             BootstrapDecision::Wait(reason) => return Ok(self.wait(&reason)),
         }
         Ok(false)
+    }
+
+    /// A replacement's voter list may still name the machine that it replaces. The address at which the quorum has added it is
+    /// then the right one. Behind a proxy neither is this machine's, and after a move only the list's is.
+    async fn correct_own_address(&self) {
+        if let Some((listed, stored)) = self.voters.take_conflicting_addresses()
+            && !bootstrap_servers::is_only_this_machine(&listed).await
+            && bootstrap_servers::is_only_this_machine(&stored).await
+        {
+            tracing::warn!(
+                "controller.quorum.voters has {listed} for this controller, which is another machine; advertising {stored}, \
+                 at which it has joined the quorum"
+            );
+            self.voters.set_own_address(stored);
+        }
     }
 
     /// Looks at the bootstrap servers for the voters that did not respond, and asks those that it finds.

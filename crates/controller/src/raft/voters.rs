@@ -29,11 +29,12 @@ pub(crate) struct VoterRegistry {
     /// This controller's Raft id.
     own_raft_id: u64,
     /// The address at which other nodes reach this controller.
-    own_address: String,
+    own_address: Mutex<String>,
     /// `controller.quorum.voters` of this node.
     configured: BTreeMap<BrokerId, String>,
     known: Mutex<KnownVoters>,
     predecessor_called: Notify,
+    own_member_changed: Notify,
 }
 
 #[derive(Default)]
@@ -53,6 +54,8 @@ struct KnownVoters {
     /// A controller that sent a Raft message addressed to an earlier quorum member with this controller's node id and a
     /// different disk.
     predecessor_caller: Option<BrokerId>,
+    /// The address in the metadata log with which this controller's own was compared last.
+    compared_address: String,
     /// Why this controller is no longer in the quorum.
     removed: Option<String>,
 }
@@ -119,9 +122,10 @@ impl VoterRegistry {
             own: identity.node_id,
             own_directory: identity.directory_id,
             own_raft_id,
-            own_address: own_address.to_owned(),
+            own_address: Mutex::new(own_address.to_owned()),
             configured: configured.iter().cloned().collect(),
             predecessor_called: Notify::new(),
+            own_member_changed: Notify::new(),
             known: Mutex::new(KnownVoters {
                 names: BTreeMap::from([(own_raft_id, identity.node_id)]),
                 pinned,
@@ -234,7 +238,7 @@ impl VoterRegistry {
         if let Some(directory) = self.known.lock().directory_of(target) {
             hello.expected_directory_id = directory.to_vec().into();
         }
-        hello.controller_address.clone_from(&self.own_address);
+        hello.controller_address.clone_from(&self.own_address.lock());
         hello.raft_id = Some(self.own_raft_id);
         hello.expected_raft_id = raft_id;
         hello
@@ -316,6 +320,9 @@ impl VoterRegistry {
         let place = known.places.entry(node_id).or_default();
         if place.member != member.address {
             place.member.clone_from(&member.address);
+            if node_id == self.own {
+                self.own_member_changed.notify_one();
+            }
         }
         node_id
     }
@@ -328,7 +335,7 @@ impl VoterRegistry {
     /// The current address of `voter`; empty if none is known.
     pub(crate) fn address(&self, voter: BrokerId) -> String {
         if voter == self.own {
-            return self.own_address.clone();
+            return self.own_address.lock().clone();
         }
         let configured = self.configured.get(&voter);
         let known = self.known.lock();
@@ -343,6 +350,28 @@ impl VoterRegistry {
             .into_iter()
             .next()
             .unwrap_or_default()
+    }
+
+    /// Wakes one waiter when the metadata log has a new address for this controller's id.
+    pub(crate) async fn own_member_changed(&self) {
+        self.own_member_changed.notified().await;
+    }
+
+    /// This controller's address and its address in the metadata log, if they differ and the first is from the voter list.
+    /// Each such pair is returned once.
+    pub(crate) fn take_conflicting_addresses(&self) -> Option<(String, String)> {
+        let own = self.address(self.own);
+        let mut known = self.known.lock();
+        // The log may still have this controller's predecessor.
+        let is_own = known.logged.get(&self.own) == Some(&self.own_directory);
+        let stored = known.places.get(&self.own).filter(|_| is_own)?.member.clone();
+        let is_new = std::mem::replace(&mut known.compared_address, stored.clone()) != stored;
+        (is_new && stored != own && self.configured.get(&self.own) == Some(&own)).then_some((own, stored))
+    }
+
+    /// Changes the address that this controller reports for itself.
+    pub(crate) fn set_own_address(&self, address: String) {
+        *self.own_address.lock() = address;
     }
 
     /// Records that `voter` responded at `address`.

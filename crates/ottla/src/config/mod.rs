@@ -30,5 +30,6 @@ mod unknown_keys;
 pub(crate) use layers::ConfigLayers;
 pub(crate) use load::{layers, load, no_initial_controllers};
 pub(crate) use node::{ControllerSettings, NodeConfig};
+pub(crate) use own_host::resolves_to_this_machine;
 pub(crate) use properties::{AutoFormatSettings, IgnoredConfigEntry, InitialUser, Properties};
 pub(crate) use single_node::replica_count_above_one;

@@ -24,7 +24,7 @@ use super::{
     inter_broker::{BrokerListeners, NAME_KEY, sort_listeners},
     listeners::{Listener, ProtocolMap, parse_list},
     node_security::{NodeListeners, node_security},
-    own_host::{own_host, resolves_to_this_machine},
+    own_host::{is_other_host, own_host, resolves_to_this_machine},
     reader::ConfigReader,
     released::keeps_broker_listeners,
     sasl::reserve_super_user_names,
@@ -309,13 +309,17 @@ fn controller(
             .text(node_keys::ADVERTISED_LISTENERS.name)
             .map_or("", |text| text),
     )?;
-    // A controller that will be added to a quorum is not in the voter list yet.
-    let in_list = voters.iter().find(|voter| voter.id == node_id);
+    // A controller that will be added to a quorum is not in the voter list yet. For a replacement, the list may still name
+    // the machine that it replaces.
+    let in_list = || {
+        let own = voters.iter().find(|voter| voter.id == node_id);
+        own.filter(|voter| !is_other_host(&voter.address.host, &listener.address.host))
+    };
     let advertised = advertised
         .into_iter()
         .find(|advertised| advertised.name == listener.name)
         .map(|advertised| advertised.address)
-        .or_else(|| in_list.map(|voter| voter.address.clone()));
+        .or_else(|| in_list().map(|voter| voter.address.clone()));
     let log_dir = reader
         .text(node_keys::METADATA_LOG_DIR.name)
         .map_or_else(|| log_dirs[0].clone(), PathBuf::from);
@@ -571,6 +575,31 @@ mod tests {
 
     use super::*;
     use crate::config::ConfigLayers;
+
+    #[test]
+    fn a_controller_does_not_advertise_the_machine_that_it_replaces() {
+        for (listed, bound, advertised) in [
+            ("192.0.2.3", "192.0.2.5", "192.0.2.5"),
+            ("127.0.0.3", "127.0.0.5", "127.0.0.5"),
+            ("192.0.2.3", "0.0.0.0", "192.0.2.3"),
+            ("192.0.2.3", "", "192.0.2.3"),
+            ("192.0.2.3", "127.0.0.1", "192.0.2.3"),
+            ("localhost", "127.0.0.1", "localhost"),
+        ] {
+            let layers = ConfigLayers::default().with_values([
+                ("process.roles", "controller".to_owned()),
+                ("node.id", "103".to_owned()),
+                ("controller.quorum.voters", format!("103@{listed}:1")),
+                ("listeners", format!("CONTROLLER://{bound}:1")),
+                ("log.dirs", "/data".to_owned()),
+            ]);
+            let node = layers
+                .resolve()
+                .and_then(NodeConfig::from_properties)
+                .expect("valid");
+            assert_eq!(node.controller.expect("a controller").advertised.host, advertised);
+        }
+    }
 
     #[test]
     fn a_token_cannot_have_the_name_of_a_super_user_whose_password_a_listener_accepts() {

@@ -118,6 +118,8 @@ struct LocatorState {
     /// The address at which each voter has responded to this broker, as opposed to an address that other nodes report
     /// for it.
     reached: HashMap<BrokerId, String>,
+    /// The voters in the quorum's last report.
+    reported: Vec<QuorumVoter>,
     /// The address at which this broker last failed to reach each controller.
     given_up: HashMap<BrokerId, String>,
     /// The rack that each controller reported last. It is empty if the controller has none.
@@ -125,6 +127,23 @@ struct LocatorState {
     next_log_at: Option<Instant>,
     /// This broker's inter-broker address, which it sends to the controllers whenever it asks them which one is active.
     own_address: String,
+}
+
+impl LocatorState {
+    /// Forgets where a voter was reached if it has since been removed or replaced, or has moved away from there.
+    fn take_report(&mut self, reported: &[QuorumVoter]) {
+        for old in std::mem::replace(&mut self.reported, reported.to_vec()) {
+            let id = BrokerId(old.node_id);
+            let same = reported
+                .iter()
+                .find(|new| (new.node_id, &new.directory_id) == (old.node_id, &old.directory_id));
+            if same
+                .is_none_or(|new| new.address != old.address && self.reached.get(&id) == Some(&old.address))
+            {
+                self.reached.remove(&id);
+            }
+        }
+    }
 }
 
 impl LocatorInner {
@@ -184,6 +203,9 @@ impl ControllerLocator {
     /// Updates the voter set from the quorum's report.
     pub fn learn_voters(&self, reported: &[QuorumVoter]) {
         let voters = VoterAddress::of(reported);
+        if !voters.is_empty() {
+            self.inner.known.lock().take_report(reported);
+        }
         let cached_voters = Arc::clone(&self.inner.cached_voters);
         if !voters.is_empty() && cached_voters.replace_voters(voters) {
             // Write in the background, because the disk may be slow.
@@ -521,6 +543,33 @@ mod tests {
         locator.learn_voters(&[]);
         let requested: Vec<_> = locator.voters().into_iter().map(|voter| voter.address).collect();
         assert_eq!(requested, ["file:102", "told:104", "file:101"]);
+    }
+
+    #[tokio::test]
+    async fn a_reached_address_does_not_outlive_its_voter() {
+        let reported = |disk: u8, address: &str| QuorumVoter {
+            node_id: 103,
+            directory_id: vec![disk; 16].into(),
+            address: address.to_owned(),
+        };
+        for (reached, later, expected) in [
+            ("old:1", reported(2, "new:1"), "new:1"),
+            ("old:1", reported(1, "moved:1"), "moved:1"),
+            ("proxy:1", reported(2, "new:1"), "new:1"),
+            ("proxy:1", reported(1, "old:1"), "proxy:1"),
+            ("proxy:1", reported(1, "moved:1"), "proxy:1"),
+        ] {
+            let identity =
+                NodeIdentity::new(BrokerId(1), DirectoryId::random(), IncarnationId::random(), None);
+            let locator = ControllerLocator::new(Arc::new(identity), Vec::new());
+            locator.reached(&VoterAddress {
+                id: BrokerId(103),
+                address: reached.to_owned(),
+            });
+            locator.learn_voters(&[reported(1, "old:1")]);
+            locator.learn_voters(&[later]);
+            assert_eq!(locator.quorum()[0].address, expected, "reached at {reached}");
+        }
     }
 
     #[test]

@@ -19,7 +19,7 @@ config_keys! {
     BROKER_SESSION_TIMEOUT_MS: u64 = int("broker.session.timeout.ms").default("3000").valid(AtLeast(100));
 
     /// Whether a controller that is not in a quorum automatically joins the quorum that it discovers. It replaces a
-    /// voter that has the same `node.id` on a different disk.
+    /// voter that has the same `node.id` on a different disk, unless that voter is running.
     CONTROLLER_QUORUM_AUTO_JOIN_ENABLE: bool = boolean("controller.quorum.auto.join.enable").default("false");
 
     /// The internal ports of some controllers, as `host:port`. A node uses them to discover the other controllers.
