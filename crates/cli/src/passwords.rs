@@ -6,6 +6,7 @@ use std::num::NonZeroU32;
 use std::path::Path;
 
 use anyhow::{Context, ensure};
+use rand::distr::{Alphanumeric, SampleString};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use security::Secret;
 use security::scram::{ITERATIONS, ScramCredential, ScramMechanism};
@@ -28,6 +29,11 @@ pub fn read(file: Option<&Path>, user: &str) -> anyhow::Result<Secret> {
     };
     ensure!(!password.expose().is_empty(), "the password is empty");
     Ok(password)
+}
+
+/// A random password of letters and digits, which needs no quoting.
+pub fn generate() -> Secret {
+    Secret::new(Alphanumeric.sample_string(&mut rand::rng(), 32))
 }
 
 /// Prompts with terminal echo turned off.

@@ -1,6 +1,6 @@
 //! The initial users of a cluster. `ottla format --add-scram` stores them next to each controller's metadata log. The
 //! controller that bootstraps the cluster writes its copy to the log in the same entry as the cluster id, so the
-//! cluster never exists without a user who can log in.
+//! cluster never exists without a user who can log in. `ottla setup` adds the ACL of its scraper in the same way.
 //!
 //! Only its owner can read the file, and it is deleted once the cluster is bootstrapped. It has no effect after that,
 //! so a leftover copy cannot restore a deleted user.
@@ -14,6 +14,7 @@ use metadata::{ClusterImage, access, records};
 use prost::Message;
 use protocol::ClaimId;
 use protocol::grpc::v1::{MetadataEntry, MetadataRecord, metadata_record::Record};
+use security::acl::AclBinding;
 use security::scram::{ScramCredential, ScramMechanism};
 use tokio::sync::watch;
 
@@ -59,6 +60,12 @@ impl InitialScramCredentials {
         Self(records.collect())
     }
 
+    /// Adds an ACL that the cluster starts with.
+    pub fn with_acl(mut self, acl: &AclBinding) -> Self {
+        self.0.push(access::acl_record(acl));
+        self
+    }
+
     /// Stores the credentials in a formatted directory, for the controller that will start there.
     pub fn store(&self, dir: &Path) -> io::Result<()> {
         let entry = records::entry(ClaimId::ZERO, self.0.clone());
@@ -75,8 +82,9 @@ impl InitialScramCredentials {
         };
         let entry = MetadataEntry::decode(&*bytes).ok();
         let entry = entry.filter(|entry| {
-            let is_credential =
-                |record: &MetadataRecord| matches!(record.record, Some(Record::ScramCredential(_)));
+            let is_credential = |record: &MetadataRecord| {
+                matches!(record.record, Some(Record::ScramCredential(_) | Record::Acl(_)))
+            };
             entry.format_version == records::METADATA_FORMAT_VERSION
                 && entry.records.iter().all(is_credential)
         });
@@ -85,7 +93,7 @@ impl InitialScramCredentials {
             .ok_or(InitialScramCredentialsError::Malformed { path })
     }
 
-    /// The SCRAM credential records, which are written to the metadata log together with the cluster id at bootstrap.
+    /// The records, which are written to the metadata log together with the cluster id at bootstrap.
     pub(crate) fn records(&self) -> &[MetadataRecord] {
         &self.0
     }

@@ -5,7 +5,7 @@ use clap::Command;
 const GROUPS: [(&str, &str); 7] = [
     (
         "Run a node",
-        "dev server config format format-quorum random-cluster-id",
+        "dev init setup server config format format-quorum random-cluster-id",
     ),
     (
         "Topics and records",

@@ -1,4 +1,4 @@
-"""The cluster of docs/secure-cluster.md is upgraded, rotates a password and replaces its CA under a running Java application."""
+"""A secured cluster with handwritten files is upgraded, rotates a password and replaces its CA under a running Java application."""
 
 import contextlib
 import json
@@ -33,7 +33,7 @@ SETTINGS = {
 
 
 class SecuredCluster(Cluster):
-    """The manual's nodes and files, on loopback. Nodes and clients share one trust store."""
+    """The nodes and files of release 0.6.0's manual, on loopback. Nodes and clients share one trust store."""
 
     def __init__(self, binary: str) -> None:
         super().__init__(controllers=3, binary=binary)

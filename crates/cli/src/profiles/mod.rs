@@ -1,5 +1,6 @@
 //! Connection profiles: names for a cluster's address and client properties file, which `--profile` selects.
 
+mod of_file;
 mod option;
 mod store;
 
@@ -8,6 +9,7 @@ use std::{path::PathBuf, process::ExitCode};
 use anyhow::{Context, ensure};
 
 use crate::admin::{OutputFormat, OutputTable};
+pub use of_file::ProfileOfFile;
 pub use option::{add_option, apply_selected};
 pub(crate) use store::config_directory;
 use store::{ConnectionProfile, ProfileStore};

@@ -32,6 +32,7 @@ pub(crate) fn config_directory() -> Option<PathBuf> {
 }
 
 /// The directory of a user's profiles.
+#[derive(Debug)]
 pub(super) struct ProfileStore {
     directory: PathBuf,
 }
@@ -130,7 +131,7 @@ impl ProfileStore {
         changed.with_context(|| format!("cannot change {}", path.display()))
     }
 
-    fn path(&self, name: &str) -> anyhow::Result<PathBuf> {
+    pub(super) fn path(&self, name: &str) -> anyhow::Result<PathBuf> {
         ensure!(
             is_valid_name(name),
             "{name:?} is not a profile name: use 1 to 64 letters, digits, - and _"

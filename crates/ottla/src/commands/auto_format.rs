@@ -165,7 +165,7 @@ fn is_this_machine(address: &HostPort, listen: &HostPort) -> bool {
 
 /// Fails unless the directory is empty, apart from hidden files such as `.gitkeep`, `lost+found`, and files left by an
 /// interrupted format.
-fn ensure_empty(dir: &Path) -> anyhow::Result<()> {
+pub(super) fn ensure_empty(dir: &Path) -> anyhow::Result<()> {
     const ALLOWED: [&str; 6] = [
         ".",
         "lost+found",

@@ -2,8 +2,6 @@
 
 use std::{
     fs,
-    io::Write,
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     process::ExitCode,
     time::Duration,
@@ -14,19 +12,21 @@ use protocol::BrokerId;
 use security::Secret;
 use transport::{Certificate, CertificateAuthority, CertificateSubject};
 
+use super::file_writer::{PUBLIC, SECRET, write_file};
+use cli::admin::timestamp;
 use cli::printable::print_line;
 
 /// The file name of the CA's certificate, for `ssl.truststore.location`.
 pub(super) const AUTHORITY: &str = "ca.pem";
 /// The file name of the CA's private key. Anyone who has it can issue node certificates.
-const AUTHORITY_KEY: &str = "ca.key";
+pub(super) const AUTHORITY_KEY: &str = "ca.key";
 /// The default host names in a node's certificate.
 const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
-const DAY: Duration = Duration::from_hours(24);
+pub(super) const DAY: Duration = Duration::from_hours(24);
 /// The default validity of a certificate, in days.
-const VALID_DAYS: u32 = 825;
+pub(super) const VALID_DAYS: u32 = 825;
 /// The default validity of a CA, in days.
-const AUTHORITY_DAYS: u32 = 3650;
+pub(super) const AUTHORITY_DAYS: u32 = 3650;
 
 /// Make a certificate authority for a cluster, and certificates for its nodes and clients.
 #[derive(Debug, clap::Args)]
@@ -71,7 +71,7 @@ enum CertificatesCommand {
         #[arg(long, default_value_t = VALID_DAYS, value_name = "DAYS")]
         days: u32,
     },
-    /// Show a certificate's principal, as used in ACLs and super.users.
+    /// Show a certificate's principal, as used in ACLs and super.users, and its names, issuer and expiry.
     #[command(after_help = "Example:\n  ottla certificates show node-1.pem")]
     Show {
         /// A PEM file with a certificate.
@@ -126,8 +126,8 @@ pub(super) fn create_authority(dir: &Path, name: &str, days: u32) -> anyhow::Res
     );
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let authority = CertificateAuthority::create(name, DAY * days)?;
-    write(&dir.join(AUTHORITY), authority.certificate(), 0o644)?;
-    write(&key, authority.key().expose(), 0o600)?;
+    write_file(&dir.join(AUTHORITY), authority.certificate(), PUBLIC, None)?;
+    write_file(&key, authority.key().expose(), SECRET, None)?;
     Ok(authority)
 }
 
@@ -150,7 +150,7 @@ fn load_authority(dir: &Path) -> anyhow::Result<CertificateAuthority> {
 }
 
 /// The subject of a node's certificate. Without hosts, it is valid only for the local machine.
-fn node_holder(node: BrokerId, mut hosts: Vec<String>) -> anyhow::Result<CertificateSubject> {
+pub(super) fn node_holder(node: BrokerId, mut hosts: Vec<String>) -> anyhow::Result<CertificateSubject> {
     ensure!(node.get() >= 0, "{node} is not a node id");
     if hosts.is_empty() {
         hosts = LOCAL.map(str::to_owned).to_vec();
@@ -182,30 +182,7 @@ fn issue(
     out: &Path,
 ) -> anyhow::Result<()> {
     let issued = authority.issue(holder, DAY * days)?;
-    write(out, issued.key_store().expose(), 0o600)
-}
-
-/// Replaces a file atomically.
-fn write(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".new");
-    let new = PathBuf::from(name);
-    let write = || {
-        // A temporary file left by an interrupted write may have the wrong permissions.
-        if new.exists() {
-            fs::remove_file(&new)?;
-        }
-        let options = fs::OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(mode)
-            .clone();
-        let mut file = options.open(&new)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&new, path)
-    };
-    write().with_context(|| format!("cannot write {}", path.display()))
+    write_file(out, issued.key_store().expose(), SECRET, None)
 }
 
 fn show(file: &Path) -> anyhow::Result<()> {
@@ -217,6 +194,11 @@ fn show(file: &Path) -> anyhow::Result<()> {
     }
     let names: Vec<_> = certificate.alternative_names.iter().map(String::as_str).collect();
     print_line!("for: {}", names.join(", "));
+    print_line!("issuer: {}", certificate.issuer);
+    print_line!(
+        "expires: {}",
+        timestamp::format(certificate.not_after.saturating_mul(1000))
+    );
     Ok(())
 }
 

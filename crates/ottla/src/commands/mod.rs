@@ -4,12 +4,14 @@
 mod advice_tests;
 mod auto_format;
 mod certificates;
+mod cluster_setup;
 mod completions;
 mod config_check;
 mod copy_progress;
 mod dev;
 mod dump_log;
 mod export_kafka;
+mod file_writer;
 mod first_users;
 mod format;
 mod format_quorum;
@@ -38,6 +40,20 @@ use cli::printable::print_line;
 /// The subcommands of `ottla`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
+    /// Create a secured cluster's certificates and files on a workstation, add or replace a machine, or renew the certificates.
+    ///
+    /// It writes one bundle for each machine, which `ottla setup` installs there. It also writes the administrator's
+    /// profile, and files for clients and for Prometheus. It does not connect to the cluster.
+    #[command(
+        after_help = "Examples:\n  ottla init prod --machine 10.0.0.1=a --machine 10.0.0.2=b --machine 10.0.0.3=c\n  ottla init prod --add 10.0.0.4=a\n  ottla init prod --replace 10.0.0.3=10.0.0.5\n  ottla init prod --renew"
+    )]
+    Init(cluster_setup::InitArgs),
+    /// Install a bundle from `ottla init` on its machine, and start the nodes.
+    ///
+    /// It writes the certificates and the properties files, and formats only empty directories. Run it again to install
+    /// renewed certificates, or after replacing a disk.
+    #[command(after_help = "Example:\n  ottla setup 10.0.0.1.bundle")]
+    Setup(cluster_setup::SetupArgs),
     /// Format a node's log directories with the cluster id and node id. Run it once, before the first start.
     #[command(
         after_help = "Example:\n  ottla format --cluster-id MkU3OEVBNTcwNTJENDM2Qg --config node.properties"
@@ -201,6 +217,8 @@ pub(crate) enum Command {
 impl Command {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         match self {
+            Self::Init(command) => command.run(),
+            Self::Setup(command) => command.run(),
             Self::Format(command) => command.run(),
             Self::FormatQuorum(command) => command.run(),
             Self::Import(command) => command.run(),
