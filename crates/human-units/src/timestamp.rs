@@ -32,6 +32,11 @@ pub fn time(text: &str) -> anyhow::Result<i64> {
     Ok(millis)
 }
 
+/// Parses an age such as `20m`, which counts back from `now_ms`, or else a [`time`].
+pub fn time_or_age(text: &str, now_ms: i64) -> anyhow::Result<i64> {
+    duration(text).map_or_else(|_| time(text), |age| Ok(now_ms.saturating_sub(age).max(0)))
+}
+
 /// Parses `now`, or a time such as `2h ago`, to milliseconds since 1970.
 pub fn relative(text: &str, now_ms: i64) -> Option<i64> {
     if text == "now" {

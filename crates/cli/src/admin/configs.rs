@@ -3,11 +3,13 @@
 use std::process::ExitCode;
 
 use anyhow::{bail, ensure};
-use protocol::grpc::v1::{AdminAlterConfigsRequest, AdminConfigScope, DescribeConfigsRequest};
+use protocol::grpc::v1::{
+    AdminAlterConfigsRequest, AdminConfigScope, DescribeClusterRequest, DescribeConfigsRequest,
+};
 
 use super::{
-    ConnectionArgs, OutputFormat, alter_configs, check, delay_change, output::OutputTable, pinned_defaults,
-    response_of, settings,
+    AuthenticatedAdminClient, ConnectionArgs, OutputFormat, alter_configs, check, delay_change,
+    output::OutputTable, pinned_defaults, response_of, settings,
 };
 
 /// Describe and alter configurations.
@@ -127,6 +129,8 @@ impl ConfigsArgs {
                 unpin,
                 dry_run,
             } => {
+                // The settings of a broker that has left can still be deleted.
+                let broker = resource.broker.filter(|_| !set.is_empty());
                 let (scope, name) = resource.wire()?;
                 let set = settings(&set)?;
                 ensure!(
@@ -141,6 +145,9 @@ impl ConfigsArgs {
                     validate_only: dry_run,
                 };
                 self.target.run(async |mut client| {
+                    if let Some(id) = broker {
+                        check_node_exists(&mut client, id).await?;
+                    }
                     if !unpin.is_empty() {
                         pinned_defaults::add_release(&mut client, &mut request, &unpin).await?;
                     }
@@ -155,4 +162,17 @@ impl ConfigsArgs {
             }
         }
     }
+}
+
+/// The cluster stores settings for any id, as Kafka does. A caller who may not describe the cluster goes unchecked.
+async fn check_node_exists(client: &mut AuthenticatedAdminClient, id: i32) -> anyhow::Result<()> {
+    let Ok(cluster) = response_of(client.describe_cluster(DescribeClusterRequest {}).await) else {
+        return Ok(());
+    };
+    let mut controllers = cluster.controllers.iter();
+    ensure!(
+        cluster.brokers.iter().any(|broker| broker.broker_id == id) || controllers.any(|it| it.node_id == id),
+        "the cluster has no broker {id}: `ottla brokers list` shows the ids"
+    );
+    Ok(())
 }

@@ -43,7 +43,7 @@ struct BoundaryArgs {
     /// Delete the records below this offset. A topic with several partitions also needs --partition.
     #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     before_offset: Option<i64>,
-    /// Delete up to the first record at or after this time, such as 2026-11-21T08:30:00Z.
+    /// Delete up to the first record at or after this time, such as 2026-11-21T08:30:00Z, or an age such as 20m.
     #[arg(long, value_name = "TIME")]
     before_time: Option<String>,
     /// Delete up to the first record that is at most this old, such as 7d.
@@ -58,7 +58,7 @@ impl BoundaryArgs {
     fn time(&self) -> anyhow::Result<Option<i64>> {
         match (&self.before_time, &self.older_than) {
             (Some(text), _) => {
-                let time = timestamp::time(text)?;
+                let time = timestamp::time_or_age(text, wall_ms())?;
                 ensure!(
                     time <= wall_ms(),
                     "--before-time {text} is in the future ({}): use --all to delete every record",

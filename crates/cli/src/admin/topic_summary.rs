@@ -87,6 +87,30 @@ pub(super) async fn print(channel: &AuthenticatedChannel, topics: &[TopicDescrip
     offsets
 }
 
+/// The offsets of all partitions, in order.
+pub(super) async fn offsets_of_all(
+    channel: &AuthenticatedChannel,
+    topics: &[TopicDescription],
+) -> Vec<OffsetRange> {
+    let ranges = stream::iter(topics).map(|topic| offset_ranges(channel, topic));
+    ranges.buffered(CONCURRENT_TOPICS).concat().await
+}
+
+async fn offset_ranges(channel: &AuthenticatedChannel, topic: &TopicDescription) -> Vec<OffsetRange> {
+    let bound = |at| in_time(offsets(admin_client(channel.clone()), topic, at));
+    let (starts, ends) = tokio::join!(
+        bound(At::Earliest(EarliestOffset {})),
+        bound(At::Latest(LatestOffset {}))
+    );
+    let bounds = [starts, ends].map(Result::unwrap_or_default);
+    let range = |partition| bounds.each_ref().map(|bound| bound.get(&partition).copied());
+    topic
+        .partitions
+        .iter()
+        .map(|found| range(found.partition))
+        .collect()
+}
+
 async fn in_time<T>(lookup: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     tokio::time::timeout(LOOKUP_TIMEOUT, Box::pin(lookup))
         .await
@@ -95,22 +119,15 @@ async fn in_time<T>(lookup: impl Future<Output = anyhow::Result<T>>) -> anyhow::
 
 async fn details(channel: &AuthenticatedChannel, topic: &TopicDescription) -> TopicDetails {
     let admin = || admin_client(channel.clone());
-    let (starts, ends, retention, schemas, groups, table) = tokio::join!(
-        in_time(offsets(admin(), topic, At::Earliest(EarliestOffset {}))),
-        in_time(offsets(admin(), topic, At::Latest(LatestOffset {}))),
+    let (offsets, retention, schemas, groups, table) = tokio::join!(
+        offset_ranges(channel, topic),
         in_time(async { Ok(retention(&configs(admin(), &topic.name).await?)) }),
         in_time(schemas_of(RegistryClient(channel.clone()), topic)),
         in_time(groups(admin(), &topic.name)),
         in_time(table(admin(), &topic.name)),
     );
-    let bounds = [starts, ends].map(Result::unwrap_or_default);
-    let offsets = topic.partitions.iter().map(|found| {
-        bounds
-            .each_ref()
-            .map(|bound| bound.get(&found.partition).copied())
-    });
     TopicDetails {
-        offsets: offsets.collect(),
+        offsets,
         retention,
         schemas,
         groups,

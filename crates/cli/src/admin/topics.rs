@@ -54,6 +54,9 @@ enum TopicsCommand {
     /// List topics.
     #[command(after_help = "Example:\n  ottla topics list --output json")]
     List {
+        /// Only the topics whose names begin with this text.
+        #[arg(long, conflicts_with = "deleted", allow_hyphen_values = true)]
+        prefix: Option<String>,
         /// Include internal topics.
         #[arg(long)]
         internal: bool,
@@ -158,7 +161,12 @@ impl TopicsArgs {
             TopicsCommand::List { deleted: true, .. } => {
                 self.target.run(|client| deleted_topics::list(client, format))
             }
-            TopicsCommand::List { internal, sizes, .. } => self.target.run(async |mut client| {
+            TopicsCommand::List {
+                prefix,
+                internal,
+                sizes,
+                ..
+            } => self.target.run(async |mut client| {
                 let request = |include_figures| ListTopicsRequest {
                     include_internal: internal,
                     include_figures,
@@ -168,6 +176,9 @@ impl TopicsArgs {
                 if !sizes && reply.topics.iter().any(|topic| !topic.mirror_state.is_empty()) {
                     reply = response_of(client.list_topics(request(true)).await)?;
                 }
+                reply
+                    .topics
+                    .retain(|topic| topic.name.starts_with(prefix.as_deref().unwrap_or_default()));
                 let mut rows = OutputTable::new([
                     "topic",
                     "id",
@@ -213,14 +224,14 @@ impl TopicsArgs {
                 })
             }),
             TopicsCommand::Describe { names } => block_on(async {
-                let has_summary = format == OutputFormat::Table && !names.is_empty();
+                let has_offsets = !names.is_empty();
                 let channel = self.target.channel().await?;
                 let mut client = admin_client(channel.clone());
                 let reply = response_of(client.describe_topics(DescribeTopicsRequest { names }).await)?;
-                let offsets = if has_summary {
-                    topic_summary::print(&channel, &reply.topics).await
-                } else {
-                    Vec::new()
+                let offsets = match format {
+                    _ if !has_offsets => Vec::new(),
+                    OutputFormat::Table => topic_summary::print(&channel, &reply.topics).await,
+                    OutputFormat::Json => topic_summary::offsets_of_all(&channel, &reply.topics).await,
                 };
                 let mut rows = OutputTable::new([
                     "topic",
@@ -253,7 +264,7 @@ impl TopicsArgs {
                         ]);
                     }
                 }
-                if has_summary {
+                if has_offsets {
                     rows.add_column("start offset", offsets.iter().map(|&[start, _]| start.into()));
                     rows.add_column("end offset", offsets.iter().map(|&[_, end]| end.into()));
                 }

@@ -44,9 +44,9 @@ impl StartPosition {
 }
 
 fn time(text: &str, now: i64) -> anyhow::Result<i64> {
-    match timestamp::duration(text) {
-        Ok(age) => Ok(now.saturating_sub(age).max(0)),
-        Err(_) => timestamp::time(text.strip_prefix("s@").unwrap_or(text)),
+    match text.strip_prefix("s@") {
+        Some(time) => timestamp::time(time),
+        None => timestamp::time_or_age(text, now),
     }
 }
 

@@ -23,6 +23,8 @@ const MAX_NAME_BYTES: usize = 16 << 10;
 const MAX_TEXT: usize = 2_000;
 /// The message of the entry that counts the others of its kind.
 const TOO_MANY: &str = "further differences of this kind are shown once these have ended";
+/// The end of the message about one key of a topic policy.
+const POLICY_NOT_COPIED: &str = " is not copied; set it with `ottla apply`";
 
 /// A key, and the value with which a difference ends.
 pub type WantedSetting<'a> = (&'a str, Option<&'a str>);
@@ -154,7 +156,7 @@ impl Differences {
             let resource = ConfigResource::TopicPolicy(prefix.clone());
             for (key, value) in config {
                 if !is_same_setting(image.config(&resource, key), Some(value)) {
-                    let message = format!("{key}={value} is not copied; set it with `ottla apply`");
+                    let message = format!("{key}={value}{POLICY_NOT_COPIED}");
                     self.add(Kind::TopicPolicy, prefix, Some((key, Some(value))), &message);
                 }
             }
@@ -241,6 +243,8 @@ pub fn describe_differences(
     is_complete: bool,
 ) -> Vec<String> {
     let (own, mut lines) = (VisibleSettings::of(image, node), Vec::new());
+    // Each key is stored by itself, so that its end can be seen. One line for each policy says as much.
+    let mut policies = BTreeMap::<&String, Vec<&str>>::new();
     for entry in differences
         .entries
         .iter()
@@ -257,11 +261,24 @@ pub fn describe_differences(
         }
         let mut grouped = GroupedMessages::default();
         for name in entry.names.iter().filter(|name| !has_ended(image, entry, name)) {
-            grouped.add(subject(entry.kind(), name), &entry.message);
+            if entry.kind() == Kind::TopicPolicy
+                && let Some(setting) = entry.message.strip_suffix(POLICY_NOT_COPIED)
+            {
+                policies.entry(name).or_default().push(setting);
+            } else {
+                grouped.add(subject(entry.kind(), name), &entry.message);
+            }
         }
         grouped.add_unnamed(entry.unnamed as usize, &entry.message);
         lines.extend(grouped.into_lines());
     }
+    lines.extend(policies.into_iter().map(|(prefix, settings)| {
+        format!(
+            "{}: {}{POLICY_NOT_COPIED}",
+            subject(Kind::TopicPolicy, prefix),
+            settings.join(" ")
+        )
+    }));
     lines
 }
 

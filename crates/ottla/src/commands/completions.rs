@@ -22,6 +22,9 @@ impl CompletionsArgs {
         // Into memory first: the generator panics where its output ends early, as in `| head`.
         let mut script = Vec::new();
         generate(self.shell, &mut crate::Arguments::command(), "ottla", &mut script);
+        if self.shell == Shell::Bash {
+            script.extend(include_bytes!("completions.bash"));
+        }
         cli::standard_output::write_document(&script)?;
         Ok(ExitCode::SUCCESS)
     }

@@ -39,7 +39,7 @@ pub(crate) struct LagEvidence {
     /// How long ago each rebalance was since the group last kept up, oldest first.
     pub(super) rebalances: Vec<Duration>,
     pub(super) rebalancing_for: Duration,
-    /// Whether the lag is too recent for the rates to describe it.
+    /// Whether the lag, or the end of a stuck partition, is too recent for the rates to describe it.
     pub(super) kept_up_recently: bool,
     pub(super) partitions: Vec<PartitionEvidence>,
     pub(super) throttled: Arc<[ConnectedClient]>,

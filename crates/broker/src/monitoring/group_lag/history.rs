@@ -52,6 +52,8 @@ pub(super) struct GroupHistory {
     kept_up_at: Option<Instant>,
     /// When one of its offsets last advanced.
     advanced_at: Option<Instant>,
+    /// When a stuck partition last moved again.
+    resumed_at: Option<Instant>,
     /// When the number of expired records last rose.
     expired_at: Option<Instant>,
     /// The longest usual wait of its partitions.
@@ -266,11 +268,16 @@ impl GroupHistory {
             }
             // A reset, a first commit or a new log moves the position back, and earlier measurements give no rate.
             // Neither does the time for which a partition was stuck.
-            let continued = known.filter(|known| {
-                let resumes = known.committed != committed
+            let resumes = known.is_some_and(|known| {
+                known.committed != committed
                     && known
                         .waiting_since
-                        .is_some_and(|since| now - since >= stuck_after(self.usual_wait));
+                        .is_some_and(|since| now - since >= stuck_after(self.usual_wait))
+            });
+            if resumes {
+                self.resumed_at = Some(now);
+            }
+            let continued = known.filter(|known| {
                 !resumes
                     && known.lag.end <= lag.end
                     && known.lag.end - known.lag.unread <= lag.end - lag.unread
@@ -380,7 +387,10 @@ impl GroupHistory {
             is_advancing: self.is_advancing(now),
             rebalances: rebalances.map(|&at| now - at).collect(),
             rebalancing_for: elapsed(membership.rebalancing_since),
-            kept_up_recently: self.kept_up_at.is_some_and(|at| now - at <= RATE_PERIOD),
+            kept_up_recently: self
+                .kept_up_at
+                .max(self.resumed_at)
+                .is_some_and(|at| now - at <= RATE_PERIOD),
             partitions: partitions.collect(),
             throttled,
         })
@@ -577,6 +587,16 @@ mod tests {
         assert_eq!(cause(|at| (0, 0, 50 * at)), "too slow", "manual assignment");
         assert_eq!(cause(|at| (0, 0, at / 20)), "no member", "one reset");
         assert_eq!(cause(|_| (1, 1, 7)), "stuck partition");
+        assert_eq!(
+            cause(|at| (1, 1, 7 + 50 * (at - 26).max(0))),
+            "",
+            "just after a skip"
+        );
+        assert_eq!(
+            cause(|at| (1, 1, 7 + 50 * (at - 15).max(0))),
+            "too slow",
+            "long after a skip"
+        );
         assert_eq!(cause(|at| (usize::from(at > 28), 1, 7)), "", "just started");
         assert_eq!(cause(|at| (1, at / 3, 7)), "repeated rebalances");
         assert_eq!(cause(|at| (1, at, 100 * at)), "", "it keeps up");

@@ -306,16 +306,27 @@ fn print_members(groups: Vec<DescribeGroupResponse>, format: OutputFormat) {
         "host",
         "assignment",
         "target",
+        "partitions",
     ]);
     let mut members = groups.iter().flat_map(|group| &group.members);
     let is_reconciling = members.any(|member| member.assignment != member.target_assignment);
     for group in groups {
-        let members: Vec<[Value; 7]> = if group.members.is_empty() {
-            vec![[const { Value::Null }; 7]]
+        let members: Vec<[Value; 8]> = if group.members.is_empty() {
+            vec![[const { Value::Null }; 8]]
         } else {
             group.members.iter().map(of_member).collect()
         };
-        for [member, epoch, instance, client, host, assignment, target] in members {
+        for [
+            member,
+            epoch,
+            instance,
+            client,
+            host,
+            assignment,
+            target,
+            partitions,
+        ] in members
+        {
             rows.push([
                 group.group_id.clone().into(),
                 group.group_type.clone().into(),
@@ -331,11 +342,12 @@ fn print_members(groups: Vec<DescribeGroupResponse>, format: OutputFormat) {
                 host,
                 assignment,
                 target,
+                partitions,
             ]);
         }
     }
     rows.hide_in_table(format, |heading, is_empty| match heading {
-        "protocol" | "epoch" | "assigned epoch" | "member epoch" | "coordinator" => true,
+        "protocol" | "epoch" | "assigned epoch" | "member epoch" | "coordinator" | "partitions" => true,
         "instance" => is_empty,
         "target" => is_empty || !is_reconciling,
         _ => false,
@@ -343,16 +355,22 @@ fn print_members(groups: Vec<DescribeGroupResponse>, format: OutputFormat) {
     rows.print(format);
 }
 
-/// The table cells for one group member: its id, epoch, instance id, client id, host, assignment and target assignment.
-fn of_member(member: &GroupMember) -> [Value; 7] {
+/// The table cells for one group member: its id, epoch, instance id, client id, host, assignment and target
+/// assignment, and its partitions by topic.
+fn of_member(member: &GroupMember) -> [Value; 8] {
     [
         member.member_id.clone().into(),
         member.member_epoch.into(),
         or_none(member.instance_id.clone()),
         member.client_id.clone().into(),
-        member.client_host.clone().into(),
+        member.client_host.trim_start_matches('/').into(),
         or_none(assigned(&member.assignment)),
         or_none(assigned(&member.target_assignment)),
+        member
+            .assignment
+            .iter()
+            .map(|it| (it.topic.clone(), it.partitions.clone()))
+            .collect(),
     ]
 }
 
