@@ -1,10 +1,10 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-ZBAGBS2F.js",
+        path: "console/app-CXQV52HX.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-ZBAGBS2F.js"),
+        content: include_bytes!("app-CXQV52HX.js"),
     },
     ConsoleFile {
         path: "console/chunk-B2AFQLRB.js",
@@ -55,10 +55,10 @@
         content: include_bytes!("licences.txt"),
     },
     ConsoleFile {
-        path: "console/other_pages-BPVZX4H2.js",
+        path: "console/other_pages-QSALJWAP.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("other_pages-BPVZX4H2.js"),
+        content: include_bytes!("other_pages-QSALJWAP.js"),
     },
     ConsoleFile {
         path: "console/start-X4YL2CBW.js",

@@ -4,6 +4,7 @@ import { lines } from "../src/api/client.ts";
 import type { PartitionDescription, SearchProgress, TopicSummary } from "../src/api/proto.ts";
 import * as format from "../src/lib/format.ts";
 import { headline, inOrder, withControllers } from "../src/lib/health.ts";
+import { missingReplicas } from "../src/lib/replicas.ts";
 import { afterStopOf } from "../src/lib/restart.ts";
 import { parse, to } from "../src/lib/route.ts";
 import { appliesTo, bySubject } from "../src/lib/setting_groups.ts";
@@ -118,6 +119,13 @@ const partition = (index: number, isr: number[], replicas = [1, 2, 3]): Partitio
   isr,
   elr: [],
   partitionEpoch: 0,
+  addingReplicas: [],
+  removingReplicas: [],
+  minInsyncReplicas: Math.min(2, replicas.length),
+});
+
+test("a replica that a reassignment is adding is not missing", () => {
+  assert.deepEqual(missingReplicas({ ...partition(0, [2], [4, 2, 3]), addingReplicas: [4] }), [3]);
 });
 
 test("a broker may be restarted where enough replicas stay in sync", () => {
@@ -132,8 +140,8 @@ test("a broker may be restarted where enough replicas stay in sync", () => {
     { topic: "t", partitions: [1], isOffline: false },
   ]);
   assert.deepEqual(afterStopOf(3, [topic]), []);
-  assert.equal(afterStopOf(3, [topic], 3)[0]?.partitions[0], 0, "the cluster asks for all three");
-  assert.deepEqual(afterStopOf(2, [{ ...topic, configs: { "min.insync.replicas": "1" } }], 2), []);
+  const strict = { ...topic, partitions: [{ ...partition(0, [1, 2, 3]), minInsyncReplicas: 3 }] };
+  assert.deepEqual(afterStopOf(3, [strict])[0]?.partitions, [0]);
 });
 
 test("a broker that is down is blamed only for what it causes", () => {

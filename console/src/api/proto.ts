@@ -30,6 +30,7 @@ export interface NodeProcess {
   maxOpenFiles?: string;
   diskProblem?: string;
   panics: TaskPanic[];
+  rejectedFiles: string[];
 }
 
 export interface TaskPanic {
@@ -194,6 +195,7 @@ export interface CreateMirrorLinkRequest {
   replace: boolean;
   followRetention: boolean;
   acceptNewReaders: boolean;
+  checkRedirects: boolean;
 }
 
 export interface CreateMirrorLinkResponse {
@@ -201,6 +203,7 @@ export interface CreateMirrorLinkResponse {
   topics: string[];
   existed: boolean;
   warnings: string[];
+  redirectProblems: string[];
   notCopied: string[];
 }
 
@@ -701,6 +704,7 @@ export interface DiagnoseBrokerResponse {
 export interface FollowerWait {
   brokerId: number;
   recentShare: number;
+  isCopying: boolean;
 }
 
 export interface AuditTopicStatus {
@@ -750,6 +754,7 @@ export interface DiskDiagnosis {
   journalVolumeUnused: boolean;
   stalledMoves: StalledMove[];
   readShare?: number;
+  isBrokerSlow: boolean;
 }
 
 export interface StalledMove {
@@ -899,6 +904,9 @@ export interface PartitionDescription {
   isr: number[];
   elr: number[];
   partitionEpoch: number;
+  addingReplicas: number[];
+  removingReplicas: number[];
+  minInsyncReplicas: number;
 }
 
 export interface AdminDeleteTopicsRequest {
@@ -1200,6 +1208,7 @@ export interface ReplicaSize {
   lastEpoch?: number;
   lacksRoom: boolean;
   copies: ReplicaCopyReport[];
+  logDirectory: string;
 }
 
 export interface ReplicaCopyReport {
@@ -2178,6 +2187,7 @@ export type ClaimTierStoreResponse = Record<string, never>;
 
 export interface ListClientsRequest {
   onlyFetchThrottled: boolean;
+  turnedAway: boolean;
 }
 
 export interface ListClientsResponse {
@@ -2194,6 +2204,7 @@ export interface ConnectedClient {
   connections: number;
   connectedSeconds: number;
   fetchThrottled: boolean;
+  turnedAwaySecondsAgo?: number;
 }
 
 export interface DescribePermissionsRequest {

@@ -8,21 +8,15 @@ export interface AvailabilityLoss {
   isOffline: boolean;
 }
 
-/** The effective `min.insync.replicas`, as brokers compute it. `least` is the cluster default, if set. */
-function needed(topic: TopicDescription, replicas: number, least: number | undefined): number {
-  const wanted = Number(topic.configs["min.insync.replicas"] ?? least ?? (replicas >= 3 ? 2 : 1));
-  return Math.min(wanted, replicas);
-}
-
-export function afterStopOf(broker: number, topics: TopicDescription[], least?: number): AvailabilityLoss[] {
+export function afterStopOf(broker: number, topics: TopicDescription[]): AvailabilityLoss[] {
   return topics.flatMap((topic) => {
     const offline: number[] = [];
     const refused: number[] = [];
-    for (const { partition, isr, replicas } of topic.partitions) {
+    for (const { partition, isr, minInsyncReplicas } of topic.partitions) {
       if (!isr.includes(broker)) continue;
       const left = isr.length - 1;
       if (left === 0) offline.push(partition);
-      else if (left < needed(topic, replicas.length, least)) refused.push(partition);
+      else if (left < minInsyncReplicas) refused.push(partition);
     }
     return [
       { topic: topic.name, partitions: offline, isOffline: true },

@@ -125,12 +125,8 @@ function MayRestart({ brokers }: { brokers: BrokerNode[] }) {
   const find = async (id: number): Promise<void> => {
     ask({ id });
     try {
-      const [{ topics }, { configs }] = await Promise.all([
-        call("DescribeTopics", {}, { timeoutMs: 30_000 }),
-        call("DescribeConfigs", { scope: "ADMIN_CONFIG_SCOPE_CLUSTER" }),
-      ]);
-      const least = configs.find(({ name }) => name === "min.insync.replicas")?.value;
-      ask({ id, losses: afterStopOf(id, topics, least ? Number(least) : undefined) });
+      const { topics } = await call("DescribeTopics", {}, { timeoutMs: 30_000 });
+      ask({ id, losses: afterStopOf(id, topics) });
     } catch (error) {
       ask({ id, error: asFailure(error) });
     }

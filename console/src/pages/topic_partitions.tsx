@@ -5,6 +5,7 @@ import { useMay, usePollIf } from "../api/permissions.ts";
 import { type PollState, refresh, usePoll } from "../api/poll.ts";
 import type { OffsetAnswer, PartitionDescription, TopicDescription } from "../api/proto.ts";
 import { bytes, counted } from "../lib/format.ts";
+import { missingReplicas } from "../lib/replicas.ts";
 import { type Query, to } from "../lib/route.ts";
 import { Dialog, Field, Form } from "../parts/dialog.tsx";
 import { QueryResult } from "../parts/notice.tsx";
@@ -28,7 +29,7 @@ const brokers = (ids: number[]) =>
 
 function Condition({ of }: { of: Row }) {
   if (of.leader < 0) return <State tone="bad">offline</State>;
-  const missing = of.replicas.filter((id) => !of.isr.includes(id));
+  const missing = missingReplicas(of);
   return missing.length > 0 ? (
     <State tone="warn">out of sync: {missing.join(", ")}</State>
   ) : (
@@ -55,7 +56,7 @@ const columns = (topic: string, hasSizes: boolean): Column<Row>[] => [
   {
     name: "state",
     title: "State",
-    by: (row) => row.isr.length - row.replicas.length,
+    by: (row) => -missingReplicas(row).length,
     cell: (row) => <Condition of={row} />,
   },
   {

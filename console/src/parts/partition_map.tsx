@@ -3,6 +3,7 @@ import { call } from "../api/client.ts";
 import { usePoll } from "../api/poll.ts";
 import type { PartitionDescription, TopicSummary } from "../api/proto.ts";
 import { count, counted, list, ranges } from "../lib/format.ts";
+import { missingReplicas } from "../lib/replicas.ts";
 import { to } from "../lib/route.ts";
 import { QueryResult } from "./notice.tsx";
 
@@ -26,12 +27,12 @@ export function worthShowing(topics: TopicSummary[]): string[] {
 
 function stateOf(partition: PartitionDescription): "offline" | "behind" | "" {
   if (partition.leader < 0) return "offline";
-  return partition.isr.length < partition.replicas.length ? "behind" : "";
+  return missingReplicas(partition).length > 0 ? "behind" : "";
 }
 
 /** A partition's tooltip text. */
 export function inWords(partition: PartitionDescription): string {
-  const missing = partition.replicas.filter((id) => !partition.isr.includes(id));
+  const missing = missingReplicas(partition);
   const leader = partition.leader < 0 ? "no leader" : `led by broker ${partition.leader}`;
   const behind = missing.length > 0 ? `; not in sync: ${list(missing)}` : `; in sync: ${list(partition.isr)}`;
   return `Partition ${partition.partition}: ${leader}${behind}`;

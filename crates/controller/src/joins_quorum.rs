@@ -26,6 +26,24 @@ impl BootstrapMode {
     }
 }
 
+/// Whether the controller of this directory would have to start a new cluster: it has no metadata in `metadata_log`, and is not
+/// marked to join a quorum. It changes nothing, so the controller may be running.
+pub fn needs_bootstrap(dir: &Path, metadata_log: &Path) -> io::Result<bool> {
+    if metadata_log.try_exists()? {
+        for entry in metadata_log.read_dir()? {
+            let entry = entry?;
+            let holds_metadata = entry
+                .path()
+                .extension()
+                .is_some_and(|extension| extension == "log" || extension == "checkpoint");
+            if holds_metadata && entry.metadata()?.len() > 0 {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(BootstrapMode::load(dir)? == BootstrapMode::MayBootstrap)
+}
+
 /// Writes the marker that stops the controller in this formatted directory from bootstrapping a quorum.
 pub fn join_only(dir: &Path) -> io::Result<()> {
     storage::write_atomically(&dir.join(FILE_NAME), b"version=1\n")

@@ -40,7 +40,7 @@ mod session_service;
 pub use controller::{Controller, ControllerConfig, ControllerHandle, StartError};
 pub use event_loop::{ActiveController, ActiveControllerView};
 pub use identity::{HandshakeError, NodeIdentity, VerifiedPeer};
-pub use joins_quorum::{StorageFormattingTrigger, join_only};
+pub use joins_quorum::{StorageFormattingTrigger, join_only, needs_bootstrap};
 pub use raft::{
     MetadataLogRecoveryError, RaftSettings, RaftStartError, StartupScramCredentials, voter_change,
 };

@@ -192,6 +192,37 @@ impl KafkaClient {
         self.retrying(|| self.metadata_once(topics)).await
     }
 
+    /// Lists all topics. A partition that is being reassigned has only its target replicas, if the cluster tells them.
+    pub async fn metadata_with_targets(&self) -> Result<ClusterMetadata, ClientError> {
+        let mut metadata = self.metadata(None).await?;
+        let request = messages::ListPartitionReassignmentsRequest::default().with_topics(None);
+        // The principal may lack Describe on the cluster, and Kafka with ZooKeeper responds only on its controller.
+        let moving = self
+            .call_any(&request)
+            .await
+            .map_or_default(|response| response.body.topics);
+        for topic in moving {
+            let known = topic_name(&topic.name)
+                .ok()
+                .and_then(|name| metadata.topics.get_mut(&name));
+            let Some(Ok(known)) = known else { continue };
+            for moved in topic.partitions {
+                let index = usize::try_from(moved.partition_index).ok();
+                let target = moved
+                    .replicas
+                    .iter()
+                    .filter(|id| !moved.removing_replicas.contains(id));
+                let target: Vec<_> = target.map(|id| BrokerId(id.0)).collect();
+                if let Some(partition) = index.and_then(|index| known.partitions.get_mut(index))
+                    && !target.is_empty()
+                {
+                    partition.replicas = target;
+                }
+            }
+        }
+        Ok(metadata)
+    }
+
     /// Adds the topics that the principal may not describe to a listing of all topics, each with its error. They are
     /// found in the brokers' log directories. After an error, those of the other brokers are still added.
     pub async fn add_hidden_topics(&self, metadata: &mut ClusterMetadata) -> Result<(), ClientError> {

@@ -105,6 +105,20 @@ pub(super) const SCHEMAS: &[ResponseSchema] = &[
         ],
     ),
     ResponseSchema::new(
+        ApiKey::ListPartitionReassignments,
+        0..=0,
+        &[
+            THROTTLE_TIME,
+            ERROR_CODE,
+            ERROR_MESSAGE,
+            all(array(&Struct(&[
+                all(STR),
+                // Index, all replicas, and those that are being added and removed.
+                all(array(&Struct(&[all(I32), all(I32S), all(I32S), all(I32S)]))),
+            ]))),
+        ],
+    ),
+    ResponseSchema::new(
         ApiKey::DescribeConfigs,
         4..=4,
         &[

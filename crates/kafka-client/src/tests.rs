@@ -110,6 +110,7 @@ fn every_schema_agrees_with_the_decoder_and_rejects_damage() {
         check_schema::<kafka::SaslHandshakeRequest>,
         check_schema::<kafka::SaslAuthenticateRequest>,
         check_schema::<kafka::MetadataRequest>,
+        check_schema::<kafka::ListPartitionReassignmentsRequest>,
         check_schema::<kafka::DescribeConfigsRequest>,
         check_schema::<kafka::ListConfigResourcesRequest>,
         check_schema::<kafka::ListOffsetsRequest>,

@@ -264,7 +264,7 @@ pub fn after_change(
             .topic(name.as_str())
             .into_iter()
             .flat_map(|topic| topic.partitions.values());
-        let factor = partitions.map(|partition| partition.replicas.len() as i32).min();
+        let factor = partitions.map(|partition| partition.target().len() as i32).min();
         if let Some((min_isr, factor)) = settings.new_value(MIN_ISR_KEY).zip(factor) {
             warnings.extend(min_isr_above(min_isr, factor));
         }

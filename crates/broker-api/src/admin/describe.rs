@@ -215,6 +215,9 @@ pub(super) fn topic(view: &AuthorizedMetadataView, topic: &Topic) -> TopicDescri
             isr: ids(&partition.isr),
             elr: ids(&partition.elr),
             partition_epoch: partition.partition_epoch.get(),
+            adding_replicas: ids(&partition.adding),
+            removing_replicas: ids(&partition.removing),
+            min_insync_replicas: view.min_insync_replicas(topic, partition) as i32,
         });
     let configs = view.configs_of(topic);
     let [key_schema, value_schema] = view.protobuf_schemas(topic.name.as_str());

@@ -70,21 +70,21 @@ fn sizes(
     if named.is_empty() {
         return Vec::new();
     }
-    let logs = directories.iter().flat_map(|directory| {
-        let lacks_room = directory.full.is_some();
-        directory.logs.iter().map(move |log| (log, lacks_room))
-    });
+    let logs = directories
+        .iter()
+        .flat_map(|directory| directory.logs.iter().map(move |log| (log, directory)));
     let sizes = logs.filter(|(log, _)| {
         !log.is_future && named.contains(&(log.topic.as_str(), log.partition.partition.get()))
     });
-    let sizes = sizes.map(|(log, lacks_room)| ReplicaSize {
+    let sizes = sizes.map(|(log, directory)| ReplicaSize {
         topic: log.topic.to_string(),
         partition: log.partition.partition.get(),
         size_bytes: log.size_bytes,
         log_start_offset: Some(log.log_start.get()),
         log_end_offset: Some(log.log_end.get()),
         last_epoch: log.last_epoch.map(LeaderEpoch::get),
-        lacks_room,
+        lacks_room: directory.full.is_some(),
+        log_directory: directory.path.display().to_string(),
         copies: copies(log.partition).into_iter().map(copy_to_wire).collect(),
     });
     sizes.collect()

@@ -36,6 +36,7 @@ pub(super) fn to_controller(request: AdminAlterReassignmentsRequest) -> AlterPar
             target.replication_factor.unwrap_or(0)
         },
         unpin: target.unpin,
+        may_mean_factor: false,
     };
     AlterPartitionReassignmentsRequest {
         partitions: request.partitions.into_iter().map(requested_change).collect(),

@@ -41,6 +41,7 @@ async fn handle(
             }),
             replication_factor: 0,
             unpin: false,
+            may_mean_factor: true,
         })
     });
     let alter = v1::AlterPartitionReassignmentsRequest {

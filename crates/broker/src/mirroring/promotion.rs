@@ -131,7 +131,7 @@ impl PromotionAttempt<'_> {
     /// APIs that a promotion needs fails here, before any topic changes its state.
     async fn survey(&mut self, sync: &LinkSync<'_>) -> OperationResult<kafka_client::ClusterMetadata> {
         let (image, name) = (self.manager.image(), &self.request.name);
-        let mut source = sync.client.metadata(None).await?;
+        let mut source = sync.client.metadata_with_targets().await?;
         if image
             .mirrors
             .topics_of(name)

@@ -114,7 +114,7 @@ async fn round(
         .unwrap_or_else(|| vec![TOPICS_UNKNOWN.to_owned()]);
     let synced = async {
         let sync = LinkSync::new(manager, link).await?;
-        let mut source = sync.client.metadata(None).await?;
+        let mut source = sync.client.metadata_with_targets().await?;
         memory.searched.take_if(|(at, _)| at.elapsed() >= FULL_INTERVAL);
         if memory.searched.is_none() {
             let warning = sync.add_hidden_topics(&mut source).await;

@@ -75,7 +75,9 @@ fn add_partition(gauges: &mut GaugeFamilies<'_>, labels: &str, partition: &Parti
     if let Some(leader) = partition.leader {
         gauges.add("kafka_topic_partition_leader", labels, leader.get());
     }
-    let (replicas, in_sync) = (partition.replicas.len(), partition.isr.len());
+    let (replicas, in_sync) = (partition.target().len(), partition.isr.len());
+    // A replica that a reassignment adds is not missing.
+    let is_under_replicated = partition.original().iter().any(|id| !partition.isr.contains(id));
     let is_preferred = partition.leader == partition.preferred_leader();
     for (name, value) in [
         ("kafka_topic_partition_replicas", replicas),
@@ -86,7 +88,7 @@ fn add_partition(gauges: &mut GaugeFamilies<'_>, labels: &str, partition: &Parti
         ),
         (
             "kafka_topic_partition_under_replicated_partition",
-            usize::from(in_sync < replicas),
+            usize::from(is_under_replicated),
         ),
     ] {
         gauges.add(name, labels, value);

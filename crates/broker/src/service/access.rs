@@ -385,6 +385,11 @@ impl AuthorizedMetadataView {
         self.image.configs.get(&ConfigResource::Topic(topic.name.clone()))
     }
 
+    /// The number of in-sync replicas that a write with acks=all needs.
+    pub fn min_insync_replicas(&self, topic: &Topic, partition: &PartitionRegistration) -> usize {
+        metadata::configs::min_insync_replicas(&self.image, &topic.name, partition)
+    }
+
     /// Whether the topic belongs to a coordinator or holds the audit events.
     pub fn is_internal(&self, topic: &Topic) -> bool {
         self.image.is_internal(topic)

@@ -186,7 +186,9 @@ pub(super) async fn warn(client: &mut AuthenticatedAdminClient, request: &AdminA
         .await
     {
         let partitions = described.topics.iter().flat_map(|topic| &topic.partitions);
-        let factor = partitions.map(|partition| partition.replicas.len() as i32).min();
+        let factor = partitions
+            .map(|partition| super::moving::target(partition).len() as i32)
+            .min();
         warnings.extend(factor.and_then(|factor| config_warnings::min_isr_above(min_isr, factor)));
     }
     warnings.extend(about_other_resources(client, name, &settings).await);

@@ -100,7 +100,7 @@ pub(crate) use self::schemas::{
 use crate::printable::eprint_line;
 pub(crate) use output::{OutputFormat, OutputTable};
 pub use partitions::PartitionsArgs;
-pub(crate) use partitions::plan::read as read_reassignment_plan;
+pub(crate) use partitions::{moving, plan::read as read_reassignment_plan};
 pub use policies::PoliciesArgs;
 pub(crate) use policies::rejection_of_missing_topic;
 pub use quorum::QuorumCommand;

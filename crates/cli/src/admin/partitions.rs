@@ -2,6 +2,7 @@
 
 mod compacted_records;
 mod damage;
+pub(crate) mod moving;
 pub(super) mod plan;
 mod recover;
 mod verify;
@@ -106,19 +107,21 @@ impl PartitionsArgs {
                 to,
                 plan,
             } => {
-                let requested_changes = match (topic, partition, plan) {
-                    (Some(topic), Some(partition), None) => vec![PartitionTarget {
+                let plan = match (topic, partition, plan) {
+                    (Some(topic), Some(partition), None) => plan::Plan::of(PartitionTarget {
                         topic,
                         partition,
                         replicas: to,
                         replication_factor: None,
                         unpin: false,
-                    }],
+                    }),
                     (_, _, Some(plan)) => plan::read(&plan)?,
                     _ => bail!("name a partition with --topic, --partition and --to, or a file with --plan"),
                 };
-                self.target
-                    .run(async |client| alter(client, requested_changes, format).await)
+                self.target.run(async |mut client| {
+                    plan.check_directories(&mut client).await?;
+                    alter(client, plan.targets, format).await
+                })
             }
             PartitionsCommand::Verify(command) => self.target.run(|client| command.run(client, format)),
             PartitionsCommand::Damage => self.target.run(|client| damage::list(client, format)),

@@ -11,7 +11,7 @@ use protocol::grpc::v1::{
 use serde_json::{Value, json};
 
 use super::{connection::ToolConnectionArgs, throttles};
-use crate::admin::{AuthenticatedAdminClient, check, read_reassignment_plan, response_of};
+use crate::admin::{AuthenticatedAdminClient, check, moving, read_reassignment_plan, response_of};
 use crate::printable::{eprint_line, print_line};
 
 /// The replicas of each topic and partition.
@@ -67,8 +67,10 @@ pub(super) struct ReassignPartitionsArgs {
 impl ReassignPartitionsArgs {
     pub(super) fn run(self) -> anyhow::Result<ExitCode> {
         let mut plan = Assignment::new();
-        if let Some(file) = &self.reassignment_json_file {
-            for target in read_reassignment_plan(file)? {
+        let file = self.reassignment_json_file.as_deref();
+        let written = file.map(read_reassignment_plan).transpose()?.unwrap_or_default();
+        if let Some(file) = file {
+            for target in written.targets.iter().cloned() {
                 let key = (target.topic, target.partition);
                 ensure!(
                     !plan.contains_key(&key),
@@ -87,6 +89,7 @@ impl ReassignPartitionsArgs {
             } else if self.list {
                 print_moves(&moves(admin).await?);
             } else if self.execute {
+                written.check_directories(admin).await?;
                 self.start(admin, &plan).await?;
             } else {
                 self.finish(admin, &plan).await?;
@@ -256,12 +259,16 @@ async fn moves(admin: &mut AuthenticatedAdminClient) -> anyhow::Result<Vec<Reass
     .reassignments)
 }
 
+/// The replicas of each partition. Those of a moving one are its target, so that no plan raises its replication factor.
 async fn assignment(admin: &mut AuthenticatedAdminClient, names: Vec<String>) -> anyhow::Result<Assignment> {
     let mut current = Assignment::new();
     for topic in response_of(admin.describe_topics(DescribeTopicsRequest { names }).await)?.topics {
         check(topic.error.as_ref()).with_context(|| format!("topic {}", topic.name))?;
         for partition in topic.partitions {
-            current.insert((topic.name.clone(), partition.partition), partition.replicas);
+            current.insert(
+                (topic.name.clone(), partition.partition),
+                moving::target(&partition),
+            );
         }
     }
     Ok(current)

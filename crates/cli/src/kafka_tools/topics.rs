@@ -11,7 +11,7 @@ use protocol::grpc::v1::{
 use regex::Regex;
 
 use super::{connection::ToolConnectionArgs, print_fields};
-use crate::admin::{AuthenticatedAdminClient, check, pairs, response_of, warn_of_new_topic};
+use crate::admin::{AuthenticatedAdminClient, check, moving, pairs, response_of, warn_of_new_topic};
 use crate::printable::{eprint_line, print_line};
 
 /// Create, list, describe, alter and delete topics.
@@ -57,20 +57,32 @@ pub(super) struct KafkaTopicsArgs {
     /// Omit internal topics.
     #[arg(long)]
     exclude_internal: bool,
-    /// Describe only partitions with replicas outside the ISR.
+    /// Describe only partitions with replicas outside the ISR, other than those that a reassignment is adding.
     #[arg(long, conflicts_with_all = NOT_DESCRIBE)]
     under_replicated_partitions: bool,
+    /// Describe only partitions with fewer in-sync replicas than min.insync.replicas.
+    #[arg(long, conflicts_with_all = NOT_DESCRIBE)]
+    under_min_isr_partitions: bool,
+    /// Describe only partitions with exactly min.insync.replicas in-sync replicas.
+    #[arg(long, conflicts_with_all = NOT_DESCRIBE)]
+    at_min_isr_partitions: bool,
     /// Describe only partitions without a leader.
     #[arg(long, conflicts_with_all = NOT_DESCRIBE)]
     unavailable_partitions: bool,
     /// Describe only topics with configuration overrides.
-    #[arg(long, conflicts_with_all = NOT_DESCRIBE, conflicts_with_all = ["under_replicated_partitions", "unavailable_partitions"])]
+    #[arg(long, conflicts_with_all = NOT_DESCRIBE, conflicts_with_all = PARTITION_FILTERS)]
     topics_with_overrides: bool,
     #[command(flatten)]
     connection: ToolConnectionArgs,
 }
 
 const NOT_CREATE: [&str; 4] = ["list", "describe", "alter", "delete"];
+const PARTITION_FILTERS: [&str; 4] = [
+    "under_replicated_partitions",
+    "under_min_isr_partitions",
+    "at_min_isr_partitions",
+    "unavailable_partitions",
+];
 const NOT_DESCRIBE: [&str; 4] = ["create", "list", "alter", "delete"];
 
 impl KafkaTopicsArgs {
@@ -112,6 +124,14 @@ impl KafkaTopicsArgs {
         } else if self.describe {
             for topic in response_of(admin.describe_topics(DescribeTopicsRequest { names }).await)?.topics {
                 check(topic.error.as_ref()).with_context(|| topic.name.clone())?;
+                ensure!(
+                    !(self.under_min_isr_partitions || self.at_min_isr_partitions)
+                        || topic
+                            .partitions
+                            .iter()
+                            .all(|partition| partition.min_insync_replicas > 0),
+                    "this broker's release does not report min.insync.replicas; ask a broker that has been upgraded"
+                );
                 self.print_description(&topic);
             }
         } else if self.delete {
@@ -183,7 +203,10 @@ impl KafkaTopicsArgs {
     }
 
     fn print_description(&self, topic: &TopicDescription) {
-        let filters_partitions = self.under_replicated_partitions || self.unavailable_partitions;
+        let filters_partitions = self.under_replicated_partitions
+            || self.under_min_isr_partitions
+            || self.at_min_isr_partitions
+            || self.unavailable_partitions;
         if self.topics_with_overrides && topic.configs.is_empty() {
             return;
         }
@@ -194,7 +217,10 @@ impl KafkaTopicsArgs {
                 .map(|(key, value)| format!("{key}={value}"))
                 .collect();
             configs.sort_unstable();
-            let replicas = topic.partitions.first().map_or(0, |first| first.replicas.len());
+            let replicas = topic
+                .partitions
+                .first()
+                .map_or(0, |first| moving::target(first).len());
             print_fields(&[
                 format!("Topic: {}", topic.name),
                 format!("TopicId: {}", topic.topic_id),
@@ -204,8 +230,11 @@ impl KafkaTopicsArgs {
             ]);
         }
         let is_shown = |partition: &&PartitionDescription| {
+            let spare = partition.isr.len() as i32 - partition.min_insync_replicas;
             (!filters_partitions && !self.topics_with_overrides)
-                || (self.under_replicated_partitions && partition.isr.len() < partition.replicas.len())
+                || (self.under_replicated_partitions && moving::is_under_replicated(partition))
+                || (self.under_min_isr_partitions && (spare < 0 || partition.leader < 0))
+                || (self.at_min_isr_partitions && spare == 0)
                 || (self.unavailable_partitions && partition.leader < 0)
         };
         let list = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
@@ -215,15 +244,23 @@ impl KafkaTopicsArgs {
             } else {
                 partition.leader.to_string()
             };
-            print_fields(&[
+            let mut fields = vec![
                 String::new(),
                 format!("Topic: {}", topic.name),
                 format!("Partition: {}", partition.partition),
                 format!("Leader: {leader}"),
                 format!("Replicas: {}", list(&partition.replicas)),
                 format!("Isr: {}", list(&partition.isr)),
-                format!("Elr: {}", list(&partition.elr)),
-            ]);
+            ];
+            if !partition.adding_replicas.is_empty() || !partition.removing_replicas.is_empty() {
+                fields.push(format!("Adding Replicas: {}", list(&partition.adding_replicas)));
+                fields.push(format!(
+                    "Removing Replicas: {}",
+                    list(&partition.removing_replicas)
+                ));
+            }
+            fields.push(format!("Elr: {}", list(&partition.elr)));
+            print_fields(&fields);
         }
     }
 }

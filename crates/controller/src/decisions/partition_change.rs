@@ -172,7 +172,17 @@ impl<'a> PartitionChange<'a> {
 
     /// Restores the replica list that the partition had before the reassignment in progress.
     pub(super) fn with_original(mut self) -> Self {
-        self.keep_replicas(self.old.original(), &mut |_| DirectoryId::ZERO);
+        let mut original = self.old.original();
+        // The reassignment has put the replicas that it removes last. If one of them still leads, it was the preferred leader.
+        if let Some(leader) = self
+            .old
+            .leader
+            .filter(|leader| self.old.removing.contains(leader))
+            && original.first().is_some_and(|first| self.old.isr.contains(first))
+        {
+            original.sort_by_key(|id| *id != leader);
+        }
+        self.keep_replicas(original, &mut |_| DirectoryId::ZERO);
         self.new.adding.clear();
         self.new.removing.clear();
         self

@@ -22,8 +22,8 @@ use super::{
 };
 
 /// Validates and decides the reassignment of each partition in the request separately. The target replicas are pinned
-/// to their brokers, so that the balancer does not move them. A repeated request succeeds without a new metadata
-/// record.
+/// to their brokers, so that the balancer does not move them, unless the request only stands for a new replication
+/// factor. A repeated request succeeds without a new metadata record.
 pub fn alter_reassignments(
     view: DecisionContext<'_>,
     request: &AlterPartitionReassignmentsRequest,
@@ -75,20 +75,25 @@ fn alter(
     if requested_change.unpin {
         return unpin(view, tp);
     }
+    // Who chooses only the replication factor pins no new broker.
+    let origin = view.image.assignment_origins.get(&tp);
+    let pinned_before = origin.map_or_default(|origin| origin.pinned.clone());
     let (target, pinned) = match &requested_change.target {
         Some(target) => {
             let target: Vec<_> = target.ids.iter().copied().map(BrokerId).collect();
-            (target.clone(), target)
+            let partition = view.image.partition(tp);
+            let changes_factor =
+                partition.is_some_and(|partition| partition.original().len() != target.len());
+            if requested_change.may_mean_factor && changes_factor {
+                (target, pinned_before)
+            } else {
+                (target.clone(), target)
+            }
         }
-        None if requested_change.replication_factor != 0 => {
-            // The operator chose only the replication factor, so no new broker is pinned.
-            let origin = view.image.assignment_origins.get(&tp);
-            let pinned = origin.map_or_default(|origin| origin.pinned.clone());
-            (
-                resized(view, tp, requested_change.replication_factor, placer)?,
-                pinned,
-            )
-        }
+        None if requested_change.replication_factor != 0 => (
+            resized(view, tp, requested_change.replication_factor, placer)?,
+            pinned_before,
+        ),
         None => return cancel(view, tp),
     };
     if !allow_replication_factor_change {

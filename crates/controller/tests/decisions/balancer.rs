@@ -456,6 +456,7 @@ pub(crate) fn to_first(tp: TopicPartition, replicas: &[i32]) -> AlterReassignmen
         }),
         replication_factor: 0,
         unpin: false,
+        may_mean_factor: false,
     }
 }
 

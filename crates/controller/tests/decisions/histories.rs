@@ -544,6 +544,7 @@ impl World {
                     target: target.clone(),
                     replication_factor: 0,
                     unpin: false,
+                    may_mean_factor: false,
                 }],
                 allow_replication_factor_change: true,
             };

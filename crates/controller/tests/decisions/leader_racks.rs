@@ -110,7 +110,7 @@ fn a_preferred_rack_that_has_no_room_or_does_not_exist_blocks_no_creation() {
 }
 
 #[test]
-fn existing_lists_are_sorted_without_a_copy_unless_they_are_pinned_or_exempt() {
+fn existing_lists_are_sorted_without_a_copy_even_if_they_are_pinned_unless_they_are_exempt() {
     let mut world = World::with_racks(&[10, 20, 30]).without_evenness();
     let plain = world.cluster.create("plain", &[30, 10, 20], &[]);
     let pinned = world.cluster.create_pinned("pinned", &[30, 10, 20], &[]);
@@ -121,12 +121,11 @@ fn existing_lists_are_sorted_without_a_copy_unless_they_are_pinned_or_exempt() {
     world.tick(1_000);
     let origins = world.cluster.image.assignment_origins.clone();
     world.prefer(CLUSTER, "b,a");
-    assert_eq!(world.tick(1_000), [ReplicaMoveReason::LeaderRacks]);
+    assert_eq!(world.tick(1_000), [ReplicaMoveReason::LeaderRacks; 2]);
     let orders = [plain, pinned, exempt, elsewhere].map(|tp| world.order(tp));
-    assert_eq!(orders, ["bac", "cab", "cab", "c"]);
+    assert_eq!(orders, ["bac", "bac", "cab", "c"]);
     assert!(world.cluster.image.reassigned.is_empty());
     assert_eq!(world.cluster.image.assignment_origins, origins);
-    world.unpin(pinned);
     world.prefer(&topic("exempt"), "a");
     assert_eq!(world.settled_leaders(), [(10, 1), (20, 2), (30, 1)].into());
 }

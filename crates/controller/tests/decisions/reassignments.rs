@@ -22,6 +22,7 @@ fn requested_change(tp: TopicPartition, target: Option<&[i32]>) -> AlterReassign
         target: target.map(|ids| BrokerIds { ids: ids.to_vec() }),
         replication_factor: 0,
         unpin: false,
+        may_mean_factor: false,
     }
 }
 
@@ -51,6 +52,42 @@ fn lists(cluster: &Cluster, tp: TopicPartition) -> (Vec<i32>, Vec<i32>, Vec<i32>
         raw(&partition.adding),
         raw(&partition.removing),
     )
+}
+
+#[test]
+fn a_list_that_stands_for_a_replication_factor_pins_nothing() {
+    let mut cluster = cluster();
+    let tp = cluster.create("t", &[1, 2], &[]);
+    let mut pinned_after = |target: &[i32], may_mean_factor| {
+        let change = AlterReassignment {
+            may_mean_factor,
+            ..requested_change(tp, Some(target))
+        };
+        assert_eq!(ask(&mut cluster, vec![change], true), [ErrorCode::None]);
+        cluster.image.assignment_origins[&tp].pinned.len()
+    };
+    assert_eq!(pinned_after(&[1, 2, 3], true), 0);
+    assert_eq!(
+        pinned_after(&[1, 2, 3], true),
+        0,
+        "a tool may send its request again"
+    );
+    assert_eq!(pinned_after(&[1, 4], true), 2);
+    assert_eq!(pinned_after(&[1, 2, 3], false), 3);
+}
+
+#[test]
+fn a_cancellation_keeps_the_preferred_leader_that_the_move_would_have_removed() {
+    for target in [[4, 3], [3, 4], [2, 4], [4, 5]] {
+        let mut cluster = cluster();
+        let tp = cluster.create("t", &[2, 3], &[]);
+        reassign(&mut cluster, tp, &target);
+        assert_eq!(
+            ask(&mut cluster, vec![requested_change(tp, None)], true),
+            [ErrorCode::None]
+        );
+        assert_eq!(lists(&cluster, tp).0, [2, 3], "{target:?}");
+    }
 }
 
 #[test]

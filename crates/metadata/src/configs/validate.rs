@@ -67,6 +67,12 @@ impl ConfigScope {
             if let Some(error) = super::table_settings::unsupported(&key) {
                 return error;
             }
+            if ["redpanda.leaders.preference", "default_leaders_preference"].contains(&key.as_str()) {
+                let ours = super::LEADER_RACKS_KEY;
+                return ConfigError::Conflict(format!(
+                    "{key} is Redpanda's key. Instead of its racks:a,b, set {ours}=a,b, which lists the best rack first"
+                ));
+            }
             if matches!(self, Self::Broker | Self::ClusterDefault) {
                 if is_known_but_absent(&key) {
                     return ConfigError::UnsupportedKafkaKey { key };

@@ -28,7 +28,7 @@ pub async fn observe_source(
     client: &KafkaClient,
     is_selected: impl Fn(&TopicName) -> bool,
 ) -> Result<SourceObservation, ClientError> {
-    let mut metadata = client.metadata(None).await?;
+    let mut metadata = client.metadata_with_targets().await?;
     let brokers = observe_brokers(client, &metadata).await;
     let directories = brokers
         .values()

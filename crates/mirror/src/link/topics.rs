@@ -293,7 +293,7 @@ impl<'a> TopicPlanner<'a> {
             .topic(name.as_str())
             .into_iter()
             .flat_map(|topic| topic.partitions.values());
-        let here = partitions.map(|partition| partition.replicas.len()).max();
+        let here = partitions.map(|partition| partition.target().len()).max();
         let (here, there) = (
             here.unwrap_or(self.image.brokers.len()),
             replication_factor(source),
@@ -587,7 +587,7 @@ fn own_value<'c>(configs: &'c [ConfigEntry], key: &str) -> Option<&'c str> {
         .filter(|value| !pinned.contains(key, value))
 }
 
-/// A partition has more replicas while it is being reassigned.
+/// A partition has more replicas while it is being reassigned, if the source has not told which ones will go.
 fn replication_factor(topic: &TopicMetadata) -> usize {
     let replicas = topic.partitions.iter().map(|partition| partition.replicas.len());
     replicas.min().unwrap_or(1)

@@ -10,7 +10,7 @@ use serde::Serialize;
 use storage::format::meta_properties;
 use transport::{NodeSecurity, ServerTls};
 
-use super::format;
+use super::{auto_format::METADATA_LOG, format};
 use crate::config::{self, ConfigLayers, IgnoredConfigEntry, NodeConfig, Properties};
 
 /// Work with a node's configuration file.
@@ -25,7 +25,8 @@ enum ConfigSubcommand {
     /// Report which keys are applied, ignored or rejected, and which defaults differ from Kafka's.
     ///
     /// The check reads environment variables as `ottla server` does. It does not start the node or write any file. The
-    /// exit code is 1 if any part of the configuration is rejected.
+    /// exit code is 1 if the node would not start with this configuration and the present contents of its directories. It assumes that
+    /// empty directories will be formatted, and does not bind the ports.
     #[command(after_help = "Example:\n  ottla config check server.properties")]
     Check(ConfigCheckArgs),
     /// Write a label of a Kubernetes node to a file, from which a config provider can read broker.rack.
@@ -184,7 +185,9 @@ impl ConfigCheckReport {
     /// Checks the node's directories and key stores. Returns the errors that would prevent the node from starting.
     fn check_node(&mut self, node: &NodeConfig) -> Vec<anyhow::Error> {
         self.notices = node.notices();
-        let mut errors = Vec::new();
+        let mut errors = Vec::from_iter(format::reject_kafka_directories(node).err());
+        errors.extend(format::reject_misplaced_metadata_log(node).err());
+        errors.extend(self.check_bootstrap(node).err());
         let auto_format = node.properties.auto_format.as_ref();
         let cluster_id = auto_format.and_then(|settings| settings.cluster_id.as_deref());
         let cluster_id =
@@ -219,6 +222,30 @@ impl ConfigCheckReport {
             );
         }
         errors
+    }
+
+    /// Fails if the controller would have to start a new cluster, with settings that only an existing one tolerates.
+    fn check_bootstrap(&mut self, node: &NodeConfig) -> anyhow::Result<()> {
+        let (blockers, auto_format) = (&node.properties.bootstrap_blockers, &node.properties.auto_format);
+        let Some(controller) = node.controller.as_ref().filter(|_| !blockers.is_empty()) else {
+            return Ok(());
+        };
+        let dir = &controller.log_dir;
+        let is_new = controller::needs_bootstrap(dir, &dir.join(METADATA_LOG));
+        let is_new = is_new.with_context(|| format!("cannot read {}", dir.display()))?;
+        if is_new
+            && !auto_format
+                .as_ref()
+                .is_some_and(|settings| settings.no_initial_controllers)
+        {
+            self.notices
+                .retain(|notice| !blockers.iter().any(|blocker| notice.starts_with(blocker)));
+            anyhow::bail!(
+                "this controller does not start a new cluster: {}",
+                blockers.join("; ")
+            );
+        }
+        Ok(())
     }
 
     fn print(&self) {

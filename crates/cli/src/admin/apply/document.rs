@@ -1,26 +1,32 @@
 //! Reads the YAML documents of `ottla apply`. Unknown keys are errors, so that a misspelling cannot change a meaning.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, ensure};
 use metadata::configs::ConfigScope;
-use serde::de::IgnoredAny;
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::Spanned;
 
-use super::strimzi::{KubernetesKind, ObjectMetadata, ResourceSpec};
+use super::kinds::{DocumentKind, EntriesOfKind};
+use super::strimzi::{ObjectMetadata, ResourceSpec};
 use super::syntax_error;
 use super::values::{self, ConfigValue};
+use crate::printable::eprint_line;
 
 const MAX_FILE_BYTES: u64 = 16 << 20;
 const MAX_DOCUMENTS: usize = 100_000;
+/// The keys of Ottla's own lists.
+pub(super) const LISTS: [&str; 6] = ["topics", "groups", "users", "acls", "quotas", "policies"];
 
 /// One YAML document: either Ottla's lists, or a Kubernetes resource.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[derive(Default, Deserialize)]
+#[serde(remote = "Self", deny_unknown_fields, rename_all = "camelCase")]
 pub(super) struct Document {
     pub(super) topics: Option<Vec<Spanned<TopicEntry>>>,
     pub(super) groups: Option<Vec<Spanned<GroupEntry>>>,
@@ -29,20 +35,47 @@ pub(super) struct Document {
     pub(super) quotas: Option<Vec<Spanned<QuotaEntry>>>,
     pub(super) policies: Option<Vec<Spanned<PolicyEntry>>>,
 
-    pub(super) kind: Option<KubernetesKind>,
+    #[serde(skip)]
+    pub(super) kind: DocumentKind,
     pub(super) metadata: Option<ObjectMetadata>,
     pub(super) spec: Option<ResourceSpec>,
     pub(super) items: Option<Vec<Spanned<Self>>>,
     pub(super) data: Option<BTreeMap<String, String>>,
     pub(super) string_data: Option<BTreeMap<String, String>>,
-    #[serde(rename = "apiVersion")]
-    _api_version: Option<IgnoredAny>,
     #[serde(rename = "status")]
     _status: Option<IgnoredAny>,
     #[serde(rename = "type")]
     _secret_type: Option<IgnoredAny>,
     #[serde(rename = "immutable")]
     _immutable: Option<IgnoredAny>,
+}
+
+impl<'de> Deserialize<'de> for Document {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(DocumentVisitor)
+    }
+}
+
+struct DocumentVisitor;
+
+impl<'de> Visitor<'de> for DocumentVisitor {
+    type Value = Document;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a mapping")
+    }
+
+    fn visit_map<M: MapAccess<'de>>(self, map: M) -> Result<Document, M::Error> {
+        let mut entries = EntriesOfKind::new(map);
+        let read = Document::deserialize(MapAccessDeserializer::new(&mut entries))?;
+        let kind = entries.into_kind()?;
+        let read = if matches!(kind, DocumentKind::Skipped(_)) {
+            Document::default()
+        } else {
+            read
+        };
+        Ok(Document { kind, ..read })
+    }
 }
 
 #[derive(Deserialize)]
@@ -150,6 +183,10 @@ pub(super) fn position<T>(file: &Path, entry: &Spanned<T>) -> String {
 }
 
 pub(super) fn read_all(paths: &[PathBuf]) -> anyhow::Result<Vec<FileDocument>> {
+    read_files(paths).inspect(|documents| report_skipped(documents))
+}
+
+fn read_files(paths: &[PathBuf]) -> anyhow::Result<Vec<FileDocument>> {
     let mut documents = Vec::new();
     for path in paths {
         let unreadable = |path: &Path| format!("cannot read {}", path.display());
@@ -166,10 +203,27 @@ pub(super) fn read_all(paths: &[PathBuf]) -> anyhow::Result<Vec<FileDocument>> {
     Ok(documents)
 }
 
+/// Names the kinds of the resources that do not concern the cluster.
+fn report_skipped(documents: &[FileDocument]) {
+    let kinds = documents
+        .iter()
+        .filter_map(|(_, document)| match &document.value.kind {
+            DocumentKind::Skipped(kind) => Some(format!("{kind:.100}")),
+            _ => None,
+        });
+    let kinds = Vec::from_iter(kinds.collect::<BTreeSet<_>>());
+    if !kinds.is_empty() {
+        eprint_line!(
+            "note: resources of these kinds are skipped: {}",
+            mirror::link::abridged(kinds).join(", ")
+        );
+    }
+}
+
 /// Reads the earlier version of the files. An empty directory says that there was none.
 pub(super) fn read_previous(path: &Path) -> anyhow::Result<Vec<FileDocument>> {
     let files = files_of(path).with_context(|| format!("cannot read {}", path.display()))?;
-    read_all(&files)
+    read_files(&files)
 }
 
 /// The file itself, or the YAML and JSON files in a directory and below it, without hidden ones.

@@ -4,6 +4,7 @@ mod cluster;
 mod desired;
 mod document;
 mod export;
+mod kinds;
 mod plan;
 mod policies;
 mod strimzi;

@@ -17,16 +17,8 @@ use super::document::{
     AclEntry, Document, FileDocument, QuotaEntry, TopicEntry, allow, any_host, pattern_type, position,
     topic_name,
 };
+use super::kinds::{DocumentKind, KubernetesKind};
 use super::values::{self, ConfigValue};
-
-#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
-pub(super) enum KubernetesKind {
-    KafkaTopic,
-    KafkaUser,
-    Secret,
-    #[serde(alias = "KafkaTopicList", alias = "KafkaUserList")]
-    List,
-}
 
 #[derive(Default, Deserialize)]
 pub(super) struct ObjectMetadata {
@@ -55,8 +47,8 @@ pub(super) struct ResourceSpec {
     _template: Option<IgnoredAny>,
 }
 
+/// Its other keys, such as `validityDays`, describe the certificate that Strimzi would issue.
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
 struct Authentication {
     r#type: String,
     password: Option<Password>,
@@ -145,7 +137,7 @@ impl StrimziReader {
                 .metadata
                 .as_ref()
                 .and_then(|metadata| metadata.name.as_ref());
-            let (Some(KubernetesKind::Secret), Some(name)) = (document.kind, name) else {
+            let (DocumentKind::Read(KubernetesKind::Secret), Some(name)) = (&document.kind, name) else {
                 continue;
             };
             let decode = |text: &str| String::from_utf8(BASE64.decode(text.trim()).ok()?).ok();
@@ -177,8 +169,8 @@ impl StrimziReader {
         document: Document,
     ) -> anyhow::Result<()> {
         let is_topic = match document.kind {
-            Some(KubernetesKind::KafkaTopic) => true,
-            Some(KubernetesKind::KafkaUser) => false,
+            DocumentKind::Read(KubernetesKind::KafkaTopic) => true,
+            DocumentKind::Read(KubernetesKind::KafkaUser) => false,
             _ if document.spec.is_some() => {
                 bail!("a document with a spec needs the kind KafkaTopic or KafkaUser")
             }

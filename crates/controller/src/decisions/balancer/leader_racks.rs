@@ -1,7 +1,8 @@
 //! Sorts replica lists by `ottla.leader.racks`, which copies nothing.
 //!
 //! Elections know nothing of the preference. They take the first in-sync replica, and leadership returns to the first replica
-//! as it always does.
+//! as it always does. Pinned replicas are sorted too, because tools write their lists in any order, and a topic that must keep
+//! its order can have an empty preference.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,7 @@ use metadata::delta::ImageDelta;
 use metadata::{ClusterImage, ConfigResource};
 use protocol::{BrokerId, TopicPartition};
 
-use super::{BalancingRound, ReplicaMoveReason, operators};
+use super::{BalancingRound, ReplicaMoveReason};
 use crate::decisions::elections::all_partitions;
 
 /// The maximum number of replica lists that one balancer pass sorts.
@@ -93,8 +94,7 @@ fn better_order(round: &BalancingRound<'_>, tp: TopicPartition) -> Option<Vec<Br
     let image = round.view.image;
     let racks = round.leader_racks(tp);
     let partition = image.partition(tp).filter(|_| !racks.is_empty())?;
-    let first = partition.preferred_leader()?;
-    if partition.is_reassigned() || operators::is_pinned(image, tp, first) {
+    if partition.is_reassigned() {
         return None;
     }
     let mut order = partition.replicas.clone();
