@@ -25,7 +25,7 @@ use super::handlers::api_versions;
 use super::in_flight::{InFlightRequest, RequestOutcome, RequestStarter};
 use super::login::{SaslAuthenticator, SaslLoginError};
 use super::response_writer::ResponseWriter;
-use super::turn_away::TurnAwayGate;
+use super::turn_away::{self, Intent, TurnAwayGate};
 use super::{EncodedResponse, dispatch};
 use broker::clients::caller::{CallerIdentity, ClientConnection};
 use broker::clients::memory::MemoryReservation;
@@ -159,17 +159,21 @@ async fn run(
         .map(|verifier| SaslAuthenticator::new(verifier, info.peer.ip(), largest, idle));
     if let Some(authenticator) = &mut authenticator {
         let nobody = Arc::clone(&client);
-        let versions = |checked| response(&node, &nobody, checked);
-        // A login that has begun may finish, because clients would report its interruption as a failed authentication.
-        let admits = |frame: &[u8]| !(gate.note_frame(frame) && gate.is_closed());
-        let login = authenticator.log_in(None, &mut frames, versions, admits);
-        principal = match stop.run_until_cancelled(login).await {
-            None => return Ok(()),
-            Some(Err(SaslLoginError::TurnedAway)) => {
-                Box::pin(gate.turn_away(&node, info.peer, frames.stream(), false)).await;
+        principal = loop {
+            let versions = |checked| response(&node, &nobody, checked);
+            // A login that has begun may finish, because clients would report its interruption as a failed authentication.
+            let admits = |frame: &[u8]| !(gate.note_frame(frame) && gate.is_closed());
+            let login = authenticator.log_in(None, &mut frames, versions, admits);
+            match stop.run_until_cancelled(login).await {
+                None => return Ok(()),
+                Some(Err(SaslLoginError::TurnedAway)) => {}
+                Some(logged_in) => break logged_in?,
+            }
+            let passing = Box::pin(gate.pass(&node, &nobody, "", Intent::Introduction));
+            if stop.run_until_cancelled(passing).await != Some(true) {
+                Box::pin(turn_away::close(frames.stream(), false)).await;
                 return Ok(());
             }
-            Some(logged_in) => logged_in?,
         };
         authenticator.identify(Arc::make_mut(&mut client));
     }
@@ -191,7 +195,7 @@ async fn run(
     let mut muted_until: Option<Instant> = None;
     // These stay registered between requests. The timer may fire before `deadline`, which only moves later.
     let (mut idle_timer, mut stopped) = (pin!(sleep_until(deadline)), pin!(stop.cancelled()));
-    let mut closing = pin!(gate.closing().fuse());
+    let mut gate_changed = pin!(gate.changed());
     let mut revocation = authenticator.as_ref().map(SaslAuthenticator::revocation);
     let mut is_long_poll = false;
     // Why no further request can be read. The connection ends with this result once the requests in flight are done.
@@ -206,14 +210,30 @@ async fn run(
         }
         // The requests that have begun are answered first.
         let is_turned_away = starting.is_none() && gate.is_closed();
+        if is_turned_away && is_long_poll && gate.is_leaving() {
+            // A JoinGroup would wait for members that have left.
+            in_flight.clear();
+            bytes_in_flight = 0;
+        }
         if is_turned_away && in_flight.is_empty() {
-            drop((held, memory));
-            let close = Box::pin(gate.turn_away(&node, info.peer, frames.stream(), has_responses));
-            stop.run_until_cancelled(close).await;
-            return Ok(());
+            let intent = match &held {
+                None => Intent::Idle,
+                Some(RequestOrUnsupportedApiVersions::Request(next)) => Intent::of(next.api.key),
+                Some(RequestOrUnsupportedApiVersions::UnknownApiVersions { .. }) => Intent::Introduction,
+            };
+            if intent.is_discarded() {
+                // The link that must catch up needs client memory too.
+                (held, memory) = (None, MemoryReservation::default());
+            }
+            let passing = Box::pin(gate.pass(&node, &client, principal.as_str(), intent));
+            if stop.run_until_cancelled(passing).await != Some(true) {
+                let close = Box::pin(turn_away::close(frames.stream(), has_responses));
+                stop.run_until_cancelled(close).await;
+                return Ok(());
+            }
         }
         let may_start = |next: &mut RequestOrUnsupportedApiVersions| match next {
-            _ if is_turned_away => false,
+            _ if is_turned_away && !in_flight.is_empty() => false,
             RequestOrUnsupportedApiVersions::UnknownApiVersions { .. } => true,
             RequestOrUnsupportedApiVersions::Request(next) => {
                 in_flight.is_empty()
@@ -255,7 +275,9 @@ async fn run(
                     {
                         listed = Some(broker.connections.add(&client, &checked.client_id));
                     }
+                    gate.note_start(checked.api.key);
                     starter.set_mirror_link(gate.is_mirror_link());
+                    starter.set_redirected(gate.is_leaving());
                     starter.set_pipelined(!in_flight.is_empty());
                     let memory = std::mem::take(&mut memory);
                     starting.set(Some(starter.start(&node, &client, checked, memory)?));
@@ -325,7 +347,10 @@ async fn run(
             () = &mut stopped, if is_between_requests && responded => {
                 return Ok(());
             }
-            () = &mut closing => {}
+            () = &mut gate_changed => {
+                gate.is_closed();
+                gate_changed.set(gate.changed());
+            }
             // This precedes the next read. Appends that have begun get their responses, and a long poll is dropped.
             Some(why) = OptionFuture::from(revocation.as_mut()), if may_revoke => {
                 (revocation, held) = (None, None);

@@ -51,6 +51,15 @@ pub(crate) enum FatalRequestError {
     /// A produce request with acks=0 failed. Closing the connection is the only way to notify the client.
     #[error("produce with acks=0 failed: {0}")]
     Unacknowledged(protocol::ErrorCode),
+    /// The client belongs to another cluster, which could not be asked for its brokers.
+    #[error("cannot redirect the client: {0}")]
+    Redirect(Box<broker::mirroring::RedirectError>),
+}
+
+impl From<broker::mirroring::RedirectError> for FatalRequestError {
+    fn from(error: broker::mirroring::RedirectError) -> Self {
+        Self::Redirect(Box::new(error))
+    }
 }
 
 /// The part of handling a request that must finish before the connection's next request starts, such as queueing a

@@ -135,6 +135,13 @@ impl RequestStarter {
             .store(is_pipelined, Ordering::Relaxed);
     }
 
+    /// Notes whether the next request must be answered with the new primary's brokers.
+    pub(super) fn set_redirected(&self, is_redirected: bool) {
+        self.connection
+            .is_redirected
+            .store(is_redirected, Ordering::Relaxed);
+    }
+
     /// Returns whether a request has waited for overloaded disks since the last call.
     pub(super) fn take_has_waited(&self) -> bool {
         self.connection.has_waited.swap(false, Ordering::Relaxed)

@@ -51,7 +51,7 @@ pub(super) enum SaslLoginError {
     /// ApiVersions named another cluster or node.
     #[error("the client expected another cluster or node at this address")]
     WrongNode,
-    /// The client is turned away before its login begins.
+    /// The cluster turns clients away, so the login has not begun. Another call continues with the same request.
     #[error("the cluster turns clients away")]
     TurnedAway,
     /// The client failed to authenticate.
@@ -87,6 +87,8 @@ pub(super) struct SaslAuthenticator {
     /// The id of the delegation token whose SCRAM proof is awaited, and the time of its lookup.
     challenged_token: Option<(String, std::time::Instant)>,
     basis: LoginBasis,
+    /// The request that ended the last call with [`SaslLoginError::TurnedAway`].
+    unanswered: Option<Bytes>,
 }
 
 /// The part of the cluster's metadata against which the latest login was checked.
@@ -144,6 +146,7 @@ impl SaslAuthenticator {
             idle,
             challenged_token: None,
             basis: LoginBasis::None,
+            unanswered: None,
         }
     }
 
@@ -207,11 +210,11 @@ impl SaslAuthenticator {
         let exchange_result = exchange_result.unwrap_or(Err(SaslLoginError::TimedOut(timeout)));
         let outcome = match &exchange_result {
             Ok(_) => "succeeded",
+            Err(SaslLoginError::TurnedAway) => return exchange_result,
             Err(
                 SaslLoginError::Disconnected
                 | SaslLoginError::ConnectionFailed(_)
-                | SaslLoginError::WrongNode
-                | SaslLoginError::TurnedAway,
+                | SaslLoginError::WrongNode,
             ) => "abandoned",
             Err(SaslLoginError::Unverifiable(_)) => "unverifiable",
             Err(_) => "failed",
@@ -233,7 +236,10 @@ impl SaslAuthenticator {
         V: Future<Output = Result<Option<EncodedResponse>, FatalRequestError>>,
     {
         let largest = self.verifier.settings().max_receive_bytes;
-        let mut read = first.map(LoginMessage::request).transpose()?;
+        let mut read = match self.unanswered.take() {
+            Some(frame) => Some(LoginMessage::frame(frame, self.login.framing())?),
+            None => first.map(LoginMessage::request).transpose()?,
+        };
         let mut has_handshake = false;
         loop {
             let received = match read.take() {
@@ -247,6 +253,7 @@ impl SaslAuthenticator {
                     let frame = frames.next().await.ok_or(SaslLoginError::Disconnected)??.bytes;
                     metrics::counter!(metric_names::BYTES_IN).increment(frame.len() as u64 + 4);
                     if !admits(&frame) {
+                        self.unanswered = Some(frame);
                         return Err(SaslLoginError::TurnedAway);
                     }
                     LoginMessage::frame(frame, framing)?

@@ -42,6 +42,8 @@ pub(crate) struct ConnectionState {
     pub(crate) is_pipelined: std::sync::atomic::AtomicBool,
     /// Whether the client has introduced itself as a mirror link.
     pub(crate) is_mirror_link: std::sync::atomic::AtomicBool,
+    /// Whether the request that is starting must be answered with the new primary's brokers.
+    pub(crate) is_redirected: std::sync::atomic::AtomicBool,
 }
 
 /// An encoded response, including its length prefix. Record batches are separate chunks, so that they are written
@@ -88,6 +90,13 @@ pub(crate) struct EncodeError {
 }
 
 impl RequestContext {
+    /// Whether the client belongs to the cluster that has replaced this one as the primary.
+    pub(crate) fn is_redirected(&self) -> bool {
+        self.connection
+            .is_redirected
+            .load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     /// Encodes `message` as the response, in the request's version.
     pub(crate) fn response<M: Encodable + HeaderVersion>(
         &self,

@@ -1,50 +1,121 @@
-//! Closes the connections of Kafka clients while `ottla.clients.turned.away` says so.
+//! Keeps Kafka clients from working while `ottla.clients.turned.away` says so, and leads them to the new primary.
 //!
-//! A client that can reach none of the brokers it knows resolves its bootstrap servers again. No request is answered, not even
-//! ApiVersions, because a client would take any response for a working broker.
+//! During a reversal their requests wait, so that they use up no retries. Afterwards, Metadata and FindCoordinator are answered
+//! with the new primary's brokers, and any other request closes its connection. An error response would not do: if both clusters
+//! have the same broker ids, most clients would keep the connection to the old broker with the leader's id.
+//!
+//! If the new primary cannot be asked, no request is answered, not even ApiVersions. A client that can reach none of the brokers
+//! it knows may then resolve its bootstrap servers again.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
+use broker::clients::caller::ClientConnection;
 use broker::metric_names;
 use broker::serving_node::ServingNode;
-use metadata::configs::TURNED_AWAY_KEY;
+use metadata::configs::{TURNED_AWAY_KEY, TurnedAway};
+use protocol::ApiKey;
 use server::listener::SniffedStream;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The start of the client id with which mirror links introduce themselves. This is routing and not access control, so the id
 /// need not be authenticated.
 const EXEMPT_PREFIX: &[u8] = b"ottla-mirror";
-/// The most bytes of a client id that are kept for the log.
-const MAX_LOGGED_ID_BYTES: usize = 100;
+/// The most bytes of a client id that are kept.
+const MAX_ID_BYTES: usize = 1000;
 /// How long a client may take to read its last responses and close its end.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a request waits before its connection is closed. It is below the default timeouts of all common clients but for
+/// kafka-go's Metadata requests, and it bounds how long a client that has gone keeps its connection.
+const MAX_HOLD: Duration = Duration::from_secs(8);
+/// How long a client waits for the close if it comes back without having asked for metadata. kafka-go asks only on a timer of up
+/// to six seconds, and its ten attempts must outlast that.
+const RETURN_DELAY: Duration = Duration::from_millis(500);
+
+/// What a connection is about to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Intent {
+    /// It has sent no further request.
+    Idle,
+    /// It wants the API versions, or to log in.
+    Introduction,
+    /// It wants to know which broker leads a partition, or coordinates a group or a transaction.
+    Discovery,
+    /// It wants to push its metrics, which idle clients do too.
+    Telemetry,
+    /// It has any other request.
+    Work,
+}
+
+impl Intent {
+    pub(super) fn of(api: ApiKey) -> Self {
+        match api {
+            ApiKey::ApiVersions | ApiKey::SaslHandshake => Self::Introduction,
+            ApiKey::Metadata | ApiKey::FindCoordinator => Self::Discovery,
+            ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry => Self::Telemetry,
+            _ => Self::Work,
+        }
+    }
+
+    /// Whether a request that is turned away will never be carried out, and need not be kept. Its client may have sent it again
+    /// elsewhere by the time this cluster serves clients again.
+    pub(super) fn is_discarded(self) -> bool {
+        matches!(self, Self::Telemetry | Self::Work)
+    }
+}
+
+/// What the cluster does with its clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Serving,
+    Holding,
+    Redirecting,
+    Closing,
+}
+
+/// Whether a connection may go on. `has_worked` says whether it has carried a request that belongs to a particular broker.
+fn may_go_on(phase: Phase, intent: Intent, has_worked: bool) -> bool {
+    match (phase, intent) {
+        (Phase::Closing, _) | (_, Intent::Telemetry | Intent::Work) | (Phase::Holding, Intent::Discovery) => {
+            false
+        }
+        // The close makes Java and librdkafka ask for metadata. kafka-go would miss a turn if its connection for that were closed.
+        (Phase::Redirecting, Intent::Idle) => !has_worked,
+        (Phase::Serving | Phase::Redirecting, _) | (Phase::Holding, Intent::Idle | Intent::Introduction) => {
+            true
+        }
+    }
+}
 
 /// Decides whether one connection may send another request.
 #[derive(Debug)]
 pub(super) struct TurnAwayGate {
     /// `None` if the connection is never turned away.
-    setting: Option<watch::Receiver<bool>>,
+    setting: Option<watch::Receiver<TurnedAway>>,
     /// The last value of `setting`, so that a request takes no lock.
-    is_closed: bool,
+    current: TurnedAway,
     /// The start of the first request's client id.
     client_id: Option<Box<[u8]>>,
+    has_worked: bool,
+    has_discovered: bool,
 }
 
 impl TurnAwayGate {
     /// Controllers turn nobody away, because they serve only administrators.
     pub(super) fn of(node: &ServingNode) -> Self {
-        Self::new(matches!(node, ServingNode::Broker(_)).then(|| node.images().turns_clients_away()))
+        Self::new(matches!(node, ServingNode::Broker(_)).then(|| node.images().turned_away()))
     }
 
-    fn new(mut setting: Option<watch::Receiver<bool>>) -> Self {
+    fn new(mut setting: Option<watch::Receiver<TurnedAway>>) -> Self {
         setting.iter_mut().for_each(watch::Receiver::mark_changed);
         Self {
             setting,
-            is_closed: false,
+            current: TurnedAway::Nobody,
             client_id: None,
+            has_worked: false,
+            has_discovered: false,
         }
     }
 
@@ -54,11 +125,18 @@ impl TurnAwayGate {
             return false;
         }
         let id = client_id(frame).unwrap_or_default();
-        self.client_id = Some(id[..id.len().min(MAX_LOGGED_ID_BYTES)].into());
+        self.client_id = Some(id[..id.len().min(MAX_ID_BYTES)].into());
         if self.is_mirror_link() {
-            (self.setting, self.is_closed) = (None, false);
+            (self.setting, self.current) = (None, TurnedAway::Nobody);
         }
         true
+    }
+
+    /// Notes that a request starts.
+    pub(super) fn note_start(&mut self, api: ApiKey) {
+        let intent = Intent::of(api);
+        self.has_worked |= intent.is_discarded();
+        self.has_discovered |= intent == Intent::Discovery;
     }
 
     /// Whether the client has introduced itself as a mirror link.
@@ -68,24 +146,28 @@ impl TurnAwayGate {
             .is_some_and(|id| id.starts_with(EXEMPT_PREFIX))
     }
 
-    /// Whether the connection must close instead of starting another request.
+    /// Whether the connection must [`Self::pass`] before it starts another request.
     pub(super) fn is_closed(&mut self) -> bool {
         if let Some(setting) = &mut self.setting
             && setting.has_changed().unwrap_or(false)
         {
-            self.is_closed = *setting.borrow_and_update();
+            self.current = *setting.borrow_and_update();
         }
         // Until its first request, the connection may be a mirror link's.
-        self.is_closed && self.client_id.is_some()
+        self.current.affects_all_requests() && self.client_id.is_some()
     }
 
-    /// Resolves when the cluster turns clients away. An idle connection must close too, because librdkafka looks for another
-    /// cluster only when all of its connections are down.
-    pub(super) fn closing(&self) -> impl Future<Output = ()> + use<> {
-        let mut setting = self.setting.clone();
+    /// Whether the client belonged to another cluster when [`Self::is_closed`] or [`Self::pass`] was last called.
+    pub(super) fn is_leaving(&self) -> bool {
+        self.current == TurnedAway::Everybody
+    }
+
+    /// Resolves when the setting differs from the one that the gate has last seen, so that an idle connection follows it too.
+    pub(super) fn changed(&self) -> impl Future<Output = ()> + use<> {
+        let (mut setting, seen) = (self.setting.clone(), self.current);
         async move {
             if let Some(setting) = &mut setting
-                && setting.wait_for(|closes| *closes).await.is_ok()
+                && setting.wait_for(|now| *now != seen).await.is_ok()
             {
                 return;
             }
@@ -93,29 +175,64 @@ impl TurnAwayGate {
         }
     }
 
-    /// Counts the connection as turned away, and prepares `stream` to be dropped. `has_responses` says whether the client was sent
-    /// anything beyond ApiVersions and its login.
-    pub(super) async fn turn_away(
-        &self,
+    /// Waits while the cluster holds its clients, and returns whether the connection may go on. `principal` is empty before the login.
+    pub(super) async fn pass(
+        &mut self,
         node: &ServingNode,
-        peer: SocketAddr,
-        stream: &mut SniffedStream,
-        has_responses: bool,
-    ) {
-        metrics::counter!(metric_names::CONNECTIONS_TURNED_AWAY).increment(1);
-        if let ServingNode::Broker(broker) = node
-            && broker.connections.may_log_turned_away(Instant::now())
+        client: &ClientConnection,
+        principal: &str,
+        intent: Intent,
+    ) -> bool {
+        let ServingNode::Broker(broker) = node else {
+            return true;
+        };
+        let mut phase = self.phase(node, client).await;
+        if intent == Intent::Work || (phase == Phase::Closing && intent != Intent::Idle) {
+            let client_id = self.client_id.as_deref().unwrap_or_default();
+            let clients = broker.connections.turned_away();
+            if clients.add(client_id, client.address.ip(), principal, Instant::now()) {
+                let client_id = String::from_utf8_lossy(client_id);
+                tracing::info!(peer = %client.address, ?client_id, "turning Kafka clients away, because {TURNED_AWAY_KEY} is set");
+            }
+        }
+        if phase == Phase::Holding && !may_go_on(phase, intent, self.has_worked) {
+            let _ = timeout(MAX_HOLD, self.changed()).await;
+            phase = self.phase(node, client).await;
+        } else if phase == Phase::Redirecting
+            && intent == Intent::Work
+            && !self.has_worked
+            && !self.has_discovered
         {
-            let client_id = String::from_utf8_lossy(self.client_id.as_deref().unwrap_or_default());
-            tracing::info!(%peer, ?client_id, "turning Kafka clients away, because {TURNED_AWAY_KEY} is set");
+            sleep(RETURN_DELAY).await;
         }
-        if has_responses {
-            close_after_responses(stream).await;
-        } else {
-            // franz-go retries after a reset. It takes an orderly close before the first response for a wrong security protocol,
-            // and fails its records.
-            let _ = socket2::SockRef::from(stream.socket()).set_linger(Some(Duration::ZERO));
+        may_go_on(phase, intent, self.has_worked)
+    }
+
+    async fn phase(&mut self, node: &ServingNode, client: &ClientConnection) -> Phase {
+        match (self.is_closed(), node) {
+            (true, ServingNode::Broker(broker)) if self.is_leaving() => {
+                if broker.mirrors.can_redirect(&client.listener).await {
+                    Phase::Redirecting
+                } else {
+                    Phase::Closing
+                }
+            }
+            (true, _) => Phase::Holding,
+            (false, _) => Phase::Serving,
         }
+    }
+}
+
+/// Counts a connection as turned away, and prepares `stream` to be dropped. `has_responses` says whether the client was sent
+/// anything beyond ApiVersions and its login.
+pub(super) async fn close(stream: &mut SniffedStream, has_responses: bool) {
+    metrics::counter!(metric_names::CONNECTIONS_TURNED_AWAY).increment(1);
+    if has_responses {
+        close_after_responses(stream).await;
+    } else {
+        // franz-go retries after a reset. It takes an orderly close before the first response for a wrong security protocol,
+        // and fails its records.
+        let _ = socket2::SockRef::from(stream.socket()).set_linger(Some(Duration::ZERO));
     }
 }
 
@@ -153,20 +270,48 @@ mod tests {
 
     #[test]
     fn the_gate_follows_the_setting_after_the_first_request() {
-        let setting = watch::Sender::new(true);
+        use TurnedAway::{Everybody, NewTransactions, Nobody, UntilPromoted};
+
+        let setting = watch::Sender::new(Everybody);
         let mut gate = TurnAwayGate::new(Some(setting.subscribe()));
         assert!(!gate.is_closed());
         gate.note_frame(&frame(3, "app"));
-        for closes in [true, false, true] {
-            setting.send_replace(closes);
-            assert_eq!([gate.is_closed(), gate.is_closed()], [closes; 2]);
-            assert_eq!(gate.closing().now_or_never().is_some(), closes);
+        for (next, is_closed) in [
+            (Nobody, false),
+            (NewTransactions, false),
+            (UntilPromoted, true),
+            (Everybody, true),
+        ] {
+            setting.send_replace(next);
+            assert!(gate.changed().now_or_never().is_some());
+            assert_eq!([gate.is_closed(), gate.is_closed()], [is_closed; 2]);
+            assert!(gate.changed().now_or_never().is_none());
         }
     }
 
     #[test]
+    fn work_that_was_turned_away_is_never_carried_out_and_only_connections_without_work_stay_open() {
+        use Intent::{Discovery, Idle, Introduction, Telemetry, Work};
+
+        let allowed = |phase, has_worked| -> Vec<Intent> {
+            let intents = [Idle, Introduction, Discovery, Telemetry, Work].into_iter();
+            intents
+                .filter(|intent| may_go_on(phase, *intent, has_worked))
+                .collect()
+        };
+        assert_eq!(allowed(Phase::Serving, true), [Idle, Introduction, Discovery]);
+        assert_eq!(allowed(Phase::Holding, true), [Idle, Introduction]);
+        assert_eq!(allowed(Phase::Redirecting, true), [Introduction, Discovery]);
+        assert_eq!(
+            allowed(Phase::Redirecting, false),
+            [Idle, Introduction, Discovery]
+        );
+        assert_eq!(allowed(Phase::Closing, false), []);
+    }
+
+    #[test]
     fn only_the_client_id_of_the_first_request_exempts_a_connection() {
-        let setting = watch::Sender::new(true);
+        let setting = watch::Sender::new(TurnedAway::Everybody);
         for (first, is_exempt) in [
             (frame(12, "ottla-mirror"), true),
             (frame(15, "ottla-mirror-dr and a body"), true),

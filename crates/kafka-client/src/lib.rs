@@ -28,6 +28,7 @@ mod groups;
 mod mock;
 mod offsets;
 mod pool;
+mod redirect;
 mod response;
 mod routing;
 mod sasl;
@@ -47,6 +48,7 @@ pub use fetch::{EpochEndOffset, FetchLimits, FetchPosition, FetchedPartition, Fe
 pub use groups::{CommittedOffset, GroupDescription, GroupListing, GroupMember, GroupType};
 pub use offsets::OffsetSpec;
 pub use pool::KafkaClient;
+pub use redirect::ListenerTag;
 pub use response::{MAX_RESPONSE_ELEMENTS, MalformedResponse, decode_response};
 pub use routing::{ResultsByKey, RetryBackoff};
 pub use sasl::TokenSource;

@@ -36,10 +36,11 @@ def java_program(jars: Path, source: str) -> list[object]:
 class Program:
     """A process whose /etc/hosts is the pair's. `with` starts and kills it."""
 
-    def __init__(self, pair: ClusterPair, name: str, command: list[object], *settings: str) -> None:
+    def __init__(self, pair: ClusterPair, name: str, command: list[object], *settings: str, is_secured: bool = True) -> None:
         self.pair, self.name = pair, name
         login = [f"ca={pair.primary.authority / 'ca.pem'}", "mechanism=SCRAM-SHA-512", f"user={USER}", f"secret={USER}"]
-        self._command = [*WITH_HOSTS, pair.hosts, *command, f"bootstrap={NAME}:{pair.primary.port}", *login, *settings]
+        port, login = (pair.primary.port, login) if is_secured else (pair.primary.plain_port, [])
+        self._command = [*WITH_HOSTS, pair.hosts, *command, f"bootstrap={NAME}:{port}", *login, *settings]
         self._log = pair.folder / f"{name}.log"
         self.failures: list[str] = []
         # For each kind of line and worker: when the line arrived, and its numbers.

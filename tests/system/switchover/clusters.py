@@ -47,7 +47,7 @@ class Cluster(Launcher):
             self.add_user(user)
 
     def _settings(self, node: int) -> dict[str, object]:
-        host, factor = self.hosts[node], len(self.hosts)
+        host, factor = self.hosts[node], min(len(self.hosts), 3)
         listeners = f"CLIENTS://{host}:{self.port},PLAINTEXT://{host}:{self.plain_port},INTERNAL://{host}:{self._internal_port}"
         return {
             "node.id": node,
@@ -118,6 +118,9 @@ class Cluster(Launcher):
     def has_fenced_broker(self) -> bool:
         return any(broker.get("fenced") for broker in self._call("ListBrokers")["brokers"])
 
+    def clients(self) -> list[dict[str, Any]]:
+        return self._call("ListClients").get("clients", [])
+
     def mirror_state(self) -> dict[str, Any]:
         return self._call("DescribeMirrorLinks")
 
@@ -133,12 +136,12 @@ class Cluster(Launcher):
         pages = (http_get(f"{host}:{self.plain_port}", "/metrics") or "" for host in self.hosts.values())
         return sum(float(line.split()[-1]) for page in pages for line in page.splitlines() if line.startswith(name))
 
-    def read(self, topic: str) -> list[list[str]]:
+    def read(self, topic: str, partitions: int = PARTITIONS) -> list[list[str]]:
         """The committed values of each partition."""
         settings = {"bootstrap.servers": self.address, "logger": CLIENT_LOG, "group.id": "reader", "enable.auto.commit": False}
         consumer = Consumer(settings | {"enable.partition.eof": True, "fetch.wait.max.ms": 10})
-        values: list[list[str]] = [[] for _ in range(PARTITIONS)]
-        unfinished = set(range(PARTITIONS))
+        values: list[list[str]] = [[] for _ in range(partitions)]
+        unfinished = set(range(partitions))
         consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in unfinished])
         while unfinished:
             record = consumer.poll(TIMEOUT)
@@ -181,10 +184,10 @@ class ClusterPair:
         files = ["--command-config", ours, "--reverse-config", ours, "--peer-command-config", theirs]
         return list(map(str, [self.standby.binary, "mirror", verb, "dr", *files, *options]))
 
-    def run(self, verb: str, *options: object, succeeds: bool = True) -> str:
+    def run(self, verb: str, *options: object, status: int = 0) -> str:
         result = subprocess.run(self.command(verb, *options), capture_output=True, text=True, timeout=2 * TIMEOUT, check=False)
         print(f"$ ottla mirror {verb} dr", *options, f"\n{result.stdout}{result.stderr}", end="")
-        assert (result.returncode == 0) == succeeds
+        assert result.returncode == status
         return result.stdout + result.stderr
 
     def swap_roles(self) -> None:

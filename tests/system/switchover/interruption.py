@@ -13,9 +13,9 @@ HTTP2_PREFACE_BYTES, FRAME_HEADER_BYTES, HEADERS_FRAME = 24, 9, 1
 
 # How each step shows in the clusters, in order.
 STEPS_BEFORE_PROMOTION: dict[str, Callable[[ClusterPair], object]] = {
-    "the standby turns clients away": lambda pair: pair.standby.turned_away() != "false",
+    "the standby makes clients wait": lambda pair: pair.standby.turned_away() != "false",
     "new transactions wait": lambda pair: pair.primary.turned_away() == "new-transactions",
-    "the source turns clients away": lambda pair: pair.primary.turned_away() == "true",
+    "the source makes clients wait": lambda pair: pair.primary.turned_away() == "until-promoted",
     "the source is read-only": lambda pair: pair.primary.mirror_state().get("readOnlyTopics"),
     "the promotion has begun": lambda pair: pair.standby.link().get("state") in ("promoting", "promoted"),
 }
@@ -23,6 +23,7 @@ STEPS = STEPS_BEFORE_PROMOTION | {
     "the topics are promoted": lambda pair: pair.standby.link().get("state") == "promoted",
     "the reverse link exists": lambda pair: pair.primary.link(),
     "the source is demoted": lambda pair: pair.primary.link().get("topicCount"),
+    "the source sends its clients away": lambda pair: pair.primary.turned_away() == "true",
     "the old link is deleted": lambda pair: not pair.standby.link(),
 }
 

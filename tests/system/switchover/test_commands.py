@@ -19,6 +19,7 @@ from support.site import CLIENT_LOG
 from support.waiting import TIMEOUT, wait_for
 from switchover.applications import WITH_HOSTS, Application
 from switchover.clusters import KEY, USER, Cluster, ClusterPair, cluster_pair
+from switchover.default_clients import DefaultClients
 from switchover.interruption import kill_reversal_after
 
 TURNED_AWAY = "ottla_connections_turned_away_total"
@@ -32,11 +33,17 @@ def pair() -> Iterator[ClusterPair]:
         yield clusters
 
 
-def serves_clients(cluster: Cluster) -> bool:
+def named_hosts(cluster: Cluster) -> list[str]:
+    """The brokers that the cluster names to a new client."""
     try:
-        return wire.send(cluster.address, MetadataRequest(version=4, topics=[], allow_auto_topic_creation=False)) is not None
+        response = wire.send(cluster.address, MetadataRequest(version=4, topics=[], allow_auto_topic_creation=False))
     except ConnectionResetError:
-        return False
+        return []
+    return [broker.host for broker in response.brokers] if response else []
+
+
+def serves_clients(cluster: Cluster) -> bool:
+    return named_hosts(cluster) == list(cluster.hosts.values())
 
 
 def doctor_entries(cluster: Cluster, kind: str) -> list[str]:
@@ -47,25 +54,33 @@ def doctor_entries(cluster: Cluster, kind: str) -> list[str]:
 
 def test_clients_move_although_their_name_changes_before_the_promotion(pair: ClusterPair) -> None:
     with Application(pair, "librdkafka") as application:
+        pair.primary.create("early")
         pair.create_link()
         application.wait_for_progress(0)
         assert "producers that stay connected to the source will fail" in pair.run("reverse", "--dry-run")
         pair.run("reverse", "--move-clients", "--dry-run")
         assert (pair.primary.turned_away(), pair.standby.turned_away()) == ("false", "false")
 
-        kill_reversal_after(pair, "the source turns clients away")
+        kill_reversal_after(pair, "the source makes clients wait")
         pair.point_name_at(pair.standby)
-        wait_for("an early client", lambda: pair.standby.metric(TURNED_AWAY) > 0)
+        early = Producer({"bootstrap.servers": pair.standby.address, "logger": CLIENT_LOG})
+        results = []
+        early.produce("early", "first", partition=0, on_delivery=lambda error, _: results.append(error))
+        wait_for("the early client", lambda: any(client["clientId"] == "rdkafka" for client in pair.standby.clients()))
         assert "point their bootstrap name at this cluster" in pair.run("reverse", "--move-clients")
         pair.swap_roles()
         application.wait_for_progress(time.monotonic())
         application.stop_and_check()
+        assert early.flush(TIMEOUT) == 0 and results == [None]
 
     old = pair.standby
-    assert not serves_clients(old) and old.metric(TURNED_AWAY) > 1
+    assert named_hosts(old) == [pair.primary.hosts[1]] and old.metric(TURNED_AWAY) > 1
     assert old.log(1).count("turning Kafka clients away") in (1, 2)
     assert doctor_entries(old, "notes") and not doctor_entries(old, "findings")
     old.wait_until_ready()
+    # Without the new primary, the old one closes connections, so that clients try their bootstrap servers.
+    pair.primary.kill(1)
+    wait_for("the old primary to notice", lambda: not named_hosts(old) and "cannot redirect Kafka clients" in old.log(1))
     consume = [old.binary, "consume", "librdkafka-plain", "--bootstrap-server", old.address]
     with subprocess.Popen(consume, stderr=subprocess.PIPE, text=True) as command:
         hint = next((line for line in command.stderr if line.startswith("ottla: ")), "")
@@ -74,6 +89,28 @@ def test_clients_move_although_their_name_changes_before_the_promotion(pair: Clu
     # A former primary must be usable after a disaster.
     old.ottla("mirror", "failover", "dr", "--yes")
     assert serves_clients(old)
+
+
+def test_clients_that_never_look_up_their_name_again_move_and_one_that_cannot_log_in_is_named(pair: ClusterPair) -> None:
+    pair.primary.add_user("forgotten")
+    pair.standby.ottla("users", "set-password", "forgotten", "--mechanism", "SCRAM-SHA-512", text="another password")
+    pair.primary.create("t")
+    login = {"security.protocol": "SASL_SSL", "sasl.mechanism": "SCRAM-SHA-512", "ssl.ca.location": str(pair.primary.authority / "ca.pem")}
+    login |= {"sasl.username": "forgotten", "sasl.password": "forgotten", "client.id": "billing", "logger": CLIENT_LOG}
+    forgotten = Consumer(login | {"bootstrap.servers": f"{pair.primary.hosts[1]}:{pair.primary.port}", "group.id": "billing"})
+    forgotten.subscribe(["t"])
+    wait_for("the consumer to join", lambda: forgotten.poll(0.1) or forgotten.assignment())
+    with DefaultClients(pair, "aiokafka", is_secured=False) as clients:
+        pair.create_link()
+        assert clients.catch_up()
+        output = pair.run("reverse", "--move-clients", "--client-timeout", 3, status=3)
+        assert 'stayed behind: client "billing" of User:forgotten at 127.0.' in output and "the switchover stands" in output
+        forgotten.unsubscribe()
+        pair.primary, pair.standby = pair.standby, pair.primary
+        clients.send("idle")
+        clients.stop()
+        assert clients.catch_up(), clients.failures
+        clients.check_logs()
 
 
 @pytest.mark.slow
@@ -121,7 +158,7 @@ def test_the_flag_is_refused_if_a_client_would_find_no_topic_offset_or_user(pair
     consumer.subscribe(["linked"])
     wait_for("the consumer to join", lambda: consumer.poll(0.1) or consumer.assignment())
     for options in (["--dry-run"], []):
-        refusal = pair.run("reverse", "--move-clients", *options, succeeds=False)
+        refusal = pair.run("reverse", "--move-clients", *options, status=1)
         assert all(f": {name}" in refusal for name in ("outside", "uncopied", "only-east")) and f": {USER}" not in refusal
     assert (source.turned_away(), pair.standby.turned_away()) == ("false", "false")
     consumer.close()
@@ -138,7 +175,7 @@ def test_a_dry_run_names_differences_and_the_flag_fails_after_a_reversal_without
     assert "message.max.bytes is 5000 at the source" in pair.run("reverse", "--dry-run")
     pair.run("reverse")
     for verb in ("reverse", "failback"):
-        assert f"--set {KEY}=true" in pair.run(verb, "--move-clients", succeeds=False)
+        assert f"--set {KEY}=true" in pair.run(verb, "--move-clients", status=1)
     assert serves_clients(pair.primary)
     pair.primary.ottla("configs", "alter", "--cluster", "--set", f"{KEY}=true")
     wait_for("the clients to be turned away", lambda: not serves_clients(pair.primary))
@@ -154,7 +191,7 @@ def test_a_transaction_that_stays_open_fails_the_reversal_and_can_still_commit(p
     producer.begin_transaction()
     producer.produce("t", "first", partition=0)
     assert producer.flush(TIMEOUT) == 0
-    assert 'transactional id "slow" has an open transaction' in pair.run("reverse", "--move-clients", "--drain-timeout", 1, succeeds=False)
+    assert 'transactional id "slow" has an open transaction' in pair.run("reverse", "--move-clients", "--drain-timeout", 1, status=1)
     assert (pair.primary.turned_away(), pair.standby.turned_away()) == ("false", "false")
     producer.commit_transaction(TIMEOUT)
     assert pair.primary.read("t")[0] == ["first"]
@@ -169,7 +206,7 @@ def test_make_writable_admits_the_clients_after_the_standby_is_lost(pair: Cluste
         kill_reversal_after(pair, step)
         assert doctor_entries(pair.standby, "findings")
         if step == "new transactions wait":
-            assert "add --move-clients or --cancel" in pair.run("reverse", succeeds=False)
+            assert "add --move-clients or --cancel" in pair.run("reverse", status=1)
         pair.standby.kill(1)
         pair.primary.ottla("mirror", "make-writable", "--dry-run")
         assert pair.primary.turned_away() != "false"

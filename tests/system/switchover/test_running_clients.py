@@ -52,7 +52,7 @@ def test_three_brokers_of_which_one_is_stale_and_one_restarts() -> None:
             source = pair.primary
             with subprocess.Popen(pair.command("reverse", "--move-clients", "--drain-timeout", TIMEOUT)) as command:
                 if fault == "restart":
-                    wait_for("the clients to be turned away", lambda source=source: source.turned_away() == "true")
+                    wait_for("the clients to wait", lambda source=source: source.turned_away() in ("until-promoted", "true"))
                     source.kill(3)
                     source.start(3)
                 else:

@@ -2,7 +2,7 @@
 //! version 4.
 //!
 //! The first group lookup creates `__consumer_offsets`, and the first transactional id lookup creates
-//! `__transaction_state`.
+//! `__transaction_state`. A former primary responds with the new primary's coordinators instead.
 
 use kafka_protocol::{
     messages::{
@@ -16,13 +16,29 @@ use protocol::ErrorCode;
 
 use crate::api::KafkaApi;
 use crate::cluster_view::NodeAddress;
-use crate::dispatch::run;
-use crate::{RequestContext, cluster_view};
+use crate::dispatch::{FatalRequestError, decode, run, started};
+use crate::{EncodedResponse, RequestContext, cluster_view};
 use broker::service::{CallerScopedBrokerService, CoordinatorType, ServiceError};
 
 pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::FindCoordinator, 0, 6, |request, body| {
+    if request.is_redirected() {
+        let message = decode(&request, body)?;
+        return Ok(started(redirect(request, message)));
+    }
     run(request, body, handle)
 });
+
+async fn redirect(
+    request: RequestContext,
+    message: FindCoordinatorRequest,
+) -> Result<Option<EncodedResponse>, FatalRequestError> {
+    let (key_type, keys) = (message.key_type, keys(request.version, message));
+    let coordinators = request.service.new_primary_coordinators(key_type, keys).await?;
+    // The client must ask the new primary itself, which may grant the access.
+    let close = coordinators.iter().any(|found| found.error_code != 0);
+    let encoded = request.response(&in_version(request.version, coordinators))?;
+    Ok(Some(EncodedResponse { close, ..encoded }))
+}
 
 async fn handle(request: RequestContext, message: FindCoordinatorRequest) -> FindCoordinatorResponse {
     // Do this once for all keys, because a failing topic creation is slow.
@@ -38,11 +54,12 @@ async fn handle(request: RequestContext, message: FindCoordinatorRequest) -> Fin
         Ok(of) => request.service.coordinators(of).await.map(|image| (of, image)),
         Err(rejected) => Err(rejected),
     };
+    let (listener, confirmation) = request.service.requested_listener(&message.unknown_tagged_fields);
     let find = |key: &str| {
         let (of, image) = found.as_ref().map_err(Clone::clone)?;
-        address(&request.service, *of, image, key)
+        address(&request.service, listener, *of, image, key)
     };
-    response(request.version, message, find)
+    response(request.version, message, find).with_unknown_tagged_fields(confirmation)
 }
 
 fn response(
@@ -50,30 +67,41 @@ fn response(
     message: FindCoordinatorRequest,
     find: impl Fn(&str) -> Result<NodeAddress, ServiceError>,
 ) -> FindCoordinatorResponse {
+    let coordinators = keys(version, message).into_iter().map(|key| {
+        let found = find(&key);
+        coordinator(key, found)
+    });
+    in_version(version, coordinators.collect())
+}
+
+fn keys(version: i16, message: FindCoordinatorRequest) -> Vec<StrBytes> {
     if version < 4 {
-        let found = find(&message.key);
-        let one = coordinator(message.key, found);
-        return FindCoordinatorResponse::default()
+        vec![message.key]
+    } else {
+        message.coordinator_keys
+    }
+}
+
+fn in_version(version: i16, mut coordinators: Vec<Coordinator>) -> FindCoordinatorResponse {
+    match coordinators.pop_if(|_| version < 4) {
+        None => FindCoordinatorResponse::default().with_coordinators(coordinators),
+        Some(one) => FindCoordinatorResponse::default()
             .with_error_code(one.error_code)
             .with_error_message(one.error_message.filter(|_| version >= 1))
             .with_node_id(one.node_id)
             .with_host(one.host)
-            .with_port(one.port);
+            .with_port(one.port),
     }
-    let coordinators = message.coordinator_keys.into_iter().map(|key| {
-        let found = find(&key);
-        coordinator(key, found)
-    });
-    FindCoordinatorResponse::default().with_coordinators(coordinators.collect())
 }
 
 fn address(
     service: &CallerScopedBrokerService,
+    listener: &str,
     of: CoordinatorType,
     image: &ClusterImage,
     key: &str,
 ) -> Result<NodeAddress, ServiceError> {
-    let (id, listener) = (service.locate(of, image, key)?, service.listener());
+    let id = service.locate(of, image, key)?;
     service
         .view()
         .nodes()

@@ -3,7 +3,7 @@
 //!
 //! If `auto.create.topics.enable` and the request allow it, a missing topic is created, and the response waits briefly
 //! until this broker has applied it. The reported controller is a live broker, because any broker forwards admin
-//! requests.
+//! requests. A former primary responds with the new primary's metadata instead.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -19,13 +19,54 @@ use protocol::{BrokerId, ErrorCode, PartitionIndex, TopicId, TopicName};
 use security::acl::Operation;
 
 use crate::api::KafkaApi;
-use crate::dispatch::run;
-use crate::{RequestContext, authorized_operations, cluster_view, known_codes};
+use crate::dispatch::{FatalRequestError, decode, run, started};
+use crate::{EncodedResponse, RequestContext, authorized_operations, cluster_view, known_codes};
 use broker::service::{AuthorizedMetadataView, AuthorizedTopic, TopicRef};
 
 pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::Metadata, 0, 13, |request, body| {
+    if request.is_redirected() {
+        let message = decode(&request, body)?;
+        return Ok(started(redirect(request, message)));
+    }
     run(request, body, handle)
 });
+
+async fn redirect(
+    request: RequestContext,
+    message: MetadataRequest,
+) -> Result<Option<EncodedResponse>, FatalRequestError> {
+    let wanted = wanted(&request, &message);
+    let mut response = request.service.new_primary_metadata(wanted.as_deref()).await?;
+    for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        if partition.error_code == ErrorCode::ListenerNotFound.code() {
+            partition.error_code = ErrorCode::LeaderNotAvailable.code();
+        }
+    }
+    add_operations(&request, &message, &request.service.view(), &mut response);
+    let mut encoded = request.response(&response)?;
+    // The client must ask the new primary itself, which may create the topic or grant the access.
+    encoded.close = response.topics.iter().any(|topic| topic.error_code != 0);
+    Ok(Some(encoded))
+}
+
+/// Adds the client's authorized operations, if it has asked for them.
+fn add_operations(
+    request: &RequestContext,
+    message: &MetadataRequest,
+    view: &AuthorizedMetadataView,
+    response: &mut MetadataResponse,
+) {
+    if message.include_topic_authorized_operations && request.version >= 8 {
+        for topic in response.topics.iter_mut().filter(|topic| topic.error_code == 0) {
+            if let Some(name) = &topic.name {
+                topic.topic_authorized_operations = authorized_operations::of_topic(view, name);
+            }
+        }
+    }
+    if message.include_cluster_authorized_operations && (8..=10).contains(&request.version) {
+        response.cluster_authorized_operations = authorized_operations::of_cluster(view);
+    }
+}
 
 async fn handle(request: RequestContext, message: MetadataRequest) -> MetadataResponse {
     let wanted = wanted(&request, &message);
@@ -40,38 +81,23 @@ async fn handle(request: RequestContext, message: MetadataRequest) -> MetadataRe
         creation_errors = request.service.create_missing_topics(names).await;
     }
     let view = request.service.view_after_elections(wanted.as_deref()).await;
-    let with_operations = message.include_topic_authorized_operations && request.version >= 8;
+    let (listener, confirmation) = request.service.requested_listener(&message.unknown_tagged_fields);
     let topics = match wanted {
         None => view
             .topics()
-            .map(|topic| describe(&request, &view, topic))
+            .map(|topic| describe(&request, listener, &view, topic))
             .collect(),
         Some(wanted) => wanted
             .iter()
             .map(|wanted| match look_up(&view, wanted) {
-                Ok(topic) => describe(&request, &view, &topic),
+                Ok(topic) => describe(&request, listener, &view, &topic),
                 Err(error) => absent(&request, wanted, &creation_errors, error),
             })
             .collect::<Vec<_>>(),
     };
-    let topics = topics
-        .into_iter()
-        .map(|topic| {
-            let operations = match &topic.name {
-                Some(name) if with_operations && topic.error_code == 0 => {
-                    authorized_operations::of_topic(&view, name)
-                }
-                _ => authorized_operations::NOT_REQUESTED,
-            };
-            topic.with_topic_authorized_operations(operations)
-        })
-        .collect();
-    let nodes = cluster_view::live_nodes(view.nodes(), request.service.listener());
-    let controller = cluster_view::advertised_controller_id(
-        view.nodes(),
-        request.service.listener(),
-        request.service.broker_id(),
-    );
+    let nodes = cluster_view::live_nodes(view.nodes(), listener);
+    let controller =
+        cluster_view::advertised_controller_id(view.nodes(), listener, request.service.broker_id());
     let brokers = nodes.into_iter().map(|node| {
         MetadataResponseBroker::default()
             .with_node_id(WireBrokerId(node.id.get()))
@@ -79,13 +105,7 @@ async fn handle(request: RequestContext, message: MetadataRequest) -> MetadataRe
             .with_port(i32::from(node.port))
             .with_rack(node.rack.map(StrBytes::from_string))
     });
-    let cluster_operations =
-        if message.include_cluster_authorized_operations && (8..=10).contains(&request.version) {
-            authorized_operations::of_cluster(&view)
-        } else {
-            authorized_operations::NOT_REQUESTED
-        };
-    MetadataResponse::default()
+    let mut response = MetadataResponse::default()
         .with_brokers(brokers.collect())
         .with_cluster_id(
             view.nodes()
@@ -93,8 +113,10 @@ async fn handle(request: RequestContext, message: MetadataRequest) -> MetadataRe
                 .map(|id| StrBytes::from_string(id.to_string())),
         )
         .with_controller_id(WireBrokerId(controller.map_or(-1, BrokerId::get)))
-        .with_cluster_authorized_operations(cluster_operations)
         .with_topics(topics)
+        .with_unknown_tagged_fields(confirmation);
+    add_operations(&request, &message, &view, &mut response);
+    response
 }
 
 /// The requested topics, or `None` for all. Version 0 requests all topics with an empty list, later versions with null.
@@ -146,11 +168,16 @@ fn absent(
     }
 }
 
-fn describe(request: &RequestContext, view: &AuthorizedMetadataView, topic: &Topic) -> MetadataResponseTopic {
+fn describe(
+    request: &RequestContext,
+    listener: &str,
+    view: &AuthorizedMetadataView,
+    topic: &Topic,
+) -> MetadataResponseTopic {
     let partitions = topic
         .partitions
         .iter()
-        .map(|(index, partition)| describe_partition(request, view, *index, partition))
+        .map(|(index, partition)| describe_partition(request, listener, view, *index, partition))
         .collect();
     MetadataResponseTopic::default()
         .with_name(Some(WireTopicName(StrBytes::from_string(topic.name.to_string()))))
@@ -161,16 +188,17 @@ fn describe(request: &RequestContext, view: &AuthorizedMetadataView, topic: &Top
 
 fn describe_partition(
     request: &RequestContext,
+    listener: &str,
     view: &AuthorizedMetadataView,
     index: PartitionIndex,
     partition: &PartitionRegistration,
 ) -> MetadataResponsePartition {
-    let seen = cluster_view::partition(view.nodes(), request.service.listener(), partition);
+    let seen = cluster_view::partition(view.nodes(), listener, partition);
     let mut replicas = cluster_view::wire_ids(&partition.replicas);
     let mut isr = cluster_view::wire_ids(&partition.isr);
     if request.version == 0 {
         // These clients expect every replica in the response's list of brokers.
-        let live = cluster_view::live_nodes(view.nodes(), request.service.listener());
+        let live = cluster_view::live_nodes(view.nodes(), listener);
         for ids in [&mut replicas, &mut isr] {
             ids.retain(|id| live.iter().any(|node| node.id.get() == id.0));
         }

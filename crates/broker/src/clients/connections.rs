@@ -10,12 +10,11 @@ use protocol::grpc::v1::ConnectedClient;
 use tokio::time::Instant;
 
 use super::caller::{CallerIdentity, ClientConnection, printable};
+use super::turned_away::TurnedAwayClients;
 
 /// How long a client counts as throttled after its throttle time has ended. A consumer at its quota alternates between
 /// reading and waiting.
 const THROTTLE_MEMORY: Duration = Duration::from_secs(30);
-/// The shortest time between two log lines about connections that are turned away.
-const TURNED_AWAY_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The most clients that one broker lists.
 pub(crate) const MAX_LISTED_CLIENTS: usize = 2000;
 
@@ -27,7 +26,7 @@ pub struct OpenConnections(Arc<Mutex<ConnectionTable>>);
 struct ConnectionTable {
     next_id: u64,
     by_id: HashMap<u64, Arc<OpenConnection>>,
-    next_turned_away_log: Option<Instant>,
+    turned_away: TurnedAwayClients,
 }
 
 #[derive(Debug)]
@@ -66,14 +65,9 @@ impl OpenConnections {
         }
     }
 
-    /// Whether a connection that is turned away may be logged. One limit covers all listeners.
-    pub fn may_log_turned_away(&self, now: Instant) -> bool {
-        let next = &mut self.0.lock().next_turned_away_log;
-        let is_due = next.is_none_or(|next| now >= next);
-        if is_due {
-            *next = Some(now + TURNED_AWAY_LOG_INTERVAL);
-        }
-        is_due
+    /// The clients that this broker has not served.
+    pub fn turned_away(&self) -> TurnedAwayClients {
+        self.0.lock().turned_away.clone()
     }
 
     /// One entry for each combination of client id, host, user and software, up to [`MAX_LISTED_CLIENTS`].
@@ -135,14 +129,6 @@ impl Drop for ListedConnection {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn connections_that_are_turned_away_are_logged_once_a_minute() {
-        let (table, start) = (OpenConnections::default(), Instant::now());
-        let logged =
-            [0, 1, 59, 60, 61].map(|seconds| table.may_log_turned_away(start + Duration::from_secs(seconds)));
-        assert_eq!(logged, [true, false, false, true, false]);
-    }
 
     #[test]
     fn a_client_is_listed_while_connected_and_throttled_for_a_while() {

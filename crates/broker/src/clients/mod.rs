@@ -7,4 +7,5 @@ pub mod memory;
 pub mod quotas;
 pub mod rejected_creations;
 pub mod telemetry;
+pub mod turned_away;
 pub mod usage;

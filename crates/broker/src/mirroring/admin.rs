@@ -98,6 +98,11 @@ impl MirrorManager {
         });
         self.alter_one(&request.name, change, request.validate_only)
             .await?;
+        let redirect_problems = if request.check_redirects {
+            self.redirect_problems(&client).await
+        } else {
+            Vec::new()
+        };
         let topics = source
             .topics
             .keys()
@@ -107,6 +112,7 @@ impl MirrorManager {
             topics: topics.map(ToString::to_string).collect(),
             existed,
             warnings: low_ids.into_iter().chain(warnings).collect(),
+            redirect_problems,
             not_copied,
         })
     }

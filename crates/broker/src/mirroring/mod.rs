@@ -2,8 +2,8 @@
 //!
 //! Every broker copies the mirror partitions that it leads (`routing`, `fetcher`), and carries out their truncations and
 //! aborts (`leader_duties`). One broker per link also copies topics, settings, ACLs, quotas and group offsets (`sync`).
-//! The operator's commands (`admin`, `promotion`) run on whichever broker receives them. The decisions are in
-//! [`mirror::link`].
+//! The operator's commands (`admin`, `promotion`) run on whichever broker receives them. A former primary sends its
+//! clients to the link's source (`redirects`). The decisions are in [`mirror::link`].
 
 mod admin;
 mod compaction;
@@ -18,6 +18,7 @@ mod link;
 mod promoted_offsets;
 mod promotion;
 mod protection;
+mod redirects;
 mod routing;
 mod source;
 mod sync;
@@ -41,6 +42,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::link::RunningLink;
+pub use self::redirects::RedirectError;
 use crate::control_plane::controller_client::{ControllerClient, ControllerError};
 use crate::control_plane::session::MetadataImageStore;
 use crate::coordinators::{GroupCoordinator, TransactionCoordinator};
@@ -73,6 +75,7 @@ pub struct MirrorDependencies {
 pub struct MirrorManager {
     broker: MirrorDependencies,
     links: Mutex<BTreeMap<String, Arc<RunningLink>>>,
+    redirects: redirects::RedirectState,
 }
 
 /// Why an operation on a mirror link failed.
@@ -102,6 +105,7 @@ impl MirrorManager {
         let manager = Arc::new(Self {
             broker,
             links: Mutex::default(),
+            redirects: redirects::RedirectState::default(),
         });
         supervision::spawn_restarting(
             "mirrored share state",

@@ -33,6 +33,7 @@ pub async fn throttled_consumers(broker: &BrokerContext) -> Vec<ConnectedClient>
     }
     let request = ListClientsRequest {
         only_fetch_throttled: true,
+        turned_away: false,
     };
     collect(broker, request, ForwardingPolicy::Cluster).await.clients
 }
@@ -43,7 +44,11 @@ async fn collect(
     forwarding: ForwardingPolicy,
 ) -> ListClientsResponse {
     let (me, now) = (broker.config.node_id, Instant::now());
-    let mut clients = broker.connections.clients(me, request.only_fetch_throttled, now);
+    let mut clients = if request.turned_away {
+        broker.connections.turned_away().clients(me, now)
+    } else {
+        broker.connections.clients(me, request.only_fetch_throttled, now)
+    };
     let mut unavailable = Vec::new();
     if clients.len() == MAX_LISTED_CLIENTS {
         unavailable.push(format!(

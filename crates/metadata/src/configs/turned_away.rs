@@ -1,4 +1,4 @@
-//! The setting with which a cluster sends its Kafka clients back to their bootstrap servers, so that they move to another cluster.
+//! The setting with which a cluster makes its Kafka clients wait, and then sends them to another cluster.
 
 use protocol::grpc::v1::MetadataRecord;
 
@@ -18,8 +18,7 @@ pub enum TurnedAway {
     NewTransactions,
     /// Every request, because the clients belong to another cluster.
     Everybody,
-    /// Every request, because clients may arrive before this standby is writable. Unlike [`Self::Everybody`], it tells a cancelled
-    /// reversal that the standby served clients before.
+    /// Every request, until it is known which cluster will serve the clients. They wait meanwhile.
     UntilPromoted,
 }
 
@@ -42,15 +41,15 @@ impl TurnedAway {
             .unwrap_or_default()
     }
 
-    /// Whether brokers close the connections of Kafka clients.
-    pub fn closes_connections(self) -> bool {
+    /// Whether brokers serve no Kafka client.
+    pub fn affects_all_requests(self) -> bool {
         matches!(self, Self::Everybody | Self::UntilPromoted)
     }
 
-    /// Whether transaction coordinators make new transactions wait. They still do while connections are closed, because a broker
+    /// Whether transaction coordinators make new transactions wait. They still do while clients are turned away, because a broker
     /// with older metadata may be serving a producer.
     pub fn holds_new_transactions(self) -> bool {
-        matches!(self, Self::NewTransactions | Self::Everybody)
+        self != Self::Nobody
     }
 }
 
@@ -59,6 +58,19 @@ impl ClusterImage {
     pub fn turned_away(&self) -> TurnedAway {
         self.config(&ConfigResource::ClusterDefault, TURNED_AWAY_KEY)
             .map_or(TurnedAway::Nobody, TurnedAway::from_value)
+    }
+
+    /// The link whose source took this cluster's place in a reversal or failback, if there is exactly one.
+    pub fn link_to_new_primary(&self) -> Option<&str> {
+        let mut links = self
+            .mirrors
+            .links
+            .keys()
+            .filter(|link| self.mirrors.has_demoted_topics(link));
+        links
+            .next()
+            .filter(|_| links.next().is_none())
+            .map(String::as_str)
     }
 }
 

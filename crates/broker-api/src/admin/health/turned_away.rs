@@ -15,7 +15,7 @@ pub(super) fn of_setting(setting: TurnedAway) -> Option<HealthProblem> {
         TurnedAway::Nobody => return None,
         TurnedAway::Everybody => (
             HealthLevel::Ok,
-            "Brokers close the connections of Kafka clients",
+            "Brokers send Kafka clients to another cluster",
             format!(
                 "This is expected after a mirror link was reversed with --move-clients, and a promotion or failover here ends it. To serve \
                  clients before that, run {reset}."
@@ -28,7 +28,7 @@ pub(super) fn of_setting(setting: TurnedAway) -> Option<HealthProblem> {
         ),
         TurnedAway::UntilPromoted => (
             HealthLevel::Warning,
-            "Brokers close the connections of Kafka clients while a mirror link is being reversed",
+            "Kafka clients wait while a mirror link is being reversed",
             interrupted,
         ),
     };

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use metadata::ClusterImage;
+use metadata::configs::TurnedAway;
 use parking_lot::Mutex;
 use protocol::Offset;
 use tokio::sync::watch;
@@ -29,7 +30,7 @@ pub struct MetadataImageStore {
     current: Arc<ArcSwap<ClusterImage>>,
     published: Arc<watch::Sender<Arc<ClusterImage>>>,
     received: Arc<watch::Sender<Arc<ClusterImage>>>,
-    turns_clients_away: watch::Sender<bool>,
+    turned_away: watch::Sender<TurnedAway>,
     password_logins: Arc<Mutex<PasswordLogins>>,
     delegation_token_changes: watch::Sender<()>,
     contact: Arc<ArcSwapOption<ControllerLease>>,
@@ -71,7 +72,7 @@ impl MetadataImageStore {
             current: Arc::new(ArcSwap::new(Arc::clone(&image))),
             published: Arc::new(watch::Sender::new(Arc::clone(&image))),
             received: Arc::new(watch::Sender::new(image)),
-            turns_clients_away: watch::Sender::new(false),
+            turned_away: watch::Sender::default(),
             password_logins: Arc::default(),
             delegation_token_changes: watch::Sender::new(()),
             contact: Arc::default(),
@@ -98,9 +99,9 @@ impl MetadataImageStore {
         self.published.subscribe()
     }
 
-    /// Subscribes to whether Kafka connections must close. Unlike [`Self::subscribe`], it wakes nobody for other changes.
-    pub fn turns_clients_away(&self) -> watch::Receiver<bool> {
-        self.turns_clients_away.subscribe()
+    /// Subscribes to `ottla.clients.turned.away`. Unlike [`Self::subscribe`], it wakes nobody for other changes.
+    pub fn turned_away(&self) -> watch::Receiver<TurnedAway> {
+        self.turned_away.subscribe()
     }
 
     /// Watches the current password of `user`, if it has one. Call it before the password is checked, so that no change can
@@ -253,9 +254,9 @@ impl MetadataImageStore {
     /// this.
     pub fn publish(&self, image: Arc<ClusterImage>) {
         self.receive(&image);
-        let closes = image.turned_away().closes_connections();
-        self.turns_clients_away
-            .send_if_modified(|closed| std::mem::replace(closed, closes) != closes);
+        let setting = image.turned_away();
+        self.turned_away
+            .send_if_modified(|known| std::mem::replace(known, setting) != setting);
         // The lock keeps a login from being checked against one image and watched in another.
         let mut logins = self.password_logins.lock();
         let before = self.current.swap(Arc::clone(&image));

@@ -38,7 +38,7 @@ impl CallerScopedBrokerService {
         Ok(DescribeListenerResponse {
             principal: self.caller().connection.identity.to_string(),
             stale_metadata: self.broker(AuthorizationGrant::FREE).images.is_stale(),
-            turns_clients_away: image.turned_away().closes_connections(),
+            turns_clients_away: image.turned_away().affects_all_requests(),
             broker_id: self.broker_id().get(),
             cluster_id: image
                 .cluster_id

@@ -11,6 +11,7 @@ mod loggers;
 pub(crate) mod mirrors;
 pub(crate) mod peer;
 pub(crate) mod quorum;
+mod redirects;
 pub(crate) mod restore;
 mod restore_state;
 mod table_health;

@@ -67,7 +67,7 @@ config_keys! {
     OTTLA_CLIENT_MEMORY_BYTES: i64 =
         long("ottla.client.memory.bytes").default("-1").valid(DefaultOr(16 << 20, i64::MAX));
 
-    /// Whether brokers close the connections of Kafka clients, so that they [move to another
+    /// Whether brokers stop serving Kafka clients, so that they [move to another
     /// cluster](migration-reference.md#move-running-clients). `ottla mirror reverse --move-clients` sets it, and uses the other
     /// values while it runs. A promotion or failover removes it. It can be set only at runtime.
     OTTLA_CLIENTS_TURNED_AWAY: String = string("ottla.clients.turned.away")

@@ -12,11 +12,12 @@ use anyhow::{Context, bail};
 use metadata::configs::{TURNED_AWAY_KEY, TurnedAway};
 use mirror::link::reversal::reverse_settings;
 use protocol::grpc::v1::{
-    AccessAdoption, AlterMirrorLinkRequest, CreateMirrorLinkRequest, DeleteMirrorLinkRequest,
-    DemoteTopicsRequest, KafkaError, MirrorLinkDescription, MirrorLinkSettings, MirrorTopicDescription,
-    SetTopicsReadOnlyRequest,
+    AccessAdoption, AlterMirrorLinkRequest, CreateMirrorLinkRequest, CreateMirrorLinkResponse,
+    DeleteMirrorLinkRequest, DemoteTopicsRequest, KafkaError, MirrorLinkDescription, MirrorLinkSettings,
+    MirrorTopicDescription, SetTopicsReadOnlyRequest,
 };
 
+use super::arrivals::{self, Departure, MoveClientsArgs};
 use super::move_checks::check_clients_can_move;
 use super::repeated_changes::repeat_on_peer;
 use super::{describe, describe_one, turn_away};
@@ -67,6 +68,7 @@ pub(super) struct ClusterPair<'a> {
     pub(super) peer_turns_away: TurnedAway,
     /// Whether the peer has rejected a change of an ACL, a quota or a group setting that was made here.
     peer_lacks_changes: bool,
+    departure: Departure,
 }
 
 impl<'a> ClusterPair<'a> {
@@ -146,9 +148,10 @@ impl<'a> ClusterPair<'a> {
             accept_new_readers: arguments.accept_new_readers,
             peer_turns_away: TurnedAway::from_value(&theirs.clients_turned_away),
             peer_lacks_changes: false,
+            departure: Departure::default(),
         };
         if pair.link.is_some() {
-            let reached = pair.create_reverse_link(true).await?;
+            let reached = pair.create_reverse_link(true, false).await?.source_cluster_id;
             if reached != ours.cluster_id {
                 bail!(
                     "the reverse address leads to cluster {reached}, but this is cluster {}",
@@ -159,8 +162,12 @@ impl<'a> ClusterPair<'a> {
         Ok(pair)
     }
 
-    /// Creates the link on the peer, and returns the id of the cluster that it reaches.
-    async fn create_reverse_link(&mut self, validate_only: bool) -> anyhow::Result<String> {
+    /// Creates the link on the peer.
+    async fn create_reverse_link(
+        &mut self,
+        validate_only: bool,
+        check_redirects: bool,
+    ) -> anyhow::Result<CreateMirrorLinkResponse> {
         let request = CreateMirrorLinkRequest {
             name: self.name.to_owned(),
             settings: Some(self.reverse.clone()),
@@ -168,11 +175,10 @@ impl<'a> ClusterPair<'a> {
             replace: true,
             follow_retention: false,
             accept_new_readers: self.accept_new_readers,
+            check_redirects,
         };
         let created = response_of(self.peer.create_mirror_link(request).await);
-        Ok(created
-            .context("the peer cannot create the reverse link")?
-            .source_cluster_id)
+        created.context("the peer cannot create the reverse link")
     }
 
     /// Returns a topic to which clients can write in both clusters.
@@ -222,11 +228,20 @@ impl<'a> ClusterPair<'a> {
 
     /// Fails unless the peer's clients can be moved here.
     pub(super) async fn check_move(&mut self) -> anyhow::Result<()> {
+        for problem in self.create_reverse_link(true, true).await?.redirect_problems {
+            eprint_line!(
+                "warning: some clients will move only once their bootstrap name leads here, and only if they look it up again, because the \
+                 source cannot redirect those of {problem}"
+            );
+        }
+        let connected = arrivals::list(&mut self.peer, false).await.clients;
+        self.departure.connected.extend(connected);
+        self.departure.began = (!self.peer_turns_away.affects_all_requests()).then(Instant::now);
         // Clients that are turned away already gain nothing from a refusal.
         let Some(link) = self
             .link
             .as_ref()
-            .filter(|_| self.peer_turns_away != TurnedAway::Everybody)
+            .filter(|_| !self.peer_turns_away.affects_all_requests())
         else {
             return Ok(());
         };
@@ -251,13 +266,13 @@ impl<'a> ClusterPair<'a> {
         if self.link.is_none() && self.peer_turns_away != TurnedAway::Everybody {
             bail!(
                 "no client was moved, and the peer still serves them; to send all of them away now, run `ottla configs alter \
-                 --cluster --set {TURNED_AWAY_KEY}=true` against the peer, and point their bootstrap name at this cluster"
+                 --cluster --set {TURNED_AWAY_KEY}=true` against the peer"
             );
         }
         Ok(())
     }
 
-    /// Turns the peer's clients away between two transactions. This cluster turns them away too until its promotion, because the
+    /// Makes the peer's clients wait between two transactions. This cluster does not serve them before its promotion, because the
     /// bootstrap name may lead here already, and a mirror would give them final errors.
     pub(super) async fn drain_peer(
         &mut self,
@@ -270,14 +285,26 @@ impl<'a> ClusterPair<'a> {
         };
         turn_away::set_everywhere(self.local, setting, deadline).await?;
         turn_away::drain(&mut self.peer, self.peer_turns_away, drain_timeout, deadline).await?;
-        self.peer_turns_away = TurnedAway::Everybody;
+        self.peer_turns_away = TurnedAway::UntilPromoted;
         Ok(())
     }
 
-    /// Turns the peer's clients away at once, when this cluster's topics are promoted.
-    pub(super) async fn close_peer(&mut self, deadline: Instant) -> anyhow::Result<()> {
-        turn_away::set_everywhere(&mut self.peer, TurnedAway::Everybody, deadline).await?;
-        self.peer_turns_away = TurnedAway::Everybody;
+    /// Makes the peer's clients wait at once, when this cluster's topics are promoted.
+    pub(super) async fn hold_peer(&mut self, deadline: Instant) -> anyhow::Result<()> {
+        if self.peer_turns_away != TurnedAway::Everybody {
+            self.peer_turns_away = TurnedAway::UntilPromoted;
+        }
+        turn_away::set_everywhere(&mut self.peer, self.peer_turns_away, deadline).await
+    }
+
+    /// Sends the peer's waiting clients away. It can name this cluster's brokers to them once it has demoted a topic.
+    async fn release_clients(&mut self) -> anyhow::Result<()> {
+        if self.peer_turns_away == TurnedAway::UntilPromoted {
+            let set = turn_away::set(&mut self.peer, TurnedAway::Everybody, false).await;
+            set.context("the source's clients are still waiting; repeat the command")?;
+            self.peer_turns_away = TurnedAway::Everybody;
+            eprint_line!("this cluster accepts writes, and the source's clients can come here now");
+        }
         Ok(())
     }
 
@@ -314,14 +341,13 @@ impl<'a> ClusterPair<'a> {
         if turned_away(self.local, self.name).await? != TurnedAway::Nobody {
             turn_away::set(self.local, TurnedAway::Nobody, false).await?;
         }
-        if self.peer_turns_away == TurnedAway::Everybody {
-            // The clients are waiting, and the remaining steps may take long or fail.
-            eprint_line!("this cluster accepts writes, and the source's clients can come here now");
-        }
-        let link = describe_one(self.local, self.name, false).await?;
-        self.peer_lacks_changes = !repeat_on_peer(self.local, &mut self.peer, &link).await?;
-        self.create_reverse_link(false).await?;
+        let link = match self.link_peer().await {
+            Ok(link) => link,
+            // The clients can still come by their bootstrap name.
+            Err(error) => return self.release_clients().await.and(Err(error)),
+        };
         let result = self.demote_and_unlink(&link.topics, require_read_only).await;
+        let result = result.and(self.release_clients().await);
         // The peer truncates the topics that it has accepted all the same, and the operator may never repeat the command.
         if result.is_err()
             && let Err(why) = self.print_diverged(Instant::now() + REPORT_TIMEOUT, format).await
@@ -329,6 +355,14 @@ impl<'a> ClusterPair<'a> {
             eprint_line!("warning: cannot list the diverged records: {why}");
         }
         result
+    }
+
+    /// Creates the link on the peer, and returns the one here.
+    async fn link_peer(&mut self) -> anyhow::Result<MirrorLinkDescription> {
+        let link = describe_one(self.local, self.name, false).await?;
+        self.peer_lacks_changes = !repeat_on_peer(self.local, &mut self.peer, &link).await?;
+        self.create_reverse_link(false, false).await?;
+        Ok(link)
     }
 
     /// The part of [`Self::turn_around`] after whose failure the peer may have truncated some topics.
@@ -350,6 +384,7 @@ impl<'a> ClusterPair<'a> {
                 require_read_only,
             };
             let response = response_of(self.peer.demote_topics(request).await)?;
+            self.release_clients().await?;
             check_results(topics, &response.results)?;
             // Each call adopts the ACLs of all topics so far, so the last result counts.
             adoption = response.access;
@@ -412,8 +447,9 @@ impl<'a> ClusterPair<'a> {
     }
 
     /// Ends a successful command.
-    pub(super) async fn report_diverged(
+    pub(super) async fn report(
         &mut self,
+        clients: &MoveClientsArgs,
         deadline: Instant,
         format: OutputFormat,
     ) -> anyhow::Result<ExitCode> {
@@ -423,12 +459,21 @@ impl<'a> ClusterPair<'a> {
             self.name
         );
         if self.peer_turns_away == TurnedAway::Everybody {
-            eprint_line!("the peer turns Kafka clients away; point their bootstrap name at this cluster now");
+            eprint_line!(
+                "the peer sends Kafka clients here; point their bootstrap name at this cluster before you stop the peer"
+            );
         }
+        let code = if clients.move_clients {
+            clients
+                .wait_for_clients(self.local, &mut self.peer, &self.departure)
+                .await
+        } else {
+            ExitCode::SUCCESS
+        };
         if self.peer_lacks_changes {
             bail!("the link is turned around, but the peer has rejected the changes above; make them there");
         }
-        Ok(ExitCode::SUCCESS)
+        Ok(code)
     }
 }
 

@@ -109,6 +109,7 @@ impl CreateArgs {
         let old = old.and_then(|link| link.settings).unwrap_or_default();
         let dropped = self.dropped_options(&old);
         let request = CreateMirrorLinkRequest {
+            check_redirects: false,
             name: self.link.name.clone(),
             settings: Some(MirrorLinkSettings {
                 source_config: self.source_config.unwrap_or_default(),

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use anyhow::bail;
 
 use super::LinkArgs;
+use super::arrivals::MoveClientsArgs;
 use super::cluster_pair::{ClusterPair, PeerArgs};
 use super::promote::TimeoutArgs;
 use crate::admin::{AuthenticatedAdminClient, OutputFormat, confirm};
@@ -16,9 +17,8 @@ pub(in crate::admin::mirror) struct FailbackArgs {
     link: LinkArgs,
     #[command(flatten)]
     peer: PeerArgs,
-    /// Make the source close its Kafka clients' connections, so that they look up their bootstrap name again and come here.
-    #[arg(long)]
-    move_clients: bool,
+    #[command(flatten)]
+    clients: MoveClientsArgs,
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
@@ -33,7 +33,7 @@ impl FailbackArgs {
         format: OutputFormat,
     ) -> anyhow::Result<ExitCode> {
         let mut pair = ClusterPair::connect(client, &self.link.name, self.peer).await?;
-        if self.move_clients {
+        if self.clients.move_clients {
             pair.check_not_too_late_to_move()?;
         }
         if let Some(link) = &pair.link {
@@ -51,7 +51,7 @@ impl FailbackArgs {
             for problem in &link.problems {
                 eprint_line!("{problem}");
             }
-            if self.move_clients {
+            if self.clients.move_clients {
                 pair.check_move().await?;
             }
             if self.link.dry_run {
@@ -59,11 +59,11 @@ impl FailbackArgs {
                 return Ok(ExitCode::SUCCESS);
             }
             confirm(self.yes)?;
-            if self.move_clients {
-                pair.close_peer(self.timeout.deadline()).await?;
+            if self.clients.move_clients {
+                pair.hold_peer(self.timeout.deadline()).await?;
             }
             pair.turn_around(false, format).await?;
         }
-        pair.report_diverged(self.timeout.deadline(), format).await
+        pair.report(&self.clients, self.timeout.deadline(), format).await
     }
 }

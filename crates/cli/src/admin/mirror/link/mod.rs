@@ -1,5 +1,6 @@
 //! The `ottla mirror` commands that manage links.
 
+mod arrivals;
 mod cluster_pair;
 mod create;
 mod failback;

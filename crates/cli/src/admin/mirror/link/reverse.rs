@@ -9,6 +9,7 @@ use mirror::link::promotion::PRODUCER_ID_CONFLICT;
 use protocol::grpc::v1::PromoteMirrorRequest;
 
 use super::LinkArgs;
+use super::arrivals::MoveClientsArgs;
 use super::cluster_pair::{ClusterPair, PeerArgs};
 use super::promote::{Promotion, TimeoutArgs, print_warnings};
 use crate::admin::{AuthenticatedAdminClient, OutputFormat, response_of};
@@ -20,9 +21,8 @@ pub(in crate::admin::mirror) struct ReverseArgs {
     link: LinkArgs,
     #[command(flatten)]
     peer: PeerArgs,
-    /// Make the source close its Kafka clients' connections, so that they look up their bootstrap name again and come here.
-    #[arg(long)]
-    move_clients: bool,
+    #[command(flatten)]
+    clients: MoveClientsArgs,
     /// How long --move-clients waits for the source's open transactions to end, while new ones wait.
     #[arg(long, value_name = "SECONDS", default_value_t = 30, requires = "move_clients")]
     #[arg(value_parser = |text: &str| crate::unit_options::seconds(text, 0..=604_800))]
@@ -45,7 +45,7 @@ impl ReverseArgs {
     ) -> anyhow::Result<ExitCode> {
         let mut pair = ClusterPair::connect(client, &self.link.name, self.peer).await?;
         let deadline = self.timeout.deadline();
-        if self.move_clients && !self.cancel {
+        if self.clients.move_clients && !self.cancel {
             pair.check_not_too_late_to_move()?;
         }
         let Some(link) = &pair.link else {
@@ -54,7 +54,7 @@ impl ReverseArgs {
                     "the link has been turned around already; run `ottla mirror reverse` against the peer to turn it back"
                 );
             }
-            return pair.report_diverged(deadline, format).await;
+            return pair.report(&self.clients, deadline, format).await;
         };
         if self.cancel {
             if link.state == "promoted" {
@@ -83,7 +83,7 @@ impl ReverseArgs {
                  nothing was changed; use `ottla mirror failback`"
             );
         }
-        match (self.move_clients, pair.peer_turns_away) {
+        match (self.clients.move_clients, pair.peer_turns_away) {
             (true, _) => pair.check_move().await?,
             (false, TurnedAway::Everybody) => {}
             (false, TurnedAway::Nobody) => eprint_line!(
@@ -101,11 +101,11 @@ impl ReverseArgs {
                 self.link.report("is turned around");
                 return Ok(ExitCode::SUCCESS);
             }
-            if self.move_clients {
-                pair.close_peer(deadline).await?;
+            if self.clients.move_clients {
+                pair.hold_peer(deadline).await?;
             }
             pair.turn_around(true, format).await?;
-            return pair.report_diverged(deadline, format).await;
+            return pair.report(&self.clients, deadline, format).await;
         }
         let request = PromoteMirrorRequest {
             name: self.link.name.clone(),
@@ -136,7 +136,7 @@ impl ReverseArgs {
         }
         let mut promotion = Promotion::new(request, deadline);
         let promoted = async {
-            if self.move_clients {
+            if self.clients.move_clients {
                 pair.drain_peer(Duration::from_secs(self.drain_timeout), deadline)
                     .await?;
             }
@@ -159,6 +159,6 @@ impl ReverseArgs {
             }
         }
         pair.turn_around(true, format).await?;
-        pair.report_diverged(deadline, format).await
+        pair.report(&self.clients, deadline, format).await
     }
 }

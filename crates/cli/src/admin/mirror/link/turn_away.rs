@@ -1,4 +1,4 @@
-//! The steps with which `--move-clients` sends a cluster's Kafka clients away, and those that admit them again.
+//! The steps with which `--move-clients` makes a cluster's Kafka clients wait, sends them away, or admits them again.
 
 use std::time::{Duration, Instant};
 
@@ -108,27 +108,29 @@ enum DrainStep {
     Done,
 }
 
-/// A producer that is turned away cannot end its transaction, and would be fenced when that times out. One may have begun just
+/// A producer that must wait cannot end its transaction, and would be fenced when that times out. One may have begun just
 /// before its coordinator learned of the setting, so the clients are admitted again if a transaction is still open.
 fn next_step(setting: TurnedAway, has_open_transactions: bool) -> DrainStep {
     match (setting, has_open_transactions) {
         (TurnedAway::NewTransactions, true) => DrainStep::Wait,
-        (TurnedAway::NewTransactions, false) => DrainStep::Set(TurnedAway::Everybody),
-        (TurnedAway::Everybody, false) => DrainStep::Done,
-        (TurnedAway::Everybody, true) | (TurnedAway::Nobody | TurnedAway::UntilPromoted, _) => {
+        (TurnedAway::NewTransactions | TurnedAway::Everybody, false) => {
+            DrainStep::Set(TurnedAway::UntilPromoted)
+        }
+        (TurnedAway::UntilPromoted, false) => DrainStep::Done,
+        (TurnedAway::UntilPromoted | TurnedAway::Everybody, true) | (TurnedAway::Nobody, _) => {
             DrainStep::Set(TurnedAway::NewTransactions)
         }
     }
 }
 
-/// Lets the open transactions end within `drain_timeout`, and then turns all clients away. `setting` is the cluster's current one.
+/// Lets the open transactions end within `drain_timeout`, and then makes all clients wait. `setting` is the cluster's current one.
 pub(super) async fn drain(
     cluster: &mut AuthenticatedAdminClient,
     mut setting: TurnedAway,
     drain_timeout: Duration,
     deadline: Instant,
 ) -> anyhow::Result<()> {
-    if matches!(setting, TurnedAway::NewTransactions | TurnedAway::Everybody) {
+    if matches!(setting, TurnedAway::NewTransactions | TurnedAway::UntilPromoted) {
         // The interrupted command may not have waited for the brokers.
         set_everywhere(cluster, setting, deadline).await?;
     }
@@ -181,13 +183,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_stay_turned_away_only_without_an_open_transaction() {
+    fn clients_keep_waiting_only_without_an_open_transaction() {
         use DrainStep::{Done, Set, Wait};
-        use TurnedAway::{Everybody, NewTransactions, Nobody};
+        use TurnedAway::{Everybody, NewTransactions, Nobody, UntilPromoted};
 
         let steps = |setting| [true, false].map(|has_open| next_step(setting, has_open));
         assert_eq!(steps(Nobody), [Set(NewTransactions); 2]);
-        assert_eq!(steps(NewTransactions), [Wait, Set(Everybody)]);
-        assert_eq!(steps(Everybody), [Set(NewTransactions), Done]);
+        assert_eq!(steps(NewTransactions), [Wait, Set(UntilPromoted)]);
+        assert_eq!(steps(UntilPromoted), [Set(NewTransactions), Done]);
+        assert_eq!(steps(Everybody), [Set(NewTransactions), Set(UntilPromoted)]);
     }
 }
