@@ -19,8 +19,7 @@ impl StringTracker {
 /// Removes the whitespace between the tokens of valid JSON, and the escapes that its strings do not need. JSON libraries
 /// differ in both, and equal keys must have equal bytes.
 pub(crate) fn compact(text: &str) -> Vec<u8> {
-    let (mut bytes, mut strings) = (text.as_bytes().to_vec(), StringTracker::default());
-    bytes.retain(|&byte| strings.is_in_string(byte) || !byte.is_ascii_whitespace());
+    let (bytes, mut strings) = (schemas::minify(text).into_bytes(), StringTracker::default());
     if !bytes.contains(&b'\\') {
         return bytes;
     }

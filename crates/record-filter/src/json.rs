@@ -154,6 +154,14 @@ impl JsonPath {
         Self(steps)
     }
 
+    /// The first step, if it is a key or an index.
+    pub(super) fn first_name(&self) -> Option<&str> {
+        match self.0.first()? {
+            PathStep::Name(name) => Some(name),
+            PathStep::AnyElement => None,
+        }
+    }
+
     /// Whether the text is JSON, and has a field at this path that passes the test.
     pub(super) fn satisfies(&self, json: &[u8], test: &dyn Fn(&RawValue) -> bool) -> bool {
         let mut text = serde_json::Deserializer::from_slice(json);

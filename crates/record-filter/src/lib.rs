@@ -77,6 +77,14 @@ impl RecordFilter {
         ]
     }
 
+    /// The top-level fields of the value that the filter tests, if it tests some, and needs neither the key nor the rest of
+    /// the value.
+    pub fn sufficient_fields(&self) -> Option<Vec<String>> {
+        let mut names = Vec::new();
+        self.expression.add_fields(&mut names)?;
+        (!names.is_empty()).then_some(names)
+    }
+
     /// Whether the record matches the filter.
     pub fn matches(&self, record: &FilterInput<'_>) -> bool {
         self.expression.matches(record)
@@ -84,6 +92,21 @@ impl RecordFilter {
 }
 
 impl FilterExpression {
+    /// See [`RecordFilter::sufficient_fields`].
+    fn add_fields(&self, names: &mut Vec<String>) -> Option<()> {
+        match self {
+            Self::All(parts) | Self::Any(parts) => parts.iter().try_for_each(|part| part.add_fields(names)),
+            Self::Not(part) => part.add_fields(names),
+            Self::Term(FilterCondition::Json(BytesField::Value, path, _)) => {
+                path.first_name().map(|name| names.push(name.to_owned()))
+            }
+            Self::Term(FilterCondition::Number(..) | FilterCondition::Bytes(BytesField::Header(_), _)) => {
+                Some(())
+            }
+            Self::Term(_) => None,
+        }
+    }
+
     fn has_term(&self, is_wanted: fn(&FilterCondition) -> bool) -> bool {
         match self {
             Self::All(parts) | Self::Any(parts) => parts.iter().any(|part| part.has_term(is_wanted)),

@@ -526,3 +526,22 @@ fn shown_times_can_be_typed() {
         &record_of(Payload::decoded("20811", &[(0, TimeUnit::Date)]))
     ));
 }
+
+#[test]
+fn some_fields_suffice_unless_a_term_needs_the_key_or_the_whole_value() {
+    let fields = |text| RecordFilter::parse(text, 0).unwrap().sufficient_fields();
+    assert_eq!(
+        fields("json.a.b > 1 and not (json.c[*] = x or header.h = y) and offset > 5").unwrap(),
+        ["a", "c"]
+    );
+    for text in [
+        "",
+        "offset > 5",
+        "json.a = 1 word",
+        "json.a = 1 or value = null",
+        "json.a = 1 key = k",
+        "json[*] = 1",
+    ] {
+        assert_eq!(fields(text), None, "{text}");
+    }
+}

@@ -220,16 +220,20 @@ pub(crate) fn heap_bytes(value: &Value) -> usize {
 }
 
 /// Removes the whitespace between the tokens of valid JSON, and keeps the order of its members.
-pub(crate) fn minify(text: &str) -> String {
-    let mut minified = String::with_capacity(text.len());
-    for (piece, is_string) in pieces(text) {
-        if is_string {
-            minified.push_str(piece);
-        } else {
-            minified.extend(piece.split_ascii_whitespace());
+pub fn minify(text: &str) -> String {
+    let (mut minified, mut kept_from, mut at) = (String::with_capacity(text.len()), 0, 0);
+    while let Some(&byte) = text.as_bytes().get(at) {
+        if byte.is_ascii_whitespace() {
+            minified.push_str(&text[kept_from..at]);
+            kept_from = at + 1;
         }
+        at += if byte == b'"' {
+            string_length(&text.as_bytes()[at..])
+        } else {
+            1
+        };
     }
-    minified
+    minified + &text[kept_from..]
 }
 
 /// Replaces the `/* */` and `//` comments outside of strings with whitespace. An unterminated comment is kept.

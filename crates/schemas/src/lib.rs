@@ -23,6 +23,7 @@ mod registry;
 pub mod rest;
 pub mod rows;
 mod source;
+mod streaming;
 pub mod subject;
 pub mod tasks;
 
@@ -30,6 +31,7 @@ pub use definition::{SchemaDefinition, SchemaReference, SchemaType};
 pub use error::{RegistryError, RegistryErrorCode};
 pub use field_type::{FieldKind, FieldType};
 pub use human_units::stored_time::TimeField;
+pub use json::minify;
 pub use parsed::{JsonStyle, ParsedSchema};
 pub use registry::{Registry, RegistryRecord, SchemaVersion, UnreadableRecordError};
 pub use source::{SchemaOrigin, SchemaSource};

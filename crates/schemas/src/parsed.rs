@@ -11,7 +11,7 @@ use crate::json_schema::JsonSchema;
 use crate::limits::PAYLOAD_BYTES;
 use crate::protobuf::{PrintStyle, ProtobufSchema};
 use crate::rows::{JsonRows, RowRequest};
-use crate::tasks::DecodedBody;
+use crate::tasks::{DecodedBody, FieldExcerpts};
 use crate::{FieldType, RegistryError, SchemaDefinition, SchemaOrigin, SchemaSource, SchemaType, json};
 
 /// The JSON form of Avro and Protobuf values.
@@ -229,6 +229,25 @@ impl ParsedSchema {
         }
     }
 
+    /// The top-level fields with these names in each of some payloads without their schema ids.
+    pub(crate) fn excerpts<'a>(
+        &self,
+        bodies: impl Iterator<Item = &'a [u8]>,
+        names: &[String],
+    ) -> FieldExcerpts {
+        let mut excerpts = FieldExcerpts::default();
+        match &self.format {
+            Format::Avro(schema) => schema.add_excerpts(bodies, names, &mut excerpts),
+            Format::Protobuf(schema) => {
+                for body in bodies {
+                    excerpts.push(schema.excerpt(body, names).unwrap_or_default().as_bytes(), &[]);
+                }
+            }
+            Format::Json(_) => {}
+        }
+        excerpts
+    }
+
     /// Like [`Self::decode_body`], for a Protobuf message that has neither a schema id nor message indexes.
     pub fn decode_unframed(&self, message: Option<&str>, body: &[u8], is_lossless: bool) -> DecodedBody {
         let schema = check_payload_size(body).and_then(|()| self.unframed());
@@ -244,8 +263,7 @@ impl ParsedSchema {
 
     /// Converts JSON to a Protobuf message that has neither a schema id nor message indexes.
     pub fn encode_unframed(&self, message: Option<&str>, text: &str) -> Result<Vec<u8>, String> {
-        let value = json::parse_unambiguous(text, json::Outline::of(text))?;
-        self.unframed()?.encode_unframed(message, value, text)
+        self.unframed()?.encode_unframed(message, text)
     }
 
     /// Avro data does not show its version, and another version often reads it into the wrong fields.
@@ -298,25 +316,30 @@ impl ParsedSchema {
         text: &str,
         style: JsonStyle,
     ) -> Result<Vec<u8>, String> {
-        let (outline, mut payload) = (json::Outline::of(text), Vec::with_capacity(5 + text.len()));
+        let mut payload = Vec::with_capacity(5 + text.len());
         payload.push(0);
         payload.extend(id.to_be_bytes());
-        if let (Format::Avro(schema), None) = (&self.format, message)
-            && schema.encode_while_parsing(text, outline, style, &mut payload)
-        {
-            return Ok(payload);
-        }
-        let value = json::parse_unambiguous(text, outline)?;
         match &self.format {
-            Format::Protobuf(schema) => schema.encode(message, value, text, &mut payload)?,
+            Format::Protobuf(schema) => schema.encode(message, text, &mut payload)?,
             _ if message.is_some() => {
                 return Err(format!(
                     "only Protobuf has messages, and this schema is {}",
                     self.schema_type()
                 ));
             }
-            Format::Avro(schema) => schema.encode(&value, text, style, &mut payload)?,
+            Format::Avro(schema) => {
+                let outline = json::Outline::of(text);
+                if !schema.encode_while_parsing(text, outline, style, &mut payload) {
+                    schema.encode(
+                        &json::parse_unambiguous(text, outline)?,
+                        text,
+                        style,
+                        &mut payload,
+                    )?;
+                }
+            }
             Format::Json(schema) => {
+                let value = json::parse_unambiguous(text, json::Outline::of(text))?;
                 schema.check_precision(&value, text)?;
                 schema.validate(&value)?;
                 payload.extend(json::minify(text).as_bytes());

@@ -1,6 +1,7 @@
 //! Filters stored records, and decodes them with the schema registry, for Search and Fetch.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::{AtomicU8, Ordering};
 
 use protocol::batch::BatchHeader;
 use protocol::grpc::v1::{DecodedPayload, DisplayFormat, FetchedRecord, RecordDisplay};
@@ -18,8 +19,13 @@ use broker::service::schemas::{DecodedPart, RecordDecoder};
 
 /// Records are decoded in groups, because each call to a schema worker costs two context switches. These limits keep the JSON
 /// of a group, without its last record, within 12 MiB.
-const GROUP_RECORDS: usize = 64;
+const GROUP_RECORDS: usize = 128;
 const GROUP_BYTES: usize = 32 << 10;
+/// The number of groups that are decoded without testing excerpts first, after one in which that ruled out less than half.
+const GROUPS_WITHOUT_EXCERPTS: u8 = 16;
+
+/// A record's fields, and its bytes.
+type Record<'a> = (&'a RecordView, &'a [u8]);
 
 /// The batch from which records are selected.
 #[derive(Clone, Copy)]
@@ -37,6 +43,9 @@ pub(super) struct RecordSelection {
     is_unfiltered: bool,
     decoder: Option<RecordDecoder>,
     includes_undecoded: bool,
+    /// See [`RecordFilter::sufficient_fields`].
+    sufficient_fields: Option<Vec<String>>,
+    groups_without_excerpts: AtomicU8,
 }
 
 /// A key or a value as filters and the display see it: decoded if possible, or else the raw bytes.
@@ -75,13 +84,13 @@ fn display(raw: Option<&[u8]>, decoded: Option<&DecodedPart>, limit: usize) -> (
 }
 
 /// Decodes the keys or the values of some records, with the schemas that they or their topic name.
-fn decode_parts<'a>(
+fn decode_parts(
     decoder: &RecordDecoder,
     part: RecordPart,
-    records: impl Iterator<Item = (&'a RecordView, &'a [u8])>,
+    records: &[Record<'_>],
 ) -> Result<Vec<Option<DecodedPart>>, RegistryError> {
     let (mut framed, mut unframed, mut positions) = (Vec::new(), Vec::new(), Vec::new());
-    for (position, (view, bytes)) in records.enumerate() {
+    for (position, (view, bytes)) in records.iter().enumerate() {
         let range = if part == RecordPart::Key {
             view.key
         } else {
@@ -121,6 +130,8 @@ impl RecordSelection {
         let filter = RecordFilter::parse(filter, wall_ms())
             .map_err(|error| status::refused(ErrorCode::InvalidRequest, error.to_string()))?;
         Ok(Self {
+            sufficient_fields: filter.sufficient_fields(),
+            groups_without_excerpts: AtomicU8::new(0),
             filter,
             is_unfiltered,
             decoder,
@@ -132,6 +143,7 @@ impl RecordSelection {
     pub(super) fn including_undecoded(self) -> Self {
         Self {
             includes_undecoded: true,
+            sufficient_fields: None,
             ..self
         }
     }
@@ -198,39 +210,102 @@ impl RecordSelection {
         mut is_wanted: impl FnMut(&RecordView, &[u8]) -> Result<bool, BatchDecodeError>,
         matches: &mut VecDeque<FetchedRecord>,
     ) -> Result<bool, BatchDecodeError> {
-        let (mut copies, mut bytes) = (Vec::new(), 0);
+        let (mut copies, mut copied) = (Vec::new(), Vec::new());
         // The last record stays in the iterator, so a large one is never copied.
         let mut read = || -> Result<Option<RecordView>, BatchDecodeError> {
             while let Some(view) = walk.next_record()? {
                 if !is_wanted(&view, walk.record())? {
                     continue;
                 }
-                bytes += walk.record().len();
-                if !self.decodes() || bytes > GROUP_BYTES || copies.len() == GROUP_RECORDS {
+                let range = copied.len()..copied.len() + walk.record().len();
+                if !self.decodes() || range.end > GROUP_BYTES || copies.len() == GROUP_RECORDS {
                     return Ok(Some(view));
                 }
-                copies.push((view, walk.record().to_vec()));
+                copied.extend_from_slice(walk.record());
+                copies.push((view, range));
             }
             Ok(None)
         };
         let last = read();
-        let records = copies.iter().map(|(view, bytes)| (view, &bytes[..]));
+        let records = copies.iter().map(|(view, range)| (view, &copied[range.clone()]));
         let records = records.chain(last.iter().flatten().map(|view| (view, walk.record())));
+        let Some(decoder) = &self.decoder else {
+            matches.extend(records.filter_map(|(view, bytes)| self.select(batch, view, bytes, None, None)));
+            return Ok(last?.is_some());
+        };
+        let mut records: Vec<_> = records.collect();
+        self.rule_out_by_excerpts(decoder, batch, &mut records);
         let decode = |part| {
-            let Some(decoder) = &self.decoder else {
-                return Ok(Vec::new());
-            };
-            let decoded = decode_parts(decoder, part, records.clone());
+            let decoded = decode_parts(decoder, part, &records);
             decoded.map_err(|error| BatchDecodeError::Unfinished(error.message))
         };
-        let (mut keys, mut values) = (
-            decode(RecordPart::Key)?.into_iter(),
-            decode(RecordPart::Value)?.into_iter(),
-        );
-        for (view, bytes) in records {
-            matches.extend(self.select(batch, view, bytes, keys.next().flatten(), values.next().flatten()));
+        let decoded = decode(RecordPart::Key)?
+            .into_iter()
+            .zip(decode(RecordPart::Value)?);
+        for (&(view, bytes), (key, value)) in records.iter().zip(decoded) {
+            matches.extend(self.select(batch, view, bytes, key, value));
         }
         Ok(last?.is_some())
+    }
+
+    /// Removes records that do not match, by decoding only the fields that the filter tests. A batch comes from one producer,
+    /// so only the first schema is tried.
+    fn rule_out_by_excerpts(
+        &self,
+        decoder: &RecordDecoder,
+        batch: SelectedBatch<'_>,
+        records: &mut Vec<Record<'_>>,
+    ) {
+        let Some(names) = &self.sufficient_fields else {
+            return;
+        };
+        let pause = &self.groups_without_excerpts;
+        if pause
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
+            .is_ok()
+        {
+            return;
+        }
+        let (mut identifier, all) = (None, records.len());
+        let framed = records.iter().map(|&(view, bytes)| {
+            let framed =
+                FramedPayload::parse(RecordPart::Value, view.value?.of(bytes), &view.headers(bytes))?;
+            (*identifier.get_or_insert(framed.identifier) == framed.identifier).then_some(framed.body)
+        });
+        let framed: Vec<_> = framed.collect();
+        let bodies: Vec<&[u8]> = framed.iter().flatten().map(|body| &**body).collect();
+        if let Some(excerpts) = identifier.and_then(|identifier| decoder.excerpts(identifier, &bodies, names))
+        {
+            let mut indexes = 0..;
+            let mut excerpts = framed
+                .iter()
+                .map(|body| excerpts.get(body.as_ref().and_then(|_| indexes.next())?));
+            records.retain(|&(view, bytes)| {
+                excerpts.next().flatten().is_none_or(|(json, times)| {
+                    self.is_match(batch, (view, bytes), None, Some(Payload::decoded(json, times)))
+                })
+            });
+        }
+        if 2 * records.len() > all {
+            pause.store(GROUPS_WITHOUT_EXCERPTS, Ordering::Relaxed);
+        }
+    }
+
+    fn is_match(
+        &self,
+        batch: SelectedBatch<'_>,
+        (view, bytes): Record<'_>,
+        key: Option<Payload<'_>>,
+        value: Option<Payload<'_>>,
+    ) -> bool {
+        self.filter.matches(&FilterInput {
+            partition: batch.partition.get(),
+            offset: batch.header.base_offset.get() + i64::from(view.offset_delta),
+            timestamp_ms: timestamp(batch.header, view),
+            key,
+            value,
+            headers: &view.headers(bytes),
+        })
     }
 
     /// The record that `view` describes in `bytes`, if it matches the filter.
@@ -242,21 +317,14 @@ impl RecordSelection {
         decoded_key: Option<DecodedPart>,
         decoded_value: Option<DecodedPart>,
     ) -> Option<FetchedRecord> {
-        let SelectedBatch {
-            partition,
-            header,
-            cut_to,
-        } = batch;
+        let SelectedBatch { header, cut_to, .. } = batch;
         let [key, value] = [view.key, view.value].map(|range| range.map(|range| range.of(bytes)));
-        let headers = view.headers(bytes);
-        let is_match = self.filter.matches(&FilterInput {
-            partition: partition.get(),
-            offset: header.base_offset.get() + i64::from(view.offset_delta),
-            timestamp_ms: timestamp(header, view),
-            key: payload(key, decoded_key.as_ref()),
-            value: payload(value, decoded_value.as_ref()),
-            headers: &headers,
-        });
+        let is_match = self.is_match(
+            batch,
+            (view, bytes),
+            payload(key, decoded_key.as_ref()),
+            payload(value, decoded_value.as_ref()),
+        );
         let limit = cut_to.unwrap_or(usize::MAX);
         if !is_match && !self.includes_undecoded {
             return None;

@@ -339,3 +339,42 @@ fn a_search_by_time_finds_the_records_behind_a_later_timestamp() {
     let offsets: Vec<_> = found.map(|found| &found["record"]["offset"]).collect();
     assert_eq!(offsets, ["1", "3"]);
 }
+
+#[test]
+fn the_first_records_of_many_partitions_are_in_order_and_a_search_resumes_after_them() {
+    let cluster = Cluster::shared();
+    let partitions: Vec<&[i32]> = vec![&[1]; 10];
+    run(async {
+        cluster
+            .topic("wide", &partitions, &[("retention.ms", "-1")])
+            .await;
+        // Three consecutive times are in the same partition.
+        let records = (0..60).map(|time| NewRecord {
+            partition: Some(time / 3 % 10),
+            timestamp_ms: Some((1000 + time).into()),
+            ..value("v")
+        });
+        let written = cluster.records(1).produce(to("wide", records.collect())).await;
+        assert_eq!(written.unwrap().into_inner().failed, 0);
+    });
+    for order in ["OLDEST_FIRST", "NEWEST_FIRST"] {
+        let (mut times, mut ranges) = (Vec::new(), json!([]));
+        for _ in 0..15 {
+            let request = json!({"topic": "wide", "order": order, "limit": 4, "ranges": ranges});
+            let lines = call(&cluster, 1, "Records/Search", &request).lines();
+            let found = lines.iter().flat_map(|line| line["records"].as_array().unwrap());
+            times.extend(found.map(|found| {
+                found["record"]["timestampMs"]
+                    .as_str()
+                    .unwrap()
+                    .parse::<i32>()
+                    .unwrap()
+            }));
+            ranges = lines.last().unwrap()["progress"]["remaining"].clone();
+        }
+        if order == "NEWEST_FIRST" {
+            times.reverse();
+        }
+        assert_eq!(times, Vec::from_iter(1000..1060), "{order}");
+    }
+}

@@ -221,6 +221,8 @@ fn only_the_record_that_needs_too_much_memory_stays_undecoded() {
                 &(id as i32).to_be_bytes(),
                 &[0],
                 &[10, 6, 10, 4, 10, 2, 10, 0].repeat(chains),
+                // A message with an unknown field is decoded into a tree.
+                &[16, 0],
             ]
             .concat()
             .into(),

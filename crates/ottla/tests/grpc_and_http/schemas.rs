@@ -239,6 +239,9 @@ fn records_are_validated_decoded_and_filtered() {
         (found.len(), &decoded["json"], &decoded["subject"]),
         (1, &json!(r#"{"total":50}"#), &json!("typed-value"))
     );
+    let others = search("not json.total > 10");
+    let offsets: Vec<_> = others.iter().map(|found| &found["record"]["offset"]).collect();
+    assert_eq!(offsets, ["1", "0"], "a record without a value has no excerpt");
 
     let proto =
         json!({"schemaType": "PROTOBUF", "schema": "syntax = 'proto3'; message M { int64 sent_at = 1; }"});

@@ -5,9 +5,10 @@
 
 use serde::Serialize;
 
-use super::{AvroSchema, AvroType, EXACT_DIGITS, TypeIndex, decimal};
+use super::{AvroField, AvroSchema, AvroType, EXACT_DIGITS, TypeIndex, decimal};
 use crate::limits::{JSON_DEPTH, TIME_FIELDS, decoded_bytes};
 use crate::payload::read_zigzag;
+use crate::tasks::FieldExcerpts;
 use crate::{JsonStyle, TimeField};
 
 const TRUNCATED: &str = "the data ends in the middle of a value";
@@ -55,6 +56,39 @@ impl AvroSchema {
             decoder.times,
         ))
     }
+
+    /// Adds the readable JSON of the fields with these names for each body, if the schema is a record.
+    pub(crate) fn add_excerpts<'a>(
+        &self,
+        bodies: impl Iterator<Item = &'a [u8]>,
+        names: &[String],
+        excerpts: &mut FieldExcerpts,
+    ) {
+        let AvroType::Record { fields, .. } = &self.types[self.root] else {
+            return;
+        };
+        let fields: Vec<_> = fields
+            .iter()
+            .map(|field| (field, names.contains(&field.name)))
+            .collect();
+        let mut decoder = AvroDecoder {
+            schema: self,
+            style: JsonStyle::Readable,
+            input: &[],
+            json: Vec::new(),
+            times: Vec::new(),
+            limit: 0,
+        };
+        for body in bodies {
+            (decoder.input, decoder.limit) = (body, decoded_bytes(body.len()));
+            decoder.truncate((0, 0));
+            if decoder.excerpt(&fields).is_ok() && decoder.input.is_empty() {
+                excerpts.push(&decoder.json, &decoder.times);
+            } else {
+                excerpts.push(&[], &[]);
+            }
+        }
+    }
 }
 
 impl<'a> AvroDecoder<'a> {
@@ -75,10 +109,13 @@ impl<'a> AvroDecoder<'a> {
         self.take(length)
     }
 
+    fn text(&mut self) -> Result<&'a str, &'static str> {
+        let bytes = self.bytes()?;
+        str::from_utf8(bytes).map_err(|_| "a string is not UTF-8")
+    }
+
     fn string(&mut self) -> Result<(), &'static str> {
-        let text = str::from_utf8(self.bytes()?).map_err(|_| "a string is not UTF-8")?;
-        self.write(text);
-        Ok(())
+        self.text().map(|text| self.write(text))
     }
 
     pub(super) fn choice<T>(&mut self, choices: &'a [T]) -> Result<&'a T, String> {
@@ -122,6 +159,58 @@ impl<'a> AvroDecoder<'a> {
     fn close(&mut self, bracket: u8) {
         self.json.pop_if(|last| *last == b',');
         self.json.push(bracket);
+    }
+
+    /// Keeps that many bytes of JSON, and that many times.
+    fn truncate(&mut self, (bytes, times): (usize, usize)) {
+        self.json.truncate(bytes);
+        self.times.truncate(times);
+    }
+
+    fn member(&mut self, field: &AvroField, depth: usize) -> Result<(), String> {
+        self.write(&field.name);
+        self.json.push(b':');
+        self.value(field.type_index, depth + 1)?;
+        self.json.push(b',');
+        Ok(())
+    }
+
+    /// Reads the root record, and writes the fields that are marked as wanted.
+    fn excerpt(&mut self, fields: &[(&AvroField, bool)]) -> Result<(), String> {
+        self.json.push(b'{');
+        for &(field, is_wanted) in fields {
+            if is_wanted {
+                self.member(field, 0)?;
+            } else {
+                self.skip(field.type_index)?;
+            }
+        }
+        self.close(b'}');
+        Ok(())
+    }
+
+    /// Checks the value of one of the root's fields, without keeping its JSON.
+    fn skip(&mut self, index: TypeIndex) -> Result<(), String> {
+        let types = &self.schema.types;
+        let index = match &types[index] {
+            AvroType::Union(branches) => *self.choice(branches)?,
+            _ => index,
+        };
+        match types[index] {
+            AvroType::Null => {}
+            AvroType::Int | AvroType::Long => self.long().map(drop)?,
+            AvroType::Float => self.take(4).map(drop)?,
+            AvroType::Double => self.take(8).map(drop)?,
+            AvroType::String => self.text().map(drop)?,
+            _ => {
+                let kept = (self.json.len(), self.times.len());
+                self.value(index, 1)?;
+                // The dropped JSON counts, so that the limit still bounds the time.
+                self.limit -= self.json.len() - kept.0;
+                self.truncate(kept);
+            }
+        }
+        Ok(())
     }
 
     fn blocks(&mut self, element: TypeIndex, has_keys: bool, depth: usize) -> Result<(), String> {
@@ -188,10 +277,7 @@ impl<'a> AvroDecoder<'a> {
             AvroType::Record { fields, .. } => {
                 self.json.push(b'{');
                 for field in fields {
-                    self.write(&field.name);
-                    self.json.push(b':');
-                    self.value(field.type_index, depth + 1)?;
-                    self.json.push(b',');
+                    self.member(field, depth)?;
                 }
                 self.close(b'}');
             }

@@ -27,10 +27,13 @@ struct Envelope<'a> {
 
 impl<'a> Envelope<'a> {
     fn parse(json: &'a [u8]) -> Option<Self> {
-        // serde also reads a struct from an array.
-        serde_json::from_slice(json)
-            .ok()
-            .filter(|_| json.trim_ascii_start().starts_with(b"{"))
+        // serde also reads a struct from an array. Its error for any other first key would cost more than most records.
+        let first_key = json.trim_ascii_start().strip_prefix(b"{")?.trim_ascii_start();
+        let may_fit = matches!(
+            first_key,
+            [b'"', b's', b'c' | b'\\', ..] | [b'"', b'p', b'a' | b'\\', ..] | [b'"', b'\\', ..]
+        );
+        may_fit.then(|| serde_json::from_slice(json).ok())?
     }
 
     /// Whether the schema is one of Kafka Connect. A broker calls this for each key, so it builds no tree.

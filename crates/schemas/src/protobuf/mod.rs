@@ -11,11 +11,13 @@ mod payload;
 mod print;
 mod rows;
 mod similar_names;
+mod streaming;
 #[cfg(test)]
 mod tests;
 
 use std::collections::HashSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::OnceLock;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -29,6 +31,7 @@ use crate::limits::{PROTOBUF_DEPTH, PROTOBUF_NAME_BYTES};
 use crate::source::ReferencedSchema;
 use imports::ImportResolver;
 pub(crate) use print::PrintStyle;
+use streaming::MessagePlans;
 
 /// The file name of the schema itself, as in Confluent's registry.
 const ROOT_FILE: &str = "default";
@@ -50,6 +53,7 @@ pub(crate) struct ProtobufSchema {
     implicit_entries: HashSet<String>,
     /// Whether custom options were ignored, so that only the source has the whole schema.
     pub(crate) lacks_options: bool,
+    plans: OnceLock<MessagePlans>,
 }
 
 /// Collects the entries of `map<,>` fields in parsed text. An explicit `map_entry` option is still uninterpreted there.
@@ -150,7 +154,13 @@ impl ProtobufSchema {
             is_descriptor,
             implicit_entries,
             lacks_options: false,
+            plans: OnceLock::new(),
         })
+    }
+
+    fn plans(&self) -> &MessagePlans {
+        self.plans
+            .get_or_init(|| MessagePlans::new(self.file.parent_pool()))
     }
 
     /// The `FileDescriptorProto` in Base64, with custom options and without source positions.

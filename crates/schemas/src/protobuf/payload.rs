@@ -13,6 +13,7 @@ use serde_json::ser::{CompactFormatter, Formatter, Serializer};
 
 use super::{ProtobufSchema, exact_json, similar_names};
 use crate::JsonStyle;
+use crate::json::{Outline, parse_unambiguous};
 use crate::limits::{JSON_DEPTH, PROTOBUF_DEPTH, decoded_bytes};
 use crate::payload::{read_zigzag, write_zigzag};
 
@@ -123,7 +124,11 @@ fn check_copy(descriptor: MessageDescriptor, body: &[u8], json: Value) -> Result
     Ok(())
 }
 
-fn encode_message(descriptor: MessageDescriptor, value: Value, text: &str) -> Result<Vec<u8>, String> {
+pub(super) fn encode_message(
+    descriptor: MessageDescriptor,
+    value: Value,
+    text: &str,
+) -> Result<Vec<u8>, String> {
     exact_json::check(&descriptor, &value, &crate::json::rounded_numbers(text))?;
     Ok(from_json(descriptor, value)?.encode_to_vec())
 }
@@ -219,8 +224,18 @@ impl ProtobufSchema {
         let descriptor = self
             .message_of(&mut body)
             .ok_or("its message indexes name no message of the schema")?;
+        if let Some(json) = self.plans().decode(&descriptor, body, style, None) {
+            return Ok(json);
+        }
         let message = DynamicMessage::decode(descriptor, body).map_err(|error| error.to_string())?;
         to_json(&message, style, decoded_bytes(body.len()))
+    }
+
+    /// The readable JSON of the top-level fields with these names, if that is cheaper than [`Self::decode`].
+    pub(crate) fn excerpt(&self, mut body: &[u8], names: &[String]) -> Option<String> {
+        let descriptor = self.message_of(&mut body)?;
+        self.plans()
+            .decode(&descriptor, body, JsonStyle::Readable, Some(names))
     }
 
     /// The message with this name, or else the first one.
@@ -247,34 +262,46 @@ impl ProtobufSchema {
     ) -> Result<(String, String), String> {
         let descriptor = self.message_named(name)?;
         let full_name = descriptor.full_name().to_owned();
-        let message = DynamicMessage::decode(descriptor.clone(), body).map_err(|error| error.to_string())?;
-        // Much other data is valid Protobuf too, and would be shown as a message with default values.
-        if message.unknown_fields().next().is_some() && message.fields().next().is_none() {
-            return Err(format!("it has none of the fields of {full_name}"));
-        }
-        let json = to_json(&message, JsonStyle::Readable, decoded_bytes(body.len()))?;
+        let from_tree = || {
+            let message =
+                DynamicMessage::decode(descriptor.clone(), body).map_err(|error| error.to_string())?;
+            // Much other data is valid Protobuf too, and would be shown as a message with default values.
+            if message.unknown_fields().next().is_some() && message.fields().next().is_none() {
+                return Err(format!("it has none of the fields of {full_name}"));
+            }
+            to_json(&message, JsonStyle::Readable, decoded_bytes(body.len()))
+        };
+        let streamed = self.plans().decode(&descriptor, body, JsonStyle::Readable, None);
+        let json = streamed.map_or_else(from_tree, Ok)?;
         if is_lossless {
             check_copy(descriptor, body, crate::json::parse(&json)?)?;
         }
         Ok((full_name, json))
     }
 
-    pub(crate) fn encode_unframed(
+    fn encode_body(
         &self,
-        name: Option<&str>,
-        value: Value,
-        text: &str,
-    ) -> Result<Vec<u8>, String> {
-        encode_message(self.message_named(name)?, value, text)
-    }
-
-    pub(crate) fn encode(
-        &self,
-        name: Option<&str>,
-        value: Value,
+        descriptor: MessageDescriptor,
         text: &str,
         out: &mut Vec<u8>,
     ) -> Result<(), String> {
+        if !self.plans().encode(&descriptor, text, out) {
+            out.extend(encode_message(
+                descriptor,
+                parse_unambiguous(text, Outline::of(text))?,
+                text,
+            )?);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn encode_unframed(&self, name: Option<&str>, text: &str) -> Result<Vec<u8>, String> {
+        let mut payload = Vec::with_capacity(text.len());
+        self.encode_body(self.message_named(name)?, text, &mut payload)?;
+        Ok(payload)
+    }
+
+    pub(crate) fn encode(&self, name: Option<&str>, text: &str, out: &mut Vec<u8>) -> Result<(), String> {
         let descriptor = self.message_named(name)?;
         let lineage = std::iter::successors(Some(descriptor.clone()), MessageDescriptor::parent_message);
         let indexes = lineage.map(|message| match message.parent_message() {
@@ -292,7 +319,6 @@ impl ProtobufSchema {
         for &index in indexes {
             write_zigzag(out, index as i64);
         }
-        out.extend(encode_message(descriptor, value, text)?);
-        Ok(())
+        self.encode_body(descriptor, text, out)
     }
 }

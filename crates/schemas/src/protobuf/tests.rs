@@ -1,5 +1,3 @@
-use serde_json::json;
-
 use super::ProtobufSchema;
 use crate::JsonStyle::Readable;
 use crate::compatibility::StepBudget;
@@ -83,9 +81,7 @@ fn message_indexes_survive_printing() {
     for (schema, index) in [(parse(text), 0), (parse(&parse(text).serialized()), 2)] {
         let stored = parse(&schema.print(false));
         let mut payload = Vec::new();
-        stored
-            .encode(Some("B.C"), json!({"n": -1}), r#"{"n":-1}"#, &mut payload)
-            .unwrap();
+        stored.encode(Some("B.C"), r#"{"n":-1}"#, &mut payload).unwrap();
         assert_eq!(payload, [4, 2, index, 8, 1]);
         assert_eq!(stored.decode(&payload, Readable).unwrap(), r#"{"n":-1}"#);
         assert_eq!(
@@ -290,9 +286,7 @@ fn indexes_skip_the_entries_that_the_text_does_not_spell_out() {
 #[test]
 fn missing_required_fields_and_unknown_fields_are_reported() {
     let schema = parse("message M { repeated N n = 1; } message N { required int32 a = 1; }");
-    let reason = schema
-        .encode(None, json!({"n": [{}]}), r#"{"n":[{}]}"#, &mut Vec::new())
-        .unwrap_err();
+    let reason = schema.encode(None, r#"{"n":[{}]}"#, &mut Vec::new()).unwrap_err();
     assert!(reason.contains("N.a is missing"), "{reason}");
     let check =
         |body: &[u8]| schema.check_copy(body, schema.decode(body, Readable).unwrap().parse().unwrap());
@@ -347,9 +341,7 @@ fn field_names_may_differ_only_in_case_and_underscores() {
         for schema in [schema, from_descriptor] {
             assert_eq!(schema.print(false), text);
             let mut body = Vec::new();
-            schema
-                .encode(None, json.parse().unwrap(), json, &mut body)
-                .unwrap();
+            schema.encode(None, json, &mut body).unwrap();
             assert_eq!(
                 (&body[..3], schema.decode(&body, Readable).unwrap().as_str()),
                 (&[0, 8, 1][..], json)

@@ -59,6 +59,10 @@ impl LoadedSchema {
                 let decoded = bodies.map(|body| parsed.decode_body(body, *style, false));
                 return Ok(ConvertedPayloads::serialize(decoded));
             }
+            TaskKind::Excerpts { sizes, names } => {
+                let bodies = sizes.iter().map_while(|&size| data.split_off(..size));
+                return Ok(parsed.excerpts(bodies, names).serialize());
+            }
             TaskKind::DecodeUnframed { sizes, message } => {
                 let bodies = sizes.iter().map_while(|&size| data.split_off(..size));
                 let decoded = bodies.map(|body| parsed.decode_unframed(message.as_deref(), body, false));

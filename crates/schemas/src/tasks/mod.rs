@@ -1,6 +1,7 @@
 //! The work that needs a parsed schema. A small input can make it very expensive, also inside a library, so the registry only
 //! describes it. A [`TaskRunner`] decides where it runs, and under which limits.
 
+mod excerpts;
 mod execution;
 mod results;
 
@@ -14,6 +15,7 @@ use crate::compatibility::{CompatibilityLevel, StepBudget};
 use crate::parsed::{Fingerprint, check_payload_size};
 use crate::rows::{Layout, RowBatch, RowOptions, RowRequest};
 use crate::{JsonStyle, RegistryError, RegistryErrorCode, SchemaSource, TimeField};
+pub use excerpts::FieldExcerpts;
 pub use execution::LoadedSchema;
 use results::{ConvertedPayload, ConvertedPayloads};
 
@@ -45,6 +47,8 @@ pub(crate) enum TaskKind {
     RecordName,
     /// [`ConvertedPayloads`] with the JSON of each of the payloads that the data consists of.
     Decode { sizes: Vec<usize>, style: JsonStyle },
+    /// The [`FieldExcerpts`] with these top-level fields of the payloads that the data consists of.
+    Excerpts { sizes: Vec<usize>, names: Vec<String> },
     /// Like `Decode`, for Protobuf payloads without message indexes.
     DecodeUnframed {
         sizes: Vec<usize>,
@@ -162,6 +166,21 @@ impl SchemaSource {
             bodies,
             ConvertedPayload::into_body,
         )
+    }
+
+    /// Like [`Self::decode`] in the readable style, but only for the top-level fields with these names.
+    pub fn excerpts(
+        &self,
+        runner: &dyn TaskRunner,
+        bodies: &[&[u8]],
+        names: &[String],
+    ) -> Result<FieldExcerpts, RegistryError> {
+        let task = SchemaTask(TaskKind::Excerpts {
+            sizes: checked_sizes(bodies)?,
+            names: names.to_vec(),
+        });
+        FieldExcerpts::parse(&runner.run(self, &task, &bodies.concat())?)
+            .ok_or_else(|| invalid_response("it has no excerpts"))
     }
 
     /// Converts Protobuf messages that have neither schema ids nor message indexes to JSON.

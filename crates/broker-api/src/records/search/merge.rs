@@ -1,7 +1,8 @@
 //! Merges the matching records that one scan pass of a search found in several partitions into one list.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
+use protocol::PartitionIndex;
 use protocol::grpc::v1::FetchedRecord;
 
 use super::ranges::{OffsetRange, ResultOrder};
@@ -45,10 +46,23 @@ pub(super) fn merge(
     (merged, left)
 }
 
+/// The partitions from which [`merge`] would take no record, because the first records of `wanted` others precede theirs.
+/// Each of `firsts` has at most its partition's first record in the requested order.
+pub(super) fn outranked(
+    order: ResultOrder,
+    firsts: Vec<PartitionMatches>,
+    wanted: usize,
+) -> BTreeSet<PartitionIndex> {
+    let known = firsts.iter().filter(|first| !first.records.is_empty());
+    let mut outranked: BTreeSet<_> = known.map(|first| first.part.partition).collect();
+    for (part, _) in merge(order, firsts, wanted).0 {
+        outranked.remove(&part.partition);
+    }
+    outranked
+}
+
 #[cfg(test)]
 mod tests {
-    use protocol::PartitionIndex;
-
     use super::*;
 
     fn range(partition: i32, from: i64, until: i64) -> OffsetRange {
@@ -93,6 +107,23 @@ mod tests {
         let (merged, left) = merge(ResultOrder::NewestFirst, round(), 100);
         assert_eq!(merged.len(), 5);
         assert_eq!(left, [range(0, 0, 90), range(2, 0, 20)]);
+    }
+
+    #[test]
+    fn only_a_partition_whose_first_record_is_known_can_be_outranked() {
+        let firsts = || {
+            let records: [&[_]; 5] = [&[(9, 10)], &[(9, 30)], &[], &[(9, 20)], &[(9, 20)]];
+            (0..)
+                .zip(records)
+                .map(|(partition, first)| found(partition, (0, 10), (8, 10), first))
+                .collect()
+        };
+        for (order, expected) in [
+            (ResultOrder::NewestFirst, [0, 4]),
+            (ResultOrder::OldestFirst, [1, 4]),
+        ] {
+            assert_eq!(outranked(order, firsts(), 2), expected.map(PartitionIndex).into());
+        }
     }
 
     #[test]

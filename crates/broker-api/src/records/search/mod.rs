@@ -34,7 +34,7 @@ use tonic::{Request, Status};
 use super::{RecordsService, deadline, fetch, isolation, known, leaders, status};
 use crate::records::selection::RecordSelection;
 use broker::service::{CallerScopedBrokerService, TopicRef};
-use merge::{PartitionMatches, merge};
+use merge::{PartitionMatches, merge, outranked};
 use ranges::{AdaptiveOffsetsPerScan, OffsetRange, ResultOrder};
 use scan::{RangeMatches, SearchCriteria, SearchScanCounters};
 
@@ -47,6 +47,8 @@ const BUDGET: (u64, Duration) = (1 << 30, Duration::from_secs(60));
 /// The number of offsets per partition that a search with a filter scans first. Later scans adapt their size to the
 /// record size.
 const INITIAL_SCAN_OFFSETS: i64 = 1000;
+/// The offsets that are read to find a partition's first record. One of them may be a transaction's marker.
+const FIRST_RECORD_OFFSETS: i64 = 2;
 /// The maximum number of record searches that may scan logs at the same time on one broker.
 const MAX_CONCURRENT_SCANS: usize = 4;
 /// The number of partitions that one search scans concurrently.
@@ -198,17 +200,28 @@ impl RecordSearch {
         let order = self.wanted.order;
         let missing = self.limit - self.progress.found as usize;
         let room = MAX_BUFFERED_MATCH_BYTES / self.left.len().max(1);
-        let parts = self.left.iter().map(|left| {
-            let part = left.next_part(order, self.pace.offsets());
-            // The first round of a search without a filter takes exactly the records that it needs.
-            let is_exact = self.progress.scanned == 0 && self.wanted.selection.is_unfiltered();
-            let bounds = if is_exact { part } else { *left };
-            (*left, RangeMatches::new(order, part, bounds, missing, room))
+        // The first round of a search without a filter takes exactly the records that it needs.
+        let is_exact = self.progress.scanned == 0 && self.wanted.selection.is_unfiltered();
+        let mut skipped = BTreeSet::new();
+        if is_exact && self.left.len() > 2 * missing {
+            let firsts = self.scan_each(|left| {
+                let part = left.next_part(order, FIRST_RECORD_OFFSETS);
+                RangeMatches::new(order, part, part, 1, room)
+            });
+            let (firsts, costs): (_, Vec<_>) = firsts.await?.into_iter().unzip();
+            self.progress.scanned_bytes += costs.iter().map(|cost| cost.bytes).sum::<u64>();
+            skipped = outranked(order, firsts, missing);
+        }
+        let scans = self.scan_each(|left| {
+            let offsets = if skipped.contains(&left.partition) {
+                0
+            } else {
+                self.pace.offsets()
+            };
+            let part = left.next_part(order, offsets);
+            RangeMatches::new(order, part, if is_exact { part } else { left }, missing, room)
         });
-        let this = &*self;
-        let scans = stream::iter(parts.collect::<Vec<_>>()).map(|(left, part)| this.scan_range(left, part));
-        let scans: Vec<(PartitionMatches, SearchScanCounters)> =
-            scans.buffered(MAX_CONCURRENT_PARTITIONS).try_collect().await?;
+        let scans = scans.await?;
         let mut cost = SearchScanCounters::default();
         let found = scans.into_iter().map(|(found, part)| {
             cost.bytes += part.bytes;
@@ -239,6 +252,16 @@ impl RecordSearch {
             record: Some(record),
         });
         Ok((records.collect(), end))
+    }
+
+    /// Scans the part that `part_of` chooses from each partition's remaining range.
+    async fn scan_each(
+        &self,
+        part_of: impl Fn(OffsetRange) -> RangeMatches,
+    ) -> Result<Vec<(PartitionMatches, SearchScanCounters)>, Status> {
+        let parts: Vec<_> = self.left.iter().map(|&left| (left, part_of(left))).collect();
+        let scans = stream::iter(parts).map(|(left, part)| self.scan_range(left, part));
+        scans.buffered(MAX_CONCURRENT_PARTITIONS).try_collect().await
     }
 
     async fn scan_range(

@@ -78,7 +78,7 @@ impl RangeMatches {
 
     /// The next offset to read, or `None` if the range is finished.
     pub(super) fn next(&self, reached: i64) -> Option<i64> {
-        (reached < self.part.until).then_some(reached.max(self.part.from))
+        Some(reached.max(self.part.from)).filter(|&next| next < self.part.until)
     }
 
     /// The size of the read at `next` that reaches the end of the range, as far as the batches so far predict it. The first

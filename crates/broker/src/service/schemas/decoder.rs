@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use protocol::grpc::v1::{DecodedPayload, TopicSchema};
 use schema_worker::{CpuAccount, WorkerQueue};
 use schemas::payload::{FramedPayload, RecordPart, SchemaIdentifier};
-use schemas::tasks::{DecodedBody, TaskRunner};
+use schemas::tasks::{DecodedBody, FieldExcerpts, TaskRunner};
 use schemas::{JsonStyle, RegistryError, RegistryErrorCode, SchemaSource, SchemaVersion, TimeField, subject};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -157,6 +157,31 @@ impl RecordDecoder {
             }
         }
         Ok(results)
+    }
+
+    /// The top-level fields with these names in values of one schema, on a blocking thread. It is `None` after any error,
+    /// which [`Self::decode`] would report.
+    pub fn excerpts(
+        &self,
+        identifier: SchemaIdentifier,
+        bodies: &[&[u8]],
+        names: &[String],
+    ) -> Option<FieldExcerpts> {
+        let (snapshot, view) = (self.cache().latest(), self.service.view());
+        let subject = RecordPart::Value.subject(&self.topic);
+        let version = snapshot
+            .registry
+            .find(identifier, &subject)
+            .find(|version| may_read(&view, &version.subject))?;
+        let source = snapshot.registry.source_for_reading(version).ok()?;
+        if self.style != JsonStyle::Readable || self.rejected.lock().contains_key(&source.key()) {
+            return None;
+        }
+        let (workers, account) = (&self.cache().workers, CpuAccount::default());
+        let task = |runner: &dyn TaskRunner| source.excerpts(runner, bodies, names);
+        workers
+            .run_blocking(WorkerQueue::Decoding, &self.cancel, &account, task)
+            .ok()
     }
 
     /// Decodes keys or values that name no schema with the one that their topic names. The result is empty if there is none.

@@ -18,9 +18,7 @@ use crate::json::{Outline, count_members};
 use crate::json_schema::numbers::RoundedNumbers;
 use crate::limits::{DECODED_BYTES, JSON_DEPTH};
 use crate::payload::write_zigzag;
-
-/// The most fields of a record whose members may come in any order. Finding each takes time in proportion to them.
-const MAX_UNORDERED_FIELDS: usize = 64;
+use crate::streaming::{NextKey, give_up, put_in_order};
 
 impl AvroSchema {
     /// Appends what [`Self::encode`] would, and returns true, or else leaves `out` unchanged. `outline` is that of `text`.
@@ -98,10 +96,6 @@ struct NextValue<'s, 'a> {
     depth: usize,
 }
 
-fn give_up<E: Error>() -> E {
-    E::custom("")
-}
-
 impl<'de> DeserializeSeed<'de> for NextValue<'_, '_> {
     type Value = ();
 
@@ -171,7 +165,12 @@ impl<'de> Visitor<'de> for NextValue<'_, '_> {
         // Each field is appended when it comes, and moved to its place at the end.
         let mut written: Vec<Option<Range<usize>>> = vec![None; fields.len()];
         let (start, mut expected) = (stream.encoder.out.len(), 0);
-        while let Some(position) = members.next_key_seed(NextKey { fields, expected })? {
+        let is_named = |field: &AvroField, key: &str| field.name == key;
+        while let Some(position) = members.next_key_seed(NextKey {
+            fields,
+            expected,
+            is_named,
+        })? {
             let from = stream.encoder.out.len();
             members.next_value_seed(stream.next_value(fields[position].type_index, depth + 1))?;
             if written[position]
@@ -194,50 +193,8 @@ impl<'de> Visitor<'de> for NextValue<'_, '_> {
                 .map_err(|_| give_up::<A::Error>())?;
             *range = Some(from..encoder.out.len());
         }
-        if !written.iter().flatten().is_sorted_by_key(|range| range.start) {
-            let unordered = encoder.out.split_off(start);
-            for range in written.into_iter().flatten() {
-                encoder
-                    .out
-                    .extend(&unordered[range.start - start..range.end - start]);
-            }
-        }
+        put_in_order(encoder.out, start, &written);
         Ok(())
-    }
-}
-
-/// The next key of a record, which becomes the position of its field. The search begins at `expected`.
-struct NextKey<'a> {
-    fields: &'a [AvroField],
-    expected: usize,
-}
-
-impl<'de> DeserializeSeed<'de> for NextKey<'_> {
-    type Value = usize;
-
-    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<usize, D::Error> {
-        parser.deserialize_str(self)
-    }
-}
-
-impl Visitor<'_> for NextKey<'_> {
-    type Value = usize;
-
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("the name of a field")
-    }
-
-    fn visit_str<E: Error>(self, key: &str) -> Result<usize, E> {
-        let Self { fields, expected } = self;
-        let earlier = if fields.len() <= MAX_UNORDERED_FIELDS {
-            0..expected
-        } else {
-            0..0
-        };
-        let mut positions = (expected..fields.len()).chain(earlier);
-        positions
-            .find(|&position| fields[position].name == key)
-            .ok_or_else(give_up)
     }
 }
 
