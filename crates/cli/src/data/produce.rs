@@ -41,6 +41,7 @@ const MAX_LINE_BYTES_PER_RECORD_BYTE: u64 = 8;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long to wait for acknowledgements before checking again. The library's waits do not end early when they arrive.
 const WAIT_STEP: Duration = Duration::from_millis(2);
+const PRODUCER_ID_RETRY: Duration = Duration::from_millis(500);
 
 /// The format of standard input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -235,7 +236,7 @@ impl ProduceArgs {
         if std::io::stderr().is_terminal() {
             hints::missing_topic(&self.client.target(), &self.topic);
         }
-        let mut has_plain_json = false;
+        let (mut has_plain_json, mut is_producer_new) = (false, true);
         let counts = Arc::new(DeliveryCounts::default());
         let mut producer = create_producer(&config, &counts)?;
         let mut destination = Destination::new(&self.client, &self.topic);
@@ -259,6 +260,7 @@ impl ProduceArgs {
             Input::Lines(InputLines::new(stdin, max_line_bytes))
         };
         let progress = progress();
+        let shows_progress = !progress.is_hidden();
         let mut send_all = || {
             while let Some(record) = self.read(&mut input, &mut encoder)? {
                 if is_hash_open && record.key.is_some() && self.partition_of(&record).is_none() {
@@ -268,6 +270,7 @@ impl ProduceArgs {
                         // A producer's partitioner is fixed. The flush keeps the records in order.
                         flush(&producer)?;
                         producer = create_producer(config.set("partitioner", found), &counts)?;
+                        is_producer_new = true;
                     }
                 }
                 // librdkafka replaces 0 with the current time.
@@ -284,9 +287,15 @@ impl ProduceArgs {
                     !counts.is_denied.load(Ordering::Relaxed),
                     "an earlier record was denied"
                 );
+                if std::mem::take(&mut is_producer_new) {
+                    prompt_producer_id(&producer, &self.topic);
+                }
                 self.send(&producer, &record)?;
                 counts.sent.fetch_add(1, Ordering::Relaxed);
-                progress.set_position(counts.acknowledged());
+                // Even a hidden bar would read the clock.
+                if shows_progress {
+                    progress.set_position(counts.acknowledged());
+                }
             }
             anyhow::Ok(())
         };
@@ -435,6 +444,19 @@ fn create_producer(
 ) -> anyhow::Result<ThreadedProducer<DeliveryReportContext>> {
     let producer = config.create_with_context(DeliveryReportContext(Arc::clone(counts)));
     producer.context("cannot create a producer")
+}
+
+/// librdkafka asks for a producer id after a metadata response if it is connected to one of the listed brokers, and otherwise
+/// only every [`PRODUCER_ID_RETRY`]. The first response comes from a bootstrap server, so it takes a second one.
+fn prompt_producer_id(producer: &ThreadedProducer<DeliveryReportContext>, topic: &str) {
+    let fetch = |_| {
+        producer
+            .client()
+            .fetch_metadata(Some(topic), PRODUCER_ID_RETRY)
+            .map(drop)
+    };
+    // Sending the records reports any lasting error.
+    let _ = (0..2).try_for_each(fetch);
 }
 
 /// Waits until every record is acknowledged or has failed.

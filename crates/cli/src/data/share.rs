@@ -30,6 +30,8 @@ const SLOW_PRINTING: Duration = Duration::from_millis(250);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Leaders are fetched from in turn, so an idle one must not hold a fetch for long.
 const FETCH_WAIT: Duration = Duration::from_millis(50);
+/// After a round without records, a record waits at most about this long for the fetches from the other leaders.
+const IDLE_WAIT: Duration = Duration::from_millis(250);
 /// A share fetch does not report the end of a partition, so `--exit` waits this long for a record.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -127,6 +129,15 @@ fn next_fetch_records(records: u64, output: impl AsFd) -> u64 {
     }
 }
 
+/// How long a fetch may wait in a round over this many leaders.
+fn fetch_wait(leaders: usize, was_idle: bool) -> Duration {
+    if was_idle {
+        (IDLE_WAIT / leaders.saturating_sub(1).max(1) as u32).max(FETCH_WAIT)
+    } else {
+        FETCH_WAIT
+    }
+}
+
 struct PrintingMember {
     runtime: Runtime,
     consumer: ShareConsumer,
@@ -140,15 +151,18 @@ struct PrintingMember {
 
 impl PrintingMember {
     fn run(&mut self, exit_when_idle: bool, stop: &CancellationToken) -> anyhow::Result<()> {
-        let mut idle_since = Instant::now();
+        let (mut idle_since, mut is_idle) = (Instant::now(), false);
         while self.printed < self.limit && !stop.is_cancelled() {
             let printed_before = self.printed;
             let assignment = self.runtime.block_on(self.consumer.assignment());
             let assignment = self.unless_retriable(assignment)?.unwrap_or_default();
-            let mut is_idle = !assignment.is_empty();
+            let (leaders, was_idle) = (assignment.len(), is_idle);
+            is_idle = leaders > 0;
             for (leader, partitions) in assignment {
                 is_idle &= match leader {
-                    Some(leader) if self.printed < self.limit => self.poll(leader, &partitions)?,
+                    Some(leader) if self.printed < self.limit => {
+                        self.poll(leader, &partitions, fetch_wait(leaders, was_idle && is_idle))?
+                    }
                     _ => false,
                 };
             }
@@ -166,7 +180,7 @@ impl PrintingMember {
     }
 
     /// Fetches, prints and accepts. Returns whether the leader responded that it has no records.
-    fn poll(&mut self, leader: BrokerId, partitions: &LedPartitions) -> anyhow::Result<bool> {
+    fn poll(&mut self, leader: BrokerId, partitions: &LedPartitions, wait: Duration) -> anyhow::Result<bool> {
         // A fetch uses up a delivery of each record, and the group drops a record after its last delivery.
         let output = self.runtime.block_on(output_state());
         ensure!(
@@ -182,7 +196,7 @@ impl PrintingMember {
         let max_records = (self.limit - self.printed).min(self.fetch_records) as i32;
         let fetched = self
             .runtime
-            .block_on(self.consumer.fetch(leader, partitions, max_records, FETCH_WAIT));
+            .block_on(self.consumer.fetch(leader, partitions, max_records, wait));
         let Some(acquired) = self.unless_retriable(fetched)? else {
             return Ok(false);
         };
@@ -281,6 +295,12 @@ mod tests {
     use std::io::Write;
 
     use super::*;
+
+    #[test]
+    fn an_idle_member_fetches_rarely_and_a_busy_one_waits_briefly() {
+        let millis = |was_idle| [1, 2, 3, 20].map(|leaders| fetch_wait(leaders, was_idle).as_millis());
+        assert_eq!([millis(true), millis(false)], [[250, 250, 125, 50], [50; 4]]);
+    }
 
     #[test]
     fn fetches_grow_only_while_the_pipe_is_drained() {

@@ -27,9 +27,14 @@ pub(super) struct NumberFormat {
 }
 
 impl NumberFormat {
+    /// Whether the text is a number that needs no change.
+    fn is_own_json(&self, text: &str) -> bool {
+        plain_places(text).is_some_and(|places| places == 0 || self.mark == Some(DecimalMark::Point))
+    }
+
     /// The JSON of a number, or `None` for other text. Fails if the text could be two numbers, or has the other mark.
     fn parse(&mut self, text: &str, kind: FieldKind) -> anyhow::Result<Option<String>> {
-        if is_plain_integer(text) {
+        if self.is_own_json(text) {
             return Ok(Some(text.to_owned()));
         }
         let (point, comma) = (number(text, '.'), number(text, ','));
@@ -61,9 +66,18 @@ impl NumberFormat {
     }
 }
 
-/// Whether the text is its own JSON with either decimal mark, because it has only digits, and no leading zero.
-pub(super) fn is_plain_integer(text: &str) -> bool {
-    matches!(text.as_bytes(), [b'1'..=b'9', rest @ ..] if rest.iter().all(u8::is_ascii_digit))
+/// The digits after the decimal point of a JSON number that has no exponent, or `None` for other text.
+pub(super) fn plain_places(text: &str) -> Option<usize> {
+    let unsigned = text.as_bytes().strip_prefix(b"-").unwrap_or(text.as_bytes());
+    let digits = unsigned.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    match unsigned.split_at(digits) {
+        ([] | [b'0', _, ..], _) => None,
+        (_, []) => Some(0),
+        (_, [b'.', fraction @ ..]) if !fraction.is_empty() && fraction.iter().all(u8::is_ascii_digit) => {
+            Some(fraction.len())
+        }
+        _ => None,
+    }
 }
 
 /// The JSON of a number with this decimal mark, and with optional groups of three digits.
@@ -111,8 +125,19 @@ pub(super) fn write_json(
     field: FieldType,
     numbers: &mut NumberFormat,
 ) -> anyhow::Result<bool> {
-    if field.kind == FieldKind::Text && field.element.is_none() && !cell.is_empty() {
-        serde_json::to_writer(out, cell)?;
+    let is_own_json = match field.kind {
+        _ if field.element.is_some() => false,
+        FieldKind::Text if !cell.is_empty() => {
+            serde_json::to_writer(out, cell)?;
+            return Ok(true);
+        }
+        FieldKind::Boolean | FieldKind::Json if matches!(cell, "true" | "false") => true,
+        FieldKind::Integer => plain_places(cell) == Some(0),
+        FieldKind::Number | FieldKind::Json => numbers.is_own_json(cell),
+        _ => false,
+    };
+    if is_own_json {
+        out.extend_from_slice(cell.as_bytes());
         return Ok(true);
     }
     let json = to_json(cell, field, numbers)?;

@@ -4,6 +4,7 @@ use std::io::{Cursor, Read};
 
 use anyhow::{Context, ensure};
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
+use csv::ByteRecord;
 use encoding_rs::{Encoding, IBM866, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 
@@ -11,6 +12,9 @@ use crate::printable::eprint_line;
 
 /// The first bytes of .xlsx and .ods files, and of .xls files.
 const WORKBOOK_SIGNATURES: [&[u8]; 2] = [b"PK\x03\x04", b"\xD0\xCF\x11\xE0"];
+
+/// The memory that a cell keeps for the next row. Each column could otherwise keep that of its longest cell.
+const KEPT_CELL_BYTES: usize = 256;
 
 pub(super) fn parse_encoding(name: &str) -> Result<&'static Encoding, &'static str> {
     Encoding::for_label_no_replacement(name.as_bytes())
@@ -123,12 +127,25 @@ impl Charset {
         Ok(())
     }
 
-    pub(super) fn decode(self, cell: &[u8]) -> String {
+    /// Replaces `cells` with those of a checked row, and reuses their memory.
+    pub(super) fn decode(self, row: &ByteRecord, cells: &mut Vec<String>) {
         let encoding = if matches!(self, Self::Windows1252) {
             WINDOWS_1252
         } else {
             UTF_8
         };
-        encoding.decode_without_bom_handling(cell).0.into_owned()
+        let bytes = row.as_slice();
+        let whole = str::from_utf8(bytes)
+            .ok()
+            .filter(|text| encoding == UTF_8 || text.is_ascii());
+        cells.resize_with(row.len(), String::new);
+        for (range, cell) in (0..).map_while(|index| row.range(index)).zip(cells) {
+            cell.clear();
+            cell.shrink_to(KEPT_CELL_BYTES);
+            match whole.and_then(|text| text.get(range.clone())) {
+                Some(text) => cell.push_str(text),
+                None => cell.push_str(&encoding.decode_without_bom_handling(&bytes[range]).0),
+            }
+        }
     }
 }

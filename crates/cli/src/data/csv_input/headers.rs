@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use anyhow::{bail, ensure};
 use regex::Regex;
 
-use super::rows::Row;
+use super::rows::{Row, is_blank};
 
 /// A record may have this many names in their own columns by chance, as `name,type,text` has under `name,type,size`.
 const NAMES_BY_CHANCE: usize = 2;
@@ -30,10 +30,16 @@ pub(super) fn is_value(cell: &str) -> bool {
     is_number || VALUE.is_match(cell)
 }
 
-/// The first character of an ASCII name in lower case, and a bit for its length. Neither depends on the name's case.
+/// The first character of an ASCII name in lower case, and a bit for its length and last character. Neither depends on the
+/// name's case.
 fn shape(name: &str) -> Option<(usize, u64)> {
-    let initial = name.bytes().next().filter(|_| name.is_ascii())?;
-    Some((initial.to_ascii_lowercase().into(), 1 << (name.len() % 64)))
+    let lower = |byte: &u8| usize::from(byte.to_ascii_lowercase());
+    let (initial, last) = name
+        .as_bytes()
+        .first()
+        .zip(name.as_bytes().last())
+        .filter(|_| name.is_ascii())?;
+    Some((lower(initial), 1 << ((name.len() + 5 * lower(last)) % 64)))
 }
 
 /// What a row after the first is.
@@ -51,7 +57,7 @@ pub(super) struct Headers {
     is_first_quoted: bool,
     /// The index in `first` of each name. A name is also found in lower case, unless another column has that name.
     indexes: HashMap<String, usize>,
-    /// For each ASCII letter or other character, a bit for the length of each name in `indexes` that begins with it. Nearly
+    /// For each ASCII letter or other character, the bit of the [`shape`] of each name in `indexes` that begins with it. Nearly
     /// every cell of a record is ruled out by that alone.
     shapes: [u64; 128],
     named_columns: usize,
@@ -96,7 +102,12 @@ impl Headers {
     }
 
     fn index_of(&self, cell: &str) -> Option<usize> {
-        let name = cell.trim();
+        let is_trimmed = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_graphic);
+        let name = if is_trimmed(cell.as_bytes().first()) && is_trimmed(cell.as_bytes().last()) {
+            cell
+        } else {
+            cell.trim()
+        };
         if shape(name).is_some_and(|(initial, length)| self.shapes[initial] & length == 0) {
             return None;
         }
@@ -109,11 +120,14 @@ impl Headers {
     /// Classifies `row`. If it is a header, the following rows are read by it. Fails for a header with other columns.
     pub(super) fn switch_to(&mut self, row: &Row) -> anyhow::Result<RowKind> {
         self.check_line_end(row)?;
+        if self.named_columns > 0 && row.cells.iter().all(|cell| self.index_of(cell).is_none()) {
+            return Ok(RowKind::Record);
+        }
         let cells = row.cells.iter().enumerate();
         let found: HashMap<usize, usize> = cells
             .filter_map(|(position, cell)| Some((self.index_of(cell)?, position)))
             .collect();
-        let filled = row.cells.iter().filter(|cell| !cell.trim().is_empty()).count();
+        let filled = row.cells.iter().filter(|cell| !is_blank(cell)).count();
         if found.len() == self.named_columns && filled == self.named_columns {
             // One word is weak evidence, so it must be written exactly as in the first header.
             let is_copy = row.is_quoted == self.is_first_quoted && row.names() == self.first;

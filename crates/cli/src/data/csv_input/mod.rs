@@ -258,7 +258,7 @@ impl<'a> CsvRecords<'a> {
         };
         for (index, cell) in cells.iter().enumerate() {
             ensure!(
-                self.headers.is_named(index) || cell.trim().is_empty(),
+                self.headers.is_named(index) || rows::is_blank(cell),
                 "column {} has \"{cell:.60}\" but no name in the first row: name it, remove any title above the header, or \
                  put quotes around cells that contain {:?}",
                 index + 1,
@@ -277,7 +277,7 @@ impl<'a> CsvRecords<'a> {
         for (index, column) in self.columns.iter().enumerate() {
             let Some(field) = column.field else { continue };
             let start = value.len();
-            value.extend(column.member_prefix.as_bytes());
+            value.extend_from_slice(column.member_prefix.as_bytes());
             if cells::write_json(&mut value, cell(index)?, field, &mut self.numbers)
                 .with_context(|| in_column(index))?
             {
@@ -304,6 +304,7 @@ impl<'a> CsvRecords<'a> {
             Some((index, KeyFormat::Field(kind))) => to_json(index, key_type(kind))?
                 .map(|json| format!("{{{}{json}}}", self.columns[index].member_prefix)),
         };
+        self.rows.reuse(cells);
         Ok(Some(InputRecord {
             partition: None,
             timestamp: None,

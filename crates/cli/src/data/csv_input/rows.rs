@@ -26,6 +26,11 @@ fn is_line_end(byte: u8) -> bool {
     matches!(byte, b'\r' | b'\n')
 }
 
+/// Whether a cell has only white space.
+pub(super) fn is_blank(cell: &str) -> bool {
+    cell.chars().all(char::is_whitespace)
+}
+
 /// Keeps the text of the current row, because the library neither limits a row, nor checks its quotes, nor counts CR as a line.
 struct RecordingReader<'a> {
     input: Box<dyn Read + 'a>,
@@ -94,6 +99,8 @@ pub(super) struct Rows<'a> {
     reader: Reader<RecordingReader<'a>>,
     /// The buffer for a row's cells.
     record: ByteRecord,
+    /// The cells of an earlier row, whose memory the next one uses.
+    spare_cells: Vec<String>,
     charset: Charset,
     separator: u8,
     /// Whether a space follows each separator of the header. It is then no part of a cell.
@@ -130,6 +137,7 @@ impl<'a> Rows<'a> {
         let mut rows = Self {
             reader: csv_reader(input, separator),
             record: ByteRecord::new(),
+            spare_cells: Vec::new(),
             charset,
             separator,
             is_spaced: false,
@@ -206,16 +214,21 @@ impl<'a> Rows<'a> {
             }
             check_quotes(line, row)?;
             self.charset.check(&text)?;
-            let cells: Vec<String> = row.iter().map(|cell| self.charset.decode(cell)).collect();
-            if cells.iter().any(|cell| !cell.trim().is_empty()) {
+            self.charset.decode(row, &mut self.spare_cells);
+            if !self.spare_cells.iter().all(|cell| is_blank(cell)) {
                 let is_quoted = line.starts_with(b"\"");
                 return Ok(Some(Row {
-                    cells,
+                    cells: std::mem::take(&mut self.spare_cells),
                     begins_file,
                     is_quoted,
                 }));
             }
         }
+    }
+
+    /// Takes back the cells of a row.
+    pub(super) fn reuse(&mut self, cells: Vec<String>) {
+        self.spare_cells = cells;
     }
 
     /// Removes the space after each separator, if the header has such spaces.
@@ -286,6 +299,9 @@ fn detected_separator(found: [bool; 4]) -> anyhow::Result<u8> {
 
 /// Checks that each quoted cell ends with its quote. The library would silently add the following rows to an unclosed one.
 fn check_quotes(mut text: &[u8], row: &ByteRecord) -> anyhow::Result<()> {
+    if memchr::memchr(b'"', text).is_none() {
+        return Ok(());
+    }
     for (index, cell) in row.iter().enumerate() {
         let mut length = cell.len();
         if text.starts_with(b"\"") {

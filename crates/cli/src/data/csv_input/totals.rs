@@ -3,7 +3,7 @@
 //! Such a row shows at least two of three signs: a label such as "Total", a first cell that breaks the pattern of its column,
 //! and the sums of the rows above it. The last two need no knowledge of the file's language.
 
-use super::{cells, headers};
+use super::{cells, headers, rows};
 
 const LABELS: [&str; 14] = [
     "total",
@@ -51,27 +51,45 @@ struct Sums {
 pub(super) struct ColumnTotals {
     all: Sums,
     since_subtotal: Sums,
+    /// Those of the last row, whose memory the next one uses.
+    amounts: Vec<Option<Readings>>,
     has_empty_first_cell: bool,
     has_text_in_first_cell: bool,
 }
 
+fn has_many_letters(cell: &str) -> bool {
+    if cell.is_ascii() {
+        cell.bytes()
+            .filter(u8::is_ascii_alphabetic)
+            .nth(MAX_UNIT_LETTERS)
+            .is_some()
+    } else {
+        cell.chars()
+            .filter(|character| character.is_alphabetic())
+            .nth(MAX_UNIT_LETTERS)
+            .is_some()
+    }
+}
+
 /// Reads a number as a spreadsheet formats it, such as `-$1.50`, `($1.50)` or `4,50 kr`.
 fn amount(cell: &str) -> Option<Readings> {
-    let mut letters = cell.chars().filter(|character| character.is_alphabetic());
-    if cell.len() > MAX_CELL_BYTES || letters.nth(MAX_UNIT_LETTERS).is_some() {
+    if cell.len() > MAX_CELL_BYTES || has_many_letters(cell) {
         return None;
     }
-    let first = cell.find(|character: char| character.is_ascii_digit() || character == '.')?;
-    let text = cell[first..].trim_end_matches(|character: char| !character.is_ascii_digit());
-    let is_negative = cell[..first].contains(['-', '−', '(']);
-    let readings = ['.', ','].map(|mark| {
-        let magnitude: f64 = if cells::is_plain_integer(text) {
-            text.parse().ok()?
-        } else {
-            cells::number(text, mark)?.parse().ok()?
-        };
-        Some(if is_negative { -magnitude } else { magnitude })
-    });
+    let first = cell
+        .bytes()
+        .position(|byte| byte.is_ascii_digit() || byte == b'.')?;
+    let text = &cell[first..=cell.bytes().rposition(|byte| byte.is_ascii_digit())?];
+    let is_negative = first > 0 && cell[..first].contains(['-', '−', '(']);
+    let read = |mark| cells::number(text, mark)?.parse::<f64>().ok();
+    let magnitudes = match cells::plain_places(text) {
+        Some(0) => [text.parse().ok(); 2],
+        // Only before three digits can a point separate thousands.
+        Some(3) | None => [read('.'), read(',')],
+        Some(_) => [text.parse().ok(), None],
+    };
+    let readings = magnitudes
+        .map(|magnitude| magnitude.map(|magnitude: f64| if is_negative { -magnitude } else { magnitude }));
     (readings != [None; 2]).then(|| readings.map(|reading| reading.unwrap_or(f64::NAN)))
 }
 
@@ -106,9 +124,11 @@ impl Sums {
 impl ColumnTotals {
     /// Classifies the next row, and adds it to the sums if it is a record.
     pub(super) fn is_totals_row(&mut self, cells: &[String]) -> bool {
-        let amounts: Vec<_> = cells.iter().map(|cell| amount(cell)).collect();
+        let mut amounts = std::mem::take(&mut self.amounts);
+        amounts.clear();
+        amounts.extend(cells.iter().map(|cell| amount(cell)));
         let numbers = amounts.iter().flatten().count();
-        let is_filled = |cell: &&String| !cell.trim().is_empty();
+        let is_filled = |cell: &&String| !rows::is_blank(cell);
         let is_first_empty = cells.first().is_none_or(|cell| !is_filled(&cell));
         let is_first_new_text = !self.has_text_in_first_cell
             && !is_first_empty
@@ -137,6 +157,7 @@ impl ColumnTotals {
             self.has_empty_first_cell |= is_first_empty;
             self.has_text_in_first_cell |= is_first_new_text;
         }
+        self.amounts = amounts;
         is_totals
     }
 }
