@@ -5,6 +5,8 @@
 //! against the newest received image. If heartbeat responses are overdue, the in-sync replicas or the controller must
 //! confirm every response.
 
+use std::sync::Arc;
+
 use coordinator::runtime::placement;
 use metadata::ClusterImage;
 use protocol::{BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
@@ -50,13 +52,17 @@ impl LeadershipCheck {
         let newest = if is_confirmed {
             self.images.received()
         } else {
-            let current = self.controller.current_received_image().await;
+            // Boxed, so that the usual request does not carry the state of a call to the controller.
+            let current = Box::pin(self.controller.current_received_image()).await;
             current.map_err(|_| ErrorCode::CoordinatorNotAvailable)?
         };
-        match (
-            self.leadership(image_at_request, key),
-            self.leadership(&newest, key),
-        ) {
+        let then = self.leadership(image_at_request, key);
+        let now = if std::ptr::eq(image_at_request, Arc::as_ptr(&newest)) {
+            then
+        } else {
+            self.leadership(&newest, key)
+        };
+        match (then, now) {
             (Some(then), Some(now)) if then == now => Ok(()),
             // Another broker may have led in between.
             (Some((then, _)), Some((now, _))) if then == now => Err(ErrorCode::CoordinatorLoadInProgress),

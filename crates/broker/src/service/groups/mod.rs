@@ -110,7 +110,7 @@ impl CallerScopedBrokerService {
         }
         let caller = self.member(api_version);
         if matches!(requested, GroupRequest::FetchOffsets { .. }) {
-            return self.fetch_current_offsets(grant, caller, requested).await;
+            return Box::pin(self.fetch_current_offsets(grant, caller, requested)).await;
         }
         self.broker(grant).groups.call(caller, requested).await
     }
