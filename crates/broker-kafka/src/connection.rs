@@ -25,7 +25,7 @@ use super::handlers::api_versions;
 use super::in_flight::{InFlightRequest, RequestOutcome, RequestStarter};
 use super::login::{SaslAuthenticator, SaslLoginError};
 use super::response_writer::ResponseWriter;
-use super::turn_away::{self, Intent, TurnAwayGate};
+use super::turn_away::{Intent, TurnAwayGate};
 use super::{EncodedResponse, dispatch};
 use broker::clients::caller::{CallerIdentity, ClientConnection};
 use broker::clients::memory::MemoryReservation;
@@ -171,7 +171,8 @@ async fn run(
             }
             let passing = Box::pin(gate.pass(&node, &nobody, "", Intent::Introduction));
             if stop.run_until_cancelled(passing).await != Some(true) {
-                Box::pin(turn_away::close(frames.stream(), false)).await;
+                stop.run_until_cancelled(Box::pin(gate.close(frames.stream(), false)))
+                    .await;
                 return Ok(());
             }
         };
@@ -210,24 +211,25 @@ async fn run(
         }
         // The requests that have begun are answered first.
         let is_turned_away = starting.is_none() && gate.is_closed();
-        if is_turned_away && is_long_poll && gate.is_leaving() {
-            // A JoinGroup would wait for members that have left.
-            in_flight.clear();
-            bytes_in_flight = 0;
-        }
-        if is_turned_away && in_flight.is_empty() {
-            let intent = match &held {
+        // A JoinGroup would wait for members that have left.
+        let drops_poll = is_turned_away && is_long_poll && gate.is_leaving() && !in_flight.is_empty();
+        if drops_poll || (is_turned_away && in_flight.is_empty()) {
+            let mut intent = match &held {
                 None => Intent::Idle,
                 Some(RequestOrUnsupportedApiVersions::Request(next)) => Intent::of(next.api.key),
                 Some(RequestOrUnsupportedApiVersions::UnknownApiVersions { .. }) => Intent::Introduction,
             };
-            if intent.is_discarded() {
+            if let Some(discarded) = intent.discarded().filter(|_| !gate.is_leaving()) {
                 // The link that must catch up needs client memory too.
-                (held, memory) = (None, MemoryReservation::default());
+                (intent, held, memory) = (discarded, None, MemoryReservation::default());
             }
-            let passing = Box::pin(gate.pass(&node, &client, principal.as_str(), intent));
-            if stop.run_until_cancelled(passing).await != Some(true) {
-                let close = Box::pin(turn_away::close(frames.stream(), has_responses));
+            let may_go_on = !drops_poll && {
+                let passing = Box::pin(gate.pass(&node, &client, principal.as_str(), intent));
+                stop.run_until_cancelled(passing).await == Some(true)
+            };
+            if !may_go_on {
+                drop((in_flight, held, memory));
+                let close = Box::pin(gate.close(frames.stream(), has_responses));
                 stop.run_until_cancelled(close).await;
                 return Ok(());
             }
@@ -266,8 +268,8 @@ async fn run(
                 (RequestOrUnsupportedApiVersions::Request(checked), None) => {
                     only_produce = checked.api.key == ApiKey::Produce;
                     is_fetch = matches!(checked.api.key, ApiKey::Fetch | ApiKey::ShareFetch);
-                    is_long_poll =
-                        is_fetch || matches!(checked.api.key, ApiKey::JoinGroup | ApiKey::SyncGroup);
+                    is_long_poll = !gate.is_leaving()
+                        && (is_fetch || matches!(checked.api.key, ApiKey::JoinGroup | ApiKey::SyncGroup));
                     has_responses |= checked.api.key != ApiKey::ApiVersions;
                     // A mirror link's own client id follows the one with which it introduces itself.
                     if let (None, ServingNode::Broker(broker)) = (&listed, &node)

@@ -11,7 +11,7 @@ use protocol::{ApiKey, guard};
 use super::{
     EncodedResponse, RequestContext,
     api::{self, KafkaApi},
-    audit,
+    audit, refusals,
     request::EncodeError,
 };
 
@@ -140,6 +140,11 @@ pub(crate) fn begin(
     request: RequestContext,
     body: Bytes,
 ) -> Result<RequestDispatchFuture, FatalRequestError> {
+    if request.is_redirected()
+        && let Some(refuse) = refusals::of(api.key)
+    {
+        return Ok(started(ready(refuse(&request, body).map(Some))));
+    }
     (api.begin)(request, body)
 }
 

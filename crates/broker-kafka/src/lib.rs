@@ -27,6 +27,7 @@ mod known_codes;
 pub mod listener;
 mod login;
 mod os;
+mod refusals;
 mod rejected_batches;
 mod request;
 mod response_writer;

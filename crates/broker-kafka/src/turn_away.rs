@@ -1,8 +1,8 @@
 //! Keeps Kafka clients from working while `ottla.clients.turned.away` says so, and leads them to the new primary.
 //!
 //! During a reversal their requests wait, so that they use up no retries. Afterwards, Metadata and FindCoordinator are answered
-//! with the new primary's brokers, and any other request closes its connection. An error response would not do: if both clusters
-//! have the same broker ids, most clients would keep the connection to the old broker with the leader's id.
+//! with the new primary's brokers, and no other request is carried out. Such a request soon closes its connection: if both
+//! clusters have the same broker ids, most clients would keep the connection to the old broker with the leader's id.
 //!
 //! If the new primary cannot be asked, no request is answered, not even ApiVersions. A client that can reach none of the brokers
 //! it knows may then resolve its bootstrap servers again.
@@ -19,6 +19,8 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::refusals;
+
 /// The start of the client id with which mirror links introduce themselves. This is routing and not access control, so the id
 /// need not be authenticated.
 const EXEMPT_PREFIX: &[u8] = b"ottla-mirror";
@@ -30,9 +32,11 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request waits before its connection is closed. It is below the default timeouts of all common clients but for
 /// kafka-go's Metadata requests, and it bounds how long a client that has gone keeps its connection.
 const MAX_HOLD: Duration = Duration::from_secs(8);
-/// How long a client waits for the close if it comes back without having asked for metadata. kafka-go asks only on a timer of up
+/// How long the first refusal takes if a client comes back without having asked for metadata. kafka-go asks only on a timer of up
 /// to six seconds, and its ten attempts must outlast that.
 const RETURN_DELAY: Duration = Duration::from_millis(500);
+/// How long a connection gets refusals instead of being closed, so that a Metadata request behind the refused ones is answered.
+const REFUSAL_PERIOD: Duration = Duration::from_secs(1);
 
 /// What a connection is about to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +49,8 @@ pub(super) enum Intent {
     Discovery,
     /// It wants to push its metrics, which idle clients do too.
     Telemetry,
+    /// It has a request that [`refusals`] can answer.
+    Refusable,
     /// It has any other request.
     Work,
 }
@@ -55,14 +61,19 @@ impl Intent {
             ApiKey::ApiVersions | ApiKey::SaslHandshake => Self::Introduction,
             ApiKey::Metadata | ApiKey::FindCoordinator => Self::Discovery,
             ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry => Self::Telemetry,
+            _ if refusals::of(api).is_some() => Self::Refusable,
             _ => Self::Work,
         }
     }
 
-    /// Whether a request that is turned away will never be carried out, and need not be kept. Its client may have sent it again
-    /// elsewhere by the time this cluster serves clients again.
-    pub(super) fn is_discarded(self) -> bool {
-        matches!(self, Self::Telemetry | Self::Work)
+    /// What is left of a request that must wait, if it need not be kept. It will never be carried out, because its client may
+    /// have sent it again elsewhere by the time this cluster serves clients again.
+    pub(super) fn discarded(self) -> Option<Self> {
+        match self {
+            Self::Idle | Self::Introduction | Self::Discovery => None,
+            Self::Telemetry => Some(self),
+            Self::Refusable | Self::Work => Some(Self::Work),
+        }
     }
 }
 
@@ -75,16 +86,40 @@ enum Phase {
     Closing,
 }
 
-/// Whether a connection may go on. `has_worked` says whether it has carried a request that belongs to a particular broker.
-fn may_go_on(phase: Phase, intent: Intent, has_worked: bool) -> bool {
-    match (phase, intent) {
-        (Phase::Closing, _) | (_, Intent::Telemetry | Intent::Work) | (Phase::Holding, Intent::Discovery) => {
-            false
+/// The requests that a connection has started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct History {
+    /// Whether one of them belongs to a particular broker.
+    has_worked: bool,
+    /// Whether the client has been told the new primary's brokers.
+    is_redirected: bool,
+    first_refusal: Option<Instant>,
+}
+
+impl History {
+    fn note(&mut self, intent: Intent, is_leaving: bool) {
+        self.has_worked |= intent.discarded().is_some();
+        match intent {
+            _ if !is_leaving => (self.is_redirected, self.first_refusal) = (false, None),
+            Intent::Discovery => self.is_redirected = true,
+            Intent::Refusable => self.first_refusal = self.first_refusal.or(Some(Instant::now())),
+            _ => {}
         }
-        // The close makes Java and librdkafka ask for metadata. kafka-go would miss a turn if its connection for that were closed.
-        (Phase::Redirecting, Intent::Idle) => !has_worked,
-        (Phase::Serving | Phase::Redirecting, _) | (Phase::Holding, Intent::Idle | Intent::Introduction) => {
-            true
+    }
+
+    fn may_go_on(self, phase: Phase, intent: Intent) -> bool {
+        match (phase, intent) {
+            (Phase::Redirecting, Intent::Refusable) => {
+                !self.is_redirected && self.first_refusal.is_none_or(|at| at.elapsed() < REFUSAL_PERIOD)
+            }
+            // The close makes Java and librdkafka ask for metadata. kafka-go would miss a turn if its connection for that were closed.
+            (Phase::Redirecting, Intent::Idle) => {
+                !self.has_worked || (self.first_refusal.is_some() && !self.is_redirected)
+            }
+            (Phase::Closing, _)
+            | (_, Intent::Telemetry | Intent::Refusable | Intent::Work)
+            | (Phase::Holding, Intent::Discovery) => false,
+            (_, Intent::Idle | Intent::Introduction | Intent::Discovery) => true,
         }
     }
 }
@@ -98,8 +133,9 @@ pub(super) struct TurnAwayGate {
     current: TurnedAway,
     /// The start of the first request's client id.
     client_id: Option<Box<[u8]>>,
-    has_worked: bool,
-    has_discovered: bool,
+    /// Whether the first request was ApiVersions.
+    has_asked_versions: bool,
+    history: History,
 }
 
 impl TurnAwayGate {
@@ -114,8 +150,8 @@ impl TurnAwayGate {
             setting,
             current: TurnedAway::Nobody,
             client_id: None,
-            has_worked: false,
-            has_discovered: false,
+            has_asked_versions: false,
+            history: History::default(),
         }
     }
 
@@ -126,6 +162,7 @@ impl TurnAwayGate {
         }
         let id = client_id(frame).unwrap_or_default();
         self.client_id = Some(id[..id.len().min(MAX_ID_BYTES)].into());
+        self.has_asked_versions = frame.starts_with(&(ApiKey::ApiVersions as i16).to_be_bytes());
         if self.is_mirror_link() {
             (self.setting, self.current) = (None, TurnedAway::Nobody);
         }
@@ -134,9 +171,7 @@ impl TurnAwayGate {
 
     /// Notes that a request starts.
     pub(super) fn note_start(&mut self, api: ApiKey) {
-        let intent = Intent::of(api);
-        self.has_worked |= intent.is_discarded();
-        self.has_discovered |= intent == Intent::Discovery;
+        self.history.note(Intent::of(api), self.is_leaving());
     }
 
     /// Whether the client has introduced itself as a mirror link.
@@ -187,7 +222,8 @@ impl TurnAwayGate {
             return true;
         };
         let mut phase = self.phase(node, client).await;
-        if intent == Intent::Work || (phase == Phase::Closing && intent != Intent::Idle) {
+        let is_work = matches!(intent, Intent::Refusable | Intent::Work);
+        if is_work || (phase == Phase::Closing && intent != Intent::Idle) {
             let client_id = self.client_id.as_deref().unwrap_or_default();
             let clients = broker.connections.turned_away();
             if clients.add(client_id, client.address.ip(), principal, Instant::now()) {
@@ -195,17 +231,13 @@ impl TurnAwayGate {
                 tracing::info!(peer = %client.address, ?client_id, "turning Kafka clients away, because {TURNED_AWAY_KEY} is set");
             }
         }
-        if phase == Phase::Holding && !may_go_on(phase, intent, self.has_worked) {
+        if phase == Phase::Holding && !self.history.may_go_on(phase, intent) {
             let _ = timeout(MAX_HOLD, self.changed()).await;
             phase = self.phase(node, client).await;
-        } else if phase == Phase::Redirecting
-            && intent == Intent::Work
-            && !self.has_worked
-            && !self.has_discovered
-        {
+        } else if phase == Phase::Redirecting && is_work && self.history == History::default() {
             sleep(RETURN_DELAY).await;
         }
-        may_go_on(phase, intent, self.has_worked)
+        self.history.may_go_on(phase, intent)
     }
 
     async fn phase(&mut self, node: &ServingNode, client: &ClientConnection) -> Phase {
@@ -221,18 +253,18 @@ impl TurnAwayGate {
             (false, _) => Phase::Serving,
         }
     }
-}
 
-/// Counts a connection as turned away, and prepares `stream` to be dropped. `has_responses` says whether the client was sent
-/// anything beyond ApiVersions and its login.
-pub(super) async fn close(stream: &mut SniffedStream, has_responses: bool) {
-    metrics::counter!(metric_names::CONNECTIONS_TURNED_AWAY).increment(1);
-    if has_responses {
-        close_after_responses(stream).await;
-    } else {
-        // franz-go retries after a reset. It takes an orderly close before the first response for a wrong security protocol,
-        // and fails its records.
-        let _ = socket2::SockRef::from(stream.socket()).set_linger(Some(Duration::ZERO));
+    /// Counts the connection as turned away, and prepares `stream` to be dropped. `has_responses` says whether the client was sent
+    /// anything beyond ApiVersions and its login.
+    pub(super) async fn close(&self, stream: &mut SniffedStream, has_responses: bool) {
+        metrics::counter!(metric_names::CONNECTIONS_TURNED_AWAY).increment(1);
+        // franz-go takes an orderly close before its first response for a wrong security protocol, and fails its records. KafkaJS,
+        // which reconnects without ApiVersions, forgets a broker only after an orderly close.
+        if has_responses || !self.has_asked_versions {
+            close_after_responses(stream).await;
+        } else {
+            let _ = socket2::SockRef::from(stream.socket()).set_linger(Some(Duration::ZERO));
+        }
     }
 }
 
@@ -289,24 +321,53 @@ mod tests {
         }
     }
 
+    fn allowed(history: History, phase: Phase) -> Vec<Intent> {
+        use Intent::{Discovery, Idle, Introduction, Refusable, Telemetry, Work};
+
+        let intents = [Idle, Introduction, Discovery, Telemetry, Refusable, Work].into_iter();
+        intents
+            .filter(|intent| history.may_go_on(phase, *intent))
+            .collect()
+    }
+
     #[test]
     fn work_that_was_turned_away_is_never_carried_out_and_only_connections_without_work_stay_open() {
-        use Intent::{Discovery, Idle, Introduction, Telemetry, Work};
+        use Intent::{Discovery, Idle, Introduction, Refusable};
 
-        let allowed = |phase, has_worked| -> Vec<Intent> {
-            let intents = [Idle, Introduction, Discovery, Telemetry, Work].into_iter();
-            intents
-                .filter(|intent| may_go_on(phase, *intent, has_worked))
-                .collect()
-        };
-        assert_eq!(allowed(Phase::Serving, true), [Idle, Introduction, Discovery]);
-        assert_eq!(allowed(Phase::Holding, true), [Idle, Introduction]);
-        assert_eq!(allowed(Phase::Redirecting, true), [Introduction, Discovery]);
+        let mut history = History::default();
+        history.note(Discovery, false);
         assert_eq!(
-            allowed(Phase::Redirecting, false),
+            allowed(history, Phase::Redirecting),
+            [Idle, Introduction, Discovery, Refusable]
+        );
+        history.note(Refusable, false);
+        assert_eq!(allowed(history, Phase::Serving), [Idle, Introduction, Discovery]);
+        assert_eq!(allowed(history, Phase::Holding), [Idle, Introduction]);
+        assert_eq!(
+            allowed(history, Phase::Redirecting),
+            [Introduction, Discovery, Refusable]
+        );
+        assert_eq!(allowed(history, Phase::Closing), []);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn refusals_end_once_the_client_knows_the_new_primary_or_has_had_time_to_ask() {
+        use Intent::{Discovery, Idle, Introduction, Refusable};
+
+        let mut refused = History::default();
+        refused.note(Refusable, true);
+        assert_eq!(
+            allowed(refused, Phase::Redirecting),
+            [Idle, Introduction, Discovery, Refusable]
+        );
+        let mut redirected = refused;
+        redirected.note(Discovery, true);
+        assert_eq!(allowed(redirected, Phase::Redirecting), [Introduction, Discovery]);
+        tokio::time::advance(REFUSAL_PERIOD).await;
+        assert_eq!(
+            allowed(refused, Phase::Redirecting),
             [Idle, Introduction, Discovery]
         );
-        assert_eq!(allowed(Phase::Closing, false), []);
     }
 
     #[test]

@@ -23,7 +23,6 @@ STEPS = STEPS_BEFORE_PROMOTION | {
     "the topics are promoted": lambda pair: pair.standby.link().get("state") == "promoted",
     "the reverse link exists": lambda pair: pair.primary.link(),
     "the source is demoted": lambda pair: pair.primary.link().get("topicCount"),
-    "the source sends its clients away": lambda pair: pair.primary.turned_away() == "true",
     "the old link is deleted": lambda pair: not pair.standby.link(),
 }
 

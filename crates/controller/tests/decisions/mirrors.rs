@@ -296,6 +296,28 @@ fn a_promotion_or_failover_admits_the_clients_that_were_turned_away() {
 }
 
 #[test]
+fn a_demotion_sends_only_waiting_clients_to_the_new_primary() {
+    use metadata::configs::TURNED_AWAY_KEY;
+    use metadata::configs::TurnedAway::{Everybody, Nobody, UntilPromoted};
+
+    for (before, after) in [(UntilPromoted, Everybody), (Nobody, Nobody)] {
+        let mut cluster = mirroring();
+        change(&mut cluster, begin(false));
+        complete(&mut cluster, false);
+        let record = metadata::records::config_record(
+            &ConfigResource::ClusterDefault,
+            TURNED_AWAY_KEY,
+            Some(before.value()),
+        );
+        cluster.commit_records(vec![record]);
+        assert_eq!(cluster.image.link_to_new_primary(), None);
+        assert_eq!(change(&mut cluster, demote(20_600, false)), ErrorCode::None);
+        assert_eq!(cluster.image.turned_away(), after);
+        assert!(cluster.image.link_to_new_primary().is_some());
+    }
+}
+
+#[test]
 fn a_stored_failure_blocks_a_promotion_but_not_a_failover() {
     use protocol::grpc::v1::{MirrorCopyState, MirrorFailure, StoreCopyStateChange};
     let mut cluster = mirroring();

@@ -127,6 +127,6 @@ pub use topic_settings::{
     CleanupPolicy, TopicCompression, TopicSettings, flush_messages, min_insync_replicas,
     unclean_leader_election,
 };
-pub use turned_away::{TURNED_AWAY_KEY, TurnedAway, admit_clients_record};
+pub use turned_away::{TURNED_AWAY_KEY, TurnedAway, admit_clients_record, release_clients_record};
 pub use validate::{ConfigScope, config_kind, stored_value, validate};
 pub use visible_settings::{SettingDifference, SettingValue, VisibleSettings, is_same_setting};

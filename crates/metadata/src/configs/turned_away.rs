@@ -81,6 +81,13 @@ pub fn admit_clients_record(image: &ClusterImage) -> Option<MetadataRecord> {
     Some(records::config_record(&cluster, TURNED_AWAY_KEY, None))
 }
 
+/// The record that sends the clients to another cluster, if they are waiting.
+pub fn release_clients_record(image: &ClusterImage) -> Option<MetadataRecord> {
+    let value = Some(TurnedAway::Everybody.value());
+    (image.turned_away() == TurnedAway::UntilPromoted)
+        .then(|| records::config_record(&ConfigResource::ClusterDefault, TURNED_AWAY_KEY, value))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -255,13 +255,20 @@ impl MetadataImageStore {
     pub fn publish(&self, image: Arc<ClusterImage>) {
         self.receive(&image);
         let setting = image.turned_away();
-        self.turned_away
-            .send_if_modified(|known| std::mem::replace(known, setting) != setting);
+        let tell_connections = || {
+            self.turned_away
+                .send_if_modified(|known| std::mem::replace(known, setting) != setting)
+        };
+        // Clients stop being served before the current image confirms that. Those that wait go on only once it says where.
+        if !self.turned_away.borrow().affects_all_requests() {
+            tell_connections();
+        }
         // The lock keeps a login from being checked against one image and watched in another.
         let mut logins = self.password_logins.lock();
         let before = self.current.swap(Arc::clone(&image));
         logins.update(&image.scram_credentials, Instant::now());
         drop(logins);
+        tell_connections();
         if !before.delegation_tokens.ptr_eq(&image.delegation_tokens) {
             self.delegation_token_changes.send_replace(());
         }

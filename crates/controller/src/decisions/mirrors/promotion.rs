@@ -225,6 +225,8 @@ impl LinkDecision<'_> {
             };
             mirrors::partition_record(tp, &truncating)
         }));
+        // The brokers can name the new primary from this change on, so its clients need not wait for the command's other steps.
+        records.extend(metadata::configs::release_clients_record(self.image()));
         Ok(records)
     }
 

@@ -297,7 +297,7 @@ impl<'a> ClusterPair<'a> {
         turn_away::set_everywhere(&mut self.peer, self.peer_turns_away, deadline).await
     }
 
-    /// Sends the peer's waiting clients away. It can name this cluster's brokers to them once it has demoted a topic.
+    /// Sends the peer's waiting clients away. The demotion of its first topic does that too, but it may have failed, or had no topic.
     async fn release_clients(&mut self) -> anyhow::Result<()> {
         if self.peer_turns_away == TurnedAway::UntilPromoted {
             let set = turn_away::set(&mut self.peer, TurnedAway::Everybody, false).await;
