@@ -68,7 +68,7 @@ impl<'de> Visitor<'de> for DocumentVisitor {
     fn visit_map<M: MapAccess<'de>>(self, map: M) -> Result<Document, M::Error> {
         let mut entries = EntriesOfKind::new(map);
         let read = Document::deserialize(MapAccessDeserializer::new(&mut entries))?;
-        let kind = entries.into_kind()?;
+        let kind = entries.into_kind();
         let read = if matches!(kind, DocumentKind::Skipped(_)) {
             Document::default()
         } else {

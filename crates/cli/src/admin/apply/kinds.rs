@@ -38,6 +38,8 @@ pub(super) enum DocumentKind {
     Plain,
     Read(KubernetesKind),
     Skipped(String),
+    /// Why it can be neither read nor skipped. The parser would report that at the document's end.
+    Invalid(String),
 }
 
 impl DocumentKind {
@@ -80,17 +82,22 @@ impl<M> EntriesOfKind<M> {
     }
 
     /// Call it once all entries are read.
-    pub(super) fn into_kind<E: Error>(self) -> Result<DocumentKind, E> {
-        match (self.kind, self.strange_key) {
-            (DocumentKind::Skipped(name), _) if !self.has_api_version => Err(E::custom(format_args!(
+    pub(super) fn into_kind(self) -> DocumentKind {
+        DocumentKind::Invalid(match (self.kind, self.strange_key) {
+            (DocumentKind::Skipped(name), _) if !self.has_api_version => format!(
                 "unknown kind {name:.100}; expected KafkaTopic, KafkaUser or Secret, or another resource with an apiVersion"
-            ))),
-            (DocumentKind::Read(_), Some(key)) => Err(E::unknown_field(&key, &RESOURCE_KEYS)),
-            (DocumentKind::Plain, Some(key)) => Err(E::custom(format_args!(
-                "a document with an apiVersion and `{key:.100}` needs a kind"
-            ))),
-            (kind, _) => Ok(kind),
-        }
+            ),
+            (DocumentKind::Read(_), Some(key)) => {
+                format!(
+                    "unknown key `{key:.100}`; expected one of {}",
+                    RESOURCE_KEYS.join(", ")
+                )
+            }
+            (DocumentKind::Plain, Some(key)) => {
+                format!("a document with an apiVersion and `{key:.100}` needs a kind")
+            }
+            (kind, _) => return kind,
+        })
     }
 }
 

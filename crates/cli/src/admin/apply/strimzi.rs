@@ -171,6 +171,7 @@ impl StrimziReader {
         let is_topic = match document.kind {
             DocumentKind::Read(KubernetesKind::KafkaTopic) => true,
             DocumentKind::Read(KubernetesKind::KafkaUser) => false,
+            DocumentKind::Invalid(why) => bail!(why),
             _ if document.spec.is_some() => {
                 bail!("a document with a spec needs the kind KafkaTopic or KafkaUser")
             }

@@ -130,7 +130,7 @@ fn errors_name_their_lines() {
             "f:2: unknown operation \"reed\"",
         ),
         (&format!("{acl}  host:\n  operations: [all]\n"), "line 4"),
-        ("kind: Kafka\n", "line 1"),
+        ("kind: Kafka\n", "f:1: unknown kind Kafka"),
     ] {
         let error = plan(yaml, &cluster(), &[]).expect_err(yaml);
         assert!(error.contains(expected), "{error}");

@@ -8,7 +8,8 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use mirror::link::abridged;
-use protocol::grpc::v1::{ConnectedClient, ListClientsRequest, ListClientsResponse};
+use protocol::features::{METADATA_VERSION, SAFE_DEFAULTS};
+use protocol::grpc::v1::{ConnectedClient, DescribeFeaturesRequest, ListClientsRequest, ListClientsResponse};
 
 use crate::admin::{AuthenticatedAdminClient, response_of};
 use crate::printable::eprint_line;
@@ -74,6 +75,8 @@ pub(super) struct Departure {
     pub(super) connected: ClientHosts,
     /// When they began to wait, unless an earlier command made them.
     pub(super) began: Option<Instant>,
+    /// Whether some of them cannot be redirected.
+    pub(super) needs_bootstrap_name: bool,
 }
 
 impl MoveClientsArgs {
@@ -84,6 +87,18 @@ impl MoveClientsArgs {
         peer: &mut AuthenticatedAdminClient,
         departure: &Departure,
     ) -> ExitCode {
+        let is_old = is_previous_release(peer).await;
+        if is_old || departure.needs_bootstrap_name {
+            eprint_line!("the peer turns Kafka clients away; point their bootstrap name at this cluster now");
+        } else {
+            eprint_line!(
+                "the peer sends Kafka clients here; point their bootstrap name at this cluster before you stop the peer"
+            );
+        }
+        if is_old {
+            eprint_line!("warning: the peer's release does not tell which clients have stayed behind");
+            return ExitCode::SUCCESS;
+        }
         let deadline = Instant::now() + Duration::from_secs(self.client_timeout);
         let (mut active, mut arrived) = (ClientHosts::default(), ClientHosts::default());
         let (behind, unknown) = loop {
@@ -128,6 +143,14 @@ impl MoveClientsArgs {
         );
         ExitCode::from(CLIENTS_STAYED_BEHIND)
     }
+}
+
+/// Whether the cluster runs 0.6.0, which closes its clients' connections instead of redirecting them.
+pub(super) async fn is_previous_release(cluster: &mut AuthenticatedAdminClient) -> bool {
+    let described = response_of(cluster.describe_features(DescribeFeaturesRequest {}).await);
+    let mut features = described.into_iter().flat_map(|described| described.features);
+    features
+        .any(|feature| feature.name == METADATA_VERSION && feature.max_supported_level < SAFE_DEFAULTS.into())
 }
 
 /// The connected clients, or those that were turned away. A failure must not look like a failed switchover.

@@ -228,7 +228,12 @@ impl<'a> ClusterPair<'a> {
 
     /// Fails unless the peer's clients can be moved here.
     pub(super) async fn check_move(&mut self) -> anyhow::Result<()> {
-        for problem in self.create_reverse_link(true, true).await?.redirect_problems {
+        let mut problems = self.create_reverse_link(true, true).await?.redirect_problems;
+        if arrivals::is_previous_release(&mut self.peer).await {
+            problems.push("any listener: it runs an older release".to_owned());
+        }
+        self.departure.needs_bootstrap_name = !problems.is_empty();
+        for problem in problems {
             eprint_line!(
                 "warning: some clients will move only once their bootstrap name leads here, and only if they look it up again, because the \
                  source cannot redirect those of {problem}"
@@ -458,11 +463,6 @@ impl<'a> ClusterPair<'a> {
             "link {} now runs on the peer, and copies from this cluster",
             self.name
         );
-        if self.peer_turns_away == TurnedAway::Everybody {
-            eprint_line!(
-                "the peer sends Kafka clients here; point their bootstrap name at this cluster before you stop the peer"
-            );
-        }
         let code = if clients.move_clients {
             clients
                 .wait_for_clients(self.local, &mut self.peer, &self.departure)
