@@ -62,7 +62,8 @@ class Cluster(Launcher):
             "listener.name.clients.ssl.keystore.location": self.root / "node.pem",
             "sasl.enabled.mechanisms": "SCRAM-SHA-512",
             "auto.create.topics.enable": "false",
-            "group.initial.rebalance.delay.ms": 0,
+            # The large clusters measure pauses, so they keep the default.
+            **({"group.initial.rebalance.delay.ms": 0} if len(self.hosts) <= 3 else {}),
             "default.replication.factor": factor,
             "offsets.topic.num.partitions": factor,
             "offsets.topic.replication.factor": factor,

@@ -1,0 +1,89 @@
+"""What a former primary answers to single requests."""
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from confluent_kafka.admin import AdminClient
+from kafka.protocol.consumer import FetchRequest, HeartbeatRequest, OffsetCommitRequest
+from kafka.protocol.metadata import FindCoordinatorRequest, MetadataRequest
+
+from support import kafka_requests, wire
+from support.site import Site
+from support.waiting import TIMEOUT
+
+NOT_LEADER, NOT_COORDINATOR = 6, 16
+
+
+@pytest.fixture(scope="class")
+def sites() -> Iterator[tuple[Site, Site]]:
+    """The old primary and the new one."""
+    with Site(users=["shop"]) as east, Site(users=["shop"]) as west:
+        for topic in ("orders", "salaries"):
+            east.create(topic)
+        east.ottla("acls", "add", "--principal", "User:shop", "--topic", "orders", "--operation", "describe")
+        west.link(east)
+        assert "warning: some clients" not in west.turn("reverse", east, "--move-clients")
+        yield east, west
+
+
+def port(address: str) -> int:
+    return int(address.split(":")[1])
+
+
+def metadata(version: int) -> Any:
+    return MetadataRequest(version=version, topics=[MetadataRequest.MetadataRequestTopic(name="orders")])
+
+
+class TestFormerPrimary:
+    def test_every_version_names_the_new_primary(self, sites: tuple[Site, Site]) -> None:
+        east, west = sites
+        for version in range(14):
+            response = wire.send(east.address, metadata(version))
+            assert [broker.port for broker in response.brokers] == [port(west.address)], version
+            assert response.topics[0].partitions[0].leader_id == 1
+        for version in range(7):
+            response = wire.send(east.address, FindCoordinatorRequest(version=version, key="g", key_type=0, coordinator_keys=["g"]))
+            assert (response.coordinators[0] if version >= 4 else response).port == port(west.address), version
+
+    def test_a_client_gets_its_own_listener_and_only_the_topics_that_it_may_describe(self, sites: tuple[Site, Site]) -> None:
+        east, west = sites
+        listed = AdminClient(east.client("shop")).list_topics(timeout=TIMEOUT)
+        assert [broker.port for broker in listed.brokers.values()] == [port(west.sasl_address)]
+        assert list(listed.topics) == ["orders"]
+
+    def test_metadata_behind_refused_records_is_answered_before_the_connection_ends(self, sites: tuple[Site, Site]) -> None:
+        east, west = sites
+        produce = kafka_requests.produce("orders", {0: kafka_requests.batch([(b"key", b"value")])})
+        with wire.Connection(east.address) as connection:
+            requests = [produce, produce, metadata(9)]
+            connection.socket.sendall(b"".join(map(wire.frame, requests)))
+            *refused, named = (request.header.get_response_class().decode(connection.read_frame(), header=True) for request in requests)
+            assert [response.responses[0].partition_responses[0].error_code for response in refused] == [NOT_LEADER] * 2
+            assert named.brokers[0].port == port(west.address)
+            with pytest.raises(ConnectionError):
+                connection.read_frame()
+        assert west.read("orders") == []
+
+    def test_a_consumer_is_told_that_neither_its_leader_nor_its_coordinator_is_here(self, sites: tuple[Site, Site]) -> None:
+        east, _ = sites
+        fetched = FetchRequest.FetchTopic(topic="orders", partitions=[FetchRequest.FetchTopic.FetchPartition(partition=0)])
+        assert wire.send(east.address, FetchRequest(version=11, topics=[fetched])).responses[0].partitions[0].error_code == NOT_LEADER
+        assert wire.send(east.address, HeartbeatRequest(version=3, group_id="g", member_id="m")).error_code == NOT_COORDINATOR
+        topic = OffsetCommitRequest.OffsetCommitRequestTopic
+        offsets = topic(name="orders", partitions=[topic.OffsetCommitRequestPartition(partition_index=0)])
+        response = wire.send(east.address, OffsetCommitRequest(version=5, group_id="g", topics=[offsets]))
+        assert response.topics[0].partitions[0].error_code == NOT_COORDINATOR
+
+
+def test_a_listener_without_a_counterpart_is_named_and_closes_its_connections() -> None:
+    with Site() as east, Site() as west:
+        west.stop()
+        west.settings["listeners"] = west.settings["listeners"].replace("PLAINTEXT://", "OTHER://")
+        west.settings["listener.security.protocol.map"] += ",OTHER:PLAINTEXT"
+        west.write_properties(west.config.stem, west.settings)
+        west.start()
+        east.create("orders")
+        west.link(east)
+        assert "listener PLAINTEXT: the new primary has no client listener" in west.turn("reverse", east, "--move-clients")
+        assert wire.send(east.address, metadata(9)) is None
