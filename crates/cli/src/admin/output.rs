@@ -6,6 +6,9 @@ use serde_json::{Map, Value};
 use super::units;
 use crate::printable::{eprint_line, is_visible_ascii, print_line, printable, printable_json};
 
+/// The width up to which the cells of the last column are padded.
+const MAX_LAST_PADDING: usize = 24;
+
 /// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum OutputFormat {
@@ -142,12 +145,16 @@ impl OutputTable {
                 *widest = width(cell).max(*widest);
             }
         }
+        // One long cell at the end must not make every row wrap.
+        if let Some(last) = widths.last_mut() {
+            *last = MAX_LAST_PADDING.min(*last);
+        }
         let spaces = " ".repeat(widths.iter().max().map_or(0, |widest| widest + 1));
         let mut table =
             String::with_capacity(rows.len() * (widths.iter().sum::<usize>() + 2 * widths.len() + 1));
         for row in rows {
             for (widest, cell) in widths.iter().zip(&row) {
-                table.extend([" ", cell, &spaces[..=widest - width(cell)]]);
+                table.extend([" ", cell, &spaces[..=widest.saturating_sub(width(cell))]]);
             }
             table.push('\n');
         }
@@ -197,6 +204,16 @@ mod tests {
         rows.push(["日本".into(), 123.into()]);
         rows.push(["é".into(), Value::Null]);
         assert_eq!(rows.table(), " ID    N   \n 日本  123 \n é     -   ");
+    }
+
+    #[test]
+    fn a_long_last_cell_does_not_widen_the_other_rows() {
+        let mut rows = OutputTable::new(["details"]);
+        rows.push(["x".repeat(400).into()]);
+        assert_eq!(
+            rows.table().lines().map(str::len).collect::<Vec<_>>(),
+            [MAX_LAST_PADDING + 2, 402]
+        );
     }
 
     #[test]

@@ -10,7 +10,7 @@ use protocol::grpc::v1::{
 };
 use serde_json::Value;
 
-use super::{ConnectionArgs, OutputFormat, OutputTable, or_none, response_of};
+use super::{ConnectionArgs, OutputFormat, OutputTable, or_none, output, response_of};
 use crate::printable::eprint_line;
 
 /// The arguments of `ottla policies`.
@@ -24,7 +24,7 @@ pub struct PoliciesArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum PoliciesCommand {
-    /// List each prefix's policy, its usage and its number of violations.
+    /// List each prefix's policy, its topics, partitions and stored bytes, and its number of violations.
     #[command(
         after_help = "Examples:\n  ottla policies list\n  ottla policies list --violations --prefix payments."
     )]
@@ -80,11 +80,15 @@ pub(super) fn shown_prefix(prefix: &str, format: OutputFormat) -> String {
 
 fn print_usage(policies: Vec<TopicPolicyStatus>, format: OutputFormat) {
     let has_violations = policies.iter().any(|policy| policy.violation_count > 0);
+    let lacks_size = policies.iter().any(|policy| policy.size_bytes.is_none());
+    let is_tiered = policies.iter().any(|policy| policy.remote_bytes > Some(0));
     let mut rows = OutputTable::new([
         "prefix",
         "topics",
         "partitions",
         "max partitions",
+        "size",
+        "remote size",
         "violations",
         "config",
     ]);
@@ -108,11 +112,22 @@ fn print_usage(policies: Vec<TopicPolicyStatus>, format: OutputFormat) {
             policy.topics.into(),
             policy.partitions.into(),
             limit.into(),
+            policy.size_bytes.map(|bytes| output::size(bytes, format)).into(),
+            policy
+                .remote_bytes
+                .map(|bytes| output::size(bytes, format))
+                .into(),
             policy.violation_count.into(),
             config,
         ]);
     }
+    rows.hide_in_table(format, |heading, _| heading == "remote size" && !is_tiered);
     rows.print(format);
+    if lacks_size {
+        eprint_line!(
+            "ottla: warning: a size is unknown, because a broker has not reported it or a partition has no leader"
+        );
+    }
     if has_violations && format == OutputFormat::Table {
         eprint_line!("`ottla policies list --violations` names the topics.");
     }

@@ -178,7 +178,7 @@ route! {
     partitions::list_reassignments(ListReassignmentsRequest).await -> ListReassignmentsResponse, NO_EVENT;
     partitions::admin_describe_balance(AdminDescribeBalanceRequest).await -> AdminDescribeBalanceResponse, NO_EVENT;
 
-    policies::list_topic_policies(ListTopicPoliciesRequest) -> ListTopicPoliciesResponse, NO_EVENT;
+    policies::list_topic_policies(ListTopicPoliciesRequest).await -> ListTopicPoliciesResponse, NO_EVENT;
     policies::check_topic_policies(CheckTopicPoliciesRequest).await -> CheckTopicPoliciesResponse, NO_EVENT;
 
     tables::describe_tables(DescribeTablesRequest).await -> DescribeTablesResponse, NO_EVENT;

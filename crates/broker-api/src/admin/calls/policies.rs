@@ -8,11 +8,11 @@ use tonic::Status;
 
 use super::AdminCall;
 
-pub(super) fn list_topic_policies(
+pub(super) async fn list_topic_policies(
     call: &AdminCall<'_>,
     request: ListTopicPoliciesRequest,
 ) -> Result<ListTopicPoliciesResponse, Status> {
-    let policies = call.topic_policies(&request)?;
+    let policies = call.topic_policies(&request).await?;
     Ok(ListTopicPoliciesResponse { policies })
 }
 

@@ -17,7 +17,9 @@ use protocol::grpc::v1::{
 use security::acl::Operation;
 use tokio::time::Instant;
 
-use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ServiceError, ServiceResult, denied};
+use crate::service::{
+    AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy, ServiceError, ServiceResult, denied,
+};
 
 /// The most violations that one response lists. The others are only counted.
 const MAX_LISTED_VIOLATIONS: usize = 2_000;
@@ -27,14 +29,19 @@ const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl CallerScopedBrokerService {
     /// The policies, ordered by prefix. A violation is listed only if the caller may read its topic's settings.
-    pub fn topic_policies(
+    pub async fn topic_policies(
         &self,
         request: &ListTopicPoliciesRequest,
     ) -> ServiceResult<Vec<TopicPolicyStatus>> {
-        let view = self.known_view()?;
-        if !view.may_with_cluster(Operation::DescribeConfigs) {
+        if !self.known_view()?.may_with_cluster(Operation::DescribeConfigs) {
             self.authorize_cluster(Operation::Describe).map_err(denied)?;
         }
+        let figures = if request.include_usage && TopicPolicy::all(&self.image()).next().is_some() {
+            Some(self.figures(ForwardingPolicy::Cluster).await)
+        } else {
+            None
+        };
+        let view = self.known_view()?;
         let (image, node) = (&*self.image(), self.node(AuthorizationGrant::FREE).defaults());
         let (mut listed, mut room) = (Vec::new(), MAX_LISTED_VIOLATIONS);
         for policy in TopicPolicy::all(image).filter(|policy| policy.prefix.starts_with(&request.prefix)) {
@@ -47,6 +54,20 @@ impl CallerScopedBrokerService {
                 config: config.collect(),
                 ..TopicPolicyStatus::default()
             };
+            if let Some(figures) = &figures {
+                // A sum that lacks a partition would look like good news.
+                let is_complete = figures.unavailable.is_empty()
+                    && policy
+                        .topics(image)
+                        .all(|topic| topic.partitions.values().all(|it| it.leader.is_some()));
+                let known = || {
+                    policy
+                        .topics(image)
+                        .filter_map(|topic| figures.topics.get(topic.name.as_str()))
+                };
+                status.size_bytes = is_complete.then(|| known().map(|it| it.size_bytes).sum());
+                status.remote_bytes = is_complete.then(|| known().map(|it| it.remote_bytes).sum());
+            }
             let mut add = |status: &mut TopicPolicyStatus, topic: &str, violation: Violation| {
                 status.violation_count += 1;
                 if topic.is_empty() || room > 0 && view.may_with_topic(topic, Operation::DescribeConfigs) {

@@ -19,6 +19,7 @@ use protocol::grpc::v1::{
 use super::desired::{DesiredState, QuotaOwner, bindings};
 use super::document::AclEntry;
 use super::plan::{Action, Change, CurrentState, CurrentTopic, KeyChanges, ResourceKind};
+use super::prefix::Prefixes;
 use crate::admin::{
     AuthenticatedAdminClient, acl_hints, acls::exact_filter, check, config_change, delay_change,
     deleted_topics, password_request, response_of,
@@ -30,6 +31,7 @@ pub(super) async fn describe(
     client: &mut AuthenticatedAdminClient,
     desired: &DesiredState,
     prune: &BTreeSet<ResourceKind>,
+    prefixes: Prefixes<'_>,
     caller: Option<String>,
 ) -> anyhow::Result<CurrentState> {
     let mut state = CurrentState {
@@ -40,7 +42,8 @@ pub(super) async fn describe(
         include_internal: true,
         include_figures: false,
     };
-    for topic in response_of(client.list_topics(request).await)?.topics {
+    let listed = response_of(client.list_topics(request).await)?.topics;
+    for topic in listed.into_iter().filter(|topic| prefixes.has_name(&topic.name)) {
         let OwnConfigs {
             mut configs,
             pinned_keys,
@@ -87,7 +90,7 @@ pub(super) async fn describe(
             .await;
         groups.extend(response_of(listed).context("cannot list the groups")?.group_ids);
     }
-    for name in groups {
+    for name in groups.into_iter().filter(|name| prefixes.has_name(name)) {
         let own = own_configs(client, AdminConfigScope::Group, &name)
             .await
             .with_context(|| format!("cannot read the settings of group {name:?}"))?;
@@ -159,11 +162,15 @@ pub(super) async fn describe(
     if !desired.policies.is_empty() || prune.contains(&ResourceKind::Policies) {
         state.policies = super::policies::describe(client).await?;
     }
+    prefixes.restrict(&mut state);
     Ok(state)
 }
 
 /// Reads everything that files can declare, without the topics that the cluster creates for itself.
-pub(super) async fn describe_all(client: &mut AuthenticatedAdminClient) -> anyhow::Result<CurrentState> {
+pub(super) async fn describe_all(
+    client: &mut AuthenticatedAdminClient,
+    prefixes: Prefixes<'_>,
+) -> anyhow::Result<CurrentState> {
     let kinds = [
         ResourceKind::Groups,
         ResourceKind::Users,
@@ -172,10 +179,13 @@ pub(super) async fn describe_all(client: &mut AuthenticatedAdminClient) -> anyho
         ResourceKind::Policies,
     ]
     .into();
-    let mut state = describe(client, &DesiredState::default(), &kinds, None).await?;
+    let mut state = describe(client, &DesiredState::default(), &kinds, prefixes, None).await?;
     state.topics.clear();
     let listed = response_of(client.list_topics(ListTopicsRequest::default()).await)?.topics;
-    for topic in listed.into_iter().filter(|topic| topic.name != "_schemas") {
+    for topic in listed
+        .into_iter()
+        .filter(|topic| topic.name != "_schemas" && prefixes.has_name(&topic.name))
+    {
         let context = || format!("cannot export topic {}", topic.name);
         let OwnConfigs {
             configs, pinned_keys, ..
@@ -297,7 +307,7 @@ pub(super) async fn validate(
     let mut changed_prefixes = Vec::new();
     let mut changed_names = BTreeSet::new();
     for (index, change) in changes.iter().enumerate() {
-        if matches!(change.action, Action::ConfigurePolicy(_)) {
+        if matches!(change.action, Action::ConfigurePolicy(..)) {
             changed_prefixes.push(change.name.as_str());
         }
         let mut error = send(client, change, true).await.err();
@@ -370,10 +380,10 @@ async fn send(
                 .iter()
                 .try_for_each(|topic| check(topic.error.as_ref()))
         }
-        Action::Configure(_, keys) | Action::ConfigureGroup(keys) | Action::ConfigurePolicy(keys) => {
+        Action::Configure(_, keys) | Action::ConfigureGroup(keys) | Action::ConfigurePolicy(keys, _) => {
             let scope = match change.action {
                 Action::ConfigureGroup(_) => AdminConfigScope::Group,
-                Action::ConfigurePolicy(_) => AdminConfigScope::TopicPolicy,
+                Action::ConfigurePolicy(..) => AdminConfigScope::TopicPolicy,
                 _ => AdminConfigScope::Topic,
             };
             let (set, delete) = set_and_removed(keys);

@@ -42,8 +42,10 @@ pub(super) struct DesiredState {
     pub(super) dropped_acls: BTreeSet<AclBinding>,
     /// The kinds for which the files have an entry or an explicitly empty list. Only they can be pruned.
     pub(super) kinds: BTreeSet<ResourceKind>,
-    /// Whether passwords are neither read nor required, as in a check for drift.
+    /// Whether passwords are neither read nor required, as in a dry run or a check for drift.
     pub(super) ignores_passwords: bool,
+    /// The users whose entries name no password, so that they cannot be created.
+    pub(super) users_without_password: BTreeSet<String>,
     /// Topic names, by a spelling that treats `.` and `_` alike, as the cluster does.
     spellings: BTreeMap<String, String>,
     /// The size of the ACLs and passwords so far.
@@ -227,6 +229,9 @@ impl DesiredState {
             .mechanism
             .as_deref()
             .map_or(Ok(ScramMechanism::Sha512), passwords::mechanism)?;
+        if entry.password_file.is_none() && entry.password_env.is_none() {
+            self.users_without_password.insert(entry.name.clone());
+        }
         let password = match (entry.password_file, entry.password_env) {
             (None, _) | (_, None) if self.ignores_passwords => None,
             (Some(path), None) => Some(passwords::read(Some(&file.with_file_name(path)), &entry.name)?),

@@ -7,6 +7,7 @@ mod export;
 mod kinds;
 mod plan;
 mod policies;
+mod prefix;
 mod strimzi;
 mod syntax_error;
 #[cfg(test)]
@@ -23,6 +24,7 @@ use properties::client_file::{read_client_properties, user_and_password};
 
 use self::desired::DesiredState;
 use self::plan::{Change, ResourceKind};
+use self::prefix::Prefixes;
 use super::{ConnectionArgs, OutputFormat, OutputTable, acl_hints, confirm};
 use crate::printable::{eprint_line, print_line};
 
@@ -35,7 +37,7 @@ pub struct ApplyArgs {
     /// A YAML file, a directory of them, or - for standard input. It may hold Strimzi's KafkaTopic and KafkaUser resources.
     #[arg(long = "file", short, value_name = "FILE", required_unless_present = "export")]
     files: Vec<PathBuf>,
-    /// Validate the files and show the differences, but change nothing.
+    /// Validate the files and show the differences, but change nothing. It reads no passwords.
     #[arg(long)]
     dry_run: bool,
     /// Check for drift: show the differences, and exit with 3 if there are any. It reads no passwords and changes nothing.
@@ -48,6 +50,9 @@ pub struct ApplyArgs {
     /// Also delete everything of these kinds that the files do not list.
     #[arg(long, value_name = "KINDS", value_delimiter = ',')]
     prune: Vec<ResourceKind>,
+    /// Change, prune and export only the names with this prefix, and fail if the files have others. May be repeated.
+    #[arg(long = "prefix", value_name = "PREFIX", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    prefixes: Vec<String>,
     /// The file or directory that was applied last. The users and ACLs that only it lists are removed, without a question.
     #[arg(long, value_name = "PATH")]
     previous: Option<PathBuf>,
@@ -61,6 +66,7 @@ pub struct ApplyArgs {
 impl ApplyArgs {
     /// Runs the command and returns its exit code.
     pub fn run(self) -> anyhow::Result<ExitCode> {
+        let prefixes = Prefixes(&self.prefixes);
         if let Some(path) = &self.export {
             ensure!(
                 self.target.output == OutputFormat::Table,
@@ -68,14 +74,23 @@ impl ApplyArgs {
             );
             let state = self
                 .target
-                .run(async |mut client| cluster::describe_all(&mut client).await)?;
+                .run(async |mut client| cluster::describe_all(&mut client, prefixes).await)?;
             eprint_line!(
                 "# Not exported: passwords, schemas, mirror links, broker settings, and topics and groups that you may not describe."
             );
             return export::write(&state, path, self.yes).map(|()| ExitCode::SUCCESS);
         }
         let mut problems = Vec::new();
-        let mut desired = DesiredState::of(document::read_all(&self.files)?, self.check, &mut problems);
+        let mut desired = DesiredState::of(
+            document::read_all(&self.files)?,
+            self.check || self.dry_run,
+            &mut problems,
+        );
+        if self.check {
+            // An export names no passwords, and a user that it lists may be missing.
+            desired.users_without_password.clear();
+        }
+        prefixes.check(&desired, &mut problems);
         if let Some(path) = &self.previous {
             desired.note_dropped(DesiredState::of(
                 document::read_previous(path)?,
@@ -101,7 +116,7 @@ impl ApplyArgs {
             } else {
                 prune.clone()
             };
-            let mut current = cluster::describe(&mut client, &desired, &read, caller).await?;
+            let mut current = cluster::describe(&mut client, &desired, &read, prefixes, caller).await?;
             // Only a check that has found drift asks for the links, because that needs a right on the cluster.
             if self.check && !plan::changes(&desired, &current, &prune, &mut Vec::new()).is_empty() {
                 let mirrors = cluster::mirror_topics(&mut client).await?;
@@ -141,6 +156,9 @@ impl ApplyArgs {
             problems.extend(cluster::validate(&mut client, &desired, &changes).await?);
             fail_on(&problems)?;
             print(&changes, &[], self.target.output);
+            if self.dry_run && desired.users.len() > desired.users_without_password.len() {
+                eprint_line!("ottla: a dry run reads no passwords, so it does not show a changed one");
+            }
             if self.dry_run || changes.is_empty() {
                 return Ok(ExitCode::SUCCESS);
             }

@@ -89,8 +89,8 @@ pub(super) enum Action {
     },
     DeleteTopic,
     ConfigureGroup(KeyChanges<String>),
-    /// Creates, changes or deletes the policy whose prefix is the name of the change.
-    ConfigurePolicy(KeyChanges<String>),
+    /// Creates, changes or deletes the policy whose prefix is the name of the change. The word says which.
+    ConfigurePolicy(KeyChanges<String>, &'static str),
     AlterQuotas(QuotaOwner, KeyChanges<f64>),
     /// Each login is a mechanism with its iteration count.
     SetPassword {
@@ -99,7 +99,7 @@ pub(super) enum Action {
         stored: Vec<ScramLogin>,
         is_new: bool,
     },
-    /// A login that is missing. Only a check for drift reports it, because it has no password.
+    /// A login that is missing. Only a dry run or a check for drift reports it, because they have no password.
     CreateLogin(ScramMechanism),
     DeleteUser,
     AddAcls(Vec<AclBinding>),
@@ -164,12 +164,12 @@ impl Change {
             }
             Action::DeleteTopic => ("delete", "topic", "with all its records".to_owned()),
             Action::ConfigureGroup(keys) => ("change", "group", describe_keys(keys, "default", format)),
-            Action::ConfigurePolicy(keys) => {
+            &Action::ConfigurePolicy(ref keys, action) => {
                 let (prefix, details) = (
                     shown_prefix(&self.name, format),
                     describe_keys(keys, "none", format),
                 );
-                return vec![["change".to_owned(), "policy".to_owned(), prefix, details]];
+                return vec![[action.to_owned(), "policy".to_owned(), prefix, details]];
             }
             Action::AlterQuotas(_, keys) => ("change", "quota", describe_keys(keys, "default", format)),
             Action::SetPassword { is_new: true, .. } => ("create", "user", String::new()),
@@ -401,7 +401,12 @@ fn policies(desired: &DesiredState, current: &CurrentState, prunes: bool) -> Vec
         let (at, new) = listed.map_or(("--prune policies", &none), |(at, new)| (at.as_str(), new));
         let old = current.policies.get(prefix).unwrap_or(&none);
         let keys = config_changes(ConfigScope::TopicPolicy, old, new, |_| true);
-        (!keys.is_empty()).then(|| Change::new(prefix, at, Action::ConfigurePolicy(keys)))
+        let action = match (old.is_empty(), new.is_empty()) {
+            (true, _) => "create",
+            (false, true) => "delete",
+            (false, false) => "change",
+        };
+        (!keys.is_empty()).then(|| Change::new(prefix, at, Action::ConfigurePolicy(keys, action)))
     };
     prefixes.into_iter().filter_map(change).collect()
 }
@@ -442,7 +447,7 @@ fn users(
         match user.password.clone() {
             Some(password) => changes.push(Change::new(name, &user.at, Action::SetPassword { password, logins, stored, is_new })),
             None if has_mechanism => {}
-            None if desired.ignores_passwords => changes.push(Change::new(name, &user.at, Action::CreateLogin(user.mechanism))),
+            None if desired.ignores_passwords && !desired.users_without_password.contains(name) => changes.push(Change::new(name, &user.at, Action::CreateLogin(user.mechanism))),
             None => problems.push(format!(
                 "{}: user {name:?} has no {} password yet; set passwordFile or passwordEnv, or add a KafkaUser's Secret to the files",
                 user.at,

@@ -43,7 +43,7 @@ pub(super) async fn rejections(
             ..PlannedTopicChange::default()
         };
         match &change.action {
-            Action::ConfigurePolicy(_) => {
+            Action::ConfigurePolicy(..) => {
                 let config = desired.policies.get(&change.name).into_iter();
                 request.policies.push(TopicPolicyConfig {
                     prefix: change.name.clone(),
