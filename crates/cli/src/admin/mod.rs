@@ -64,7 +64,7 @@ use properties::client_file::bootstrap_servers;
 use protocol::grpc::v1::{AssignedTopic, KafkaError, admin_client::AdminClient};
 use serde_json::Value;
 use tonic::Code;
-use transport::Dialer;
+use transport::{ConnectFailure, Dialer};
 
 pub use acls::AclsArgs;
 pub use apply::ApplyArgs;
@@ -199,7 +199,7 @@ impl ConnectionArgs {
                     {
                         eprint_line!("ottla: connecting to {address} timed out; trying {next}");
                     }
-                    last = Some((address, error));
+                    last = Some((address, error, started.elapsed() >= CONNECT_TIMEOUT));
                 }
             }
         }
@@ -207,11 +207,31 @@ impl ConnectionArgs {
             return Ok(channel);
         }
         match last {
-            Some((address, error)) => Err(error).with_context(|| {
-                format!(
-                    "no broker can be reached at {servers} (tried {address} last): is the cluster running?"
-                )
-            }),
+            Some((address, error, is_timeout)) => {
+                let deadline = tokio::time::Instant::now() + CONNECT_TIMEOUT;
+                // A second attempt finds out why a handshake has failed. After a timeout it would only double the wait.
+                let reason = if is_timeout {
+                    None
+                } else {
+                    dialer.check(address, deadline).await.err()
+                };
+                let file = self.command_config.as_ref().map_or_else(
+                    || "--command-config".to_owned(),
+                    |file| file.display().to_string(),
+                );
+                let advice = match reason {
+                    Some(ConnectFailure::LacksTls) => {
+                        format!(
+                            "the port has no TLS, but {file} asks for it; check --command-config and OTTLA_COMMAND_CONFIG"
+                        )
+                    }
+                    Some(ConnectFailure::Tls(_)) => format!("check the ssl.* settings of {file}"),
+                    _ => "is the cluster running?".to_owned(),
+                };
+                Err(error).context(format!(
+                    "no broker can be reached at {servers} (tried {address} last): {advice}"
+                ))
+            }
             None => bail!("--bootstrap-server names no broker: expected host:port"),
         }
     }
