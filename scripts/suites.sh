@@ -235,10 +235,11 @@ suite_tables() {
 suite schemas full python3 "the registry's compatibility verdicts, against independent libraries"
 suite_schemas() { slow_tests schemas; }
 
-suite deployments full "ip nm strace openssl busybox nc.openbsd pgrep python3" "the image's scripts, and what the commands report and advise"
+suite deployments full "ip user-namespaces nm strace openssl busybox nc.openbsd pgrep python3" "the image's scripts, and what the commands report and advise"
 suite_deployments() {
   provide_development_build
   slow_tests deployments
+  tests/system/run.sh --isolated deployments
 }
 
 suite queues full "java javac mvn python3" "share groups and streams groups with killed clients and brokers"
@@ -337,7 +338,8 @@ suite_chart() {
   tests/deploy/chart-archive.sh
 }
 
-suite packages full "root debootstrap ip lintian systemd-analyze strip dpkg-deb" "the .deb and the tarball"
+suite packages full "root debootstrap ip lintian systemd-analyze strip dpkg-deb openssl java javac mvn python3" \
+  "the .deb and the tarball, and the secured cluster's runbooks under systemd"
 suite_packages() {
   local binary
   binary=$(static_build)
@@ -345,6 +347,7 @@ suite_packages() {
   export DPKG_DEB_COMPRESSOR_LEVEL=0
   DEPLOY_BINARY=$binary tests/deploy/packages.sh deb
   DEPLOY_BINARY=$binary tests/deploy/packages.sh tarball
+  DEPLOY_BINARY=$binary tests/deploy/run.sh runbooks
 }
 
 suite images full "root docker docker-engine docker-compose ip iptables kcat curl readelf busybox nc.openbsd pgrep javac mvn python3" \

@@ -12,9 +12,10 @@ import urllib.request
 from pathlib import Path
 
 import pytest
+from confluent_kafka import Producer
 
 from support.launcher import Launcher
-from support.waiting import wait_for
+from support.waiting import TIMEOUT, wait_for
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs all of 127.0.0.0/8")
 
@@ -196,8 +197,25 @@ def test_a_cluster_outlives_a_machine_and_its_certificates(machines):
         machines.start(machine)
     machines.wait_for_doctor()
     machines.ottla("topics", "create", "orders")
-    machines.ottla("produce", "orders", text="first\n")
+    machines.ottla("users", "set-password", "billing", text="secret")
+    machines.ottla("acls", "add", "--principal=User:billing", "--operation=write", "--topic=orders")
+    clients = machines.folder / "clients"
+    template = dict(line.split("=", 1) for line in (clients / "librdkafka.properties").read_text().splitlines()[1:])
+    producer = Producer(template | {"sasl.username": "billing", "sasl.password": "secret", "ssl.ca.location": str(clients / "ca.pem")})
+    wait_for("the application's rights", lambda: producer.list_topics("orders", TIMEOUT).topics["orders"].error is None)
+    producer.produce("orders", "first")
+    assert producer.flush(TIMEOUT) == 0
+    producer.close()
     assert "ottla_metrics_names_withheld 0" in machines.scrape(1)
+
+    # A machine that is installed from scratch cannot know that it has bootstrapped a quorum before.
+    machines.kill(2, 102)
+    log_length = len(machines.log(102))
+    shutil.rmtree(machines.root / "machine-2")
+    machines.setup(2)
+    machines.start(2)
+    wait_for("the new controller to join", lambda: "has joined the quorum" in machines.log(102)[log_length:])
+    machines.wait_for_doctor()
 
     old_bundle = machines.bundle(3)
     machines.kill(3, 103)

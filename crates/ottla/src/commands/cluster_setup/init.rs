@@ -148,7 +148,7 @@ impl InitArgs {
                 "{folder} has the CA's key and the administrator's password. Keep it secret, and back it up."
             ),
             Some(earlier) if earlier == cluster => print_line!("Nothing has changed."),
-            Some(earlier) if earlier.trust_store() != cluster.trust_store() => print_line!(
+            Some(earlier) if !earlier.trust_store().contains(&cluster.trust_store()) => print_line!(
                 "Give {} to every client and to Prometheus before the next step.",
                 self.folder.join("clients").join(AUTHORITY).display()
             ),
