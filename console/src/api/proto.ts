@@ -1020,6 +1020,8 @@ export interface TopicPolicyStatus {
   partitions: number;
   violationCount: number;
   violations: TopicPolicyViolation[];
+  sizeBytes?: string;
+  remoteBytes?: string;
 }
 
 export interface TopicPolicyViolation {
