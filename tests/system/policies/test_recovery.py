@@ -43,8 +43,9 @@ def test_a_link_names_missing_policies_and_ignores_its_own() -> None:
         east.produce("shop.late", values("kept", 3))
         east.ottla("apply", "-f", policy_file(east))
         west.link(east, "--topics", "shop.orders")
-        west.wait_for_status('topic policy "shop.": partitions.max=1 is not copied')
-        print(west.mirror("status"))
+        west.wait_for_status('topic policy "shop.": ')
+        (warning,) = [line for line in west.mirror("status").splitlines() if "topic policy" in line]
+        assert " partitions.max=1 " in warning
         west.ottla("apply", "-f", policy_file(west))
         assert "topic policy" not in west.mirror("status")
 
