@@ -52,6 +52,8 @@ pub(crate) struct Overload<'a> {
     /// The only broker that the script may disturb.
     pub(crate) victim: &'a Node,
     is_victim_faulty: Cell<bool>,
+    /// How often the light client has been served.
+    pub(crate) served: Cell<u32>,
     /// Two other brokers, and their last metadata.
     observers: [(i32, RefCell<Placement>); 2],
     served_at: Cell<Instant>,
@@ -68,6 +70,7 @@ impl<'a> Overload<'a> {
             cluster,
             victim: cluster.broker(victim),
             is_victim_faulty: Cell::new(false),
+            served: Cell::new(0),
             observers: observers.map(|id| (id, RefCell::default())),
             served_at: Cell::new(Instant::now()),
             gap_limit: Cell::new(LIGHT_GAP),
@@ -120,6 +123,7 @@ impl<'a> Overload<'a> {
     }
 
     fn on_served(&self) {
+        self.served.update(|served| served + 1);
         let gap = self.served_at.replace(Instant::now()).elapsed();
         self.longest_gap.update(|longest| longest.max(gap));
     }

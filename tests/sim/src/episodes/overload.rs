@@ -20,6 +20,8 @@ const TOPIC: &str = "heavy";
 const LEAD_TIME: Duration = Duration::from_secs(4);
 /// Longer than the controller takes to demote a disk, and than a follower may lag.
 const STEADY_TIME: Duration = Duration::from_secs(40);
+/// The mean time by which readers of old records may delay a light client. Its syncs must not wait behind all of their reads.
+const DELAY_BY_READERS: Duration = Duration::from_millis(220);
 /// How long a replica may take to catch up. The backlog is at most what the disks store in about twenty seconds.
 const COPY_TIME: Duration = Duration::from_secs(120);
 /// How long the replicas on a slow disk may take to leave the ISR.
@@ -65,14 +67,24 @@ pub(super) async fn replay_old_records(cluster: &Cluster, probe: &mut Probe, rng
         batch_bytes: 16 << 10,
         ..HeavyLoad::choose(TOPIC, THROUGHPUT / 8, rng)
     };
+    let overload = Overload::new(cluster, shuffled_brokers(rng));
     let script = async |rng: &mut StdRng| {
         sleep(LEAD_TIME).await;
         let (before, read) = (load.accepted.get(), Cell::new(0));
+        let usual_gap = LEAD_TIME / overload.served.take().max(1);
         let replay = old.replay(cluster, 1, &read, StdRng::seed_from_u64(rng.random()));
         let _ = timeout(STEADY_TIME, replay).await;
         let [written, read] =
             [load.accepted.get() - before, read.get()].map(|bytes| bytes / STEADY_TIME.as_secs());
         tracing::warn!("the clients wrote {written} and read {read} bytes per second");
+        let mean_gap = STEADY_TIME / overload.served.get().max(1);
+        tracing::warn!("the light client was served every {mean_gap:?}, and before that every {usual_gap:?}");
+        if mean_gap > usual_gap + DELAY_BY_READERS {
+            report::fail(
+                "light-client-waits",
+                format_args!("it was served only every {mean_gap:?}"),
+            );
+        }
         if written < load.bytes_per_second / 10 * 8 {
             let detail = format_args!(
                 "the brokers took {written} of {} bytes per second",
@@ -88,7 +100,6 @@ pub(super) async fn replay_old_records(cluster: &Cluster, probe: &mut Probe, rng
             );
         }
     };
-    let overload = Overload::new(cluster, shuffled_brokers(rng));
     overload.run(&load, probe, rng, script).await;
 }
 
