@@ -55,6 +55,7 @@ pub(super) fn report((id, totals): (DirectoryId, DirectoryTotals)) -> DirectoryS
         journal,
         write_wait_micros: totals.writes.waited.as_micros() as u64,
         copied_bytes: totals.writes.copied,
+        replicated_bytes: totals.writes.replicated,
     }
 }
 

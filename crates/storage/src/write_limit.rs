@@ -46,6 +46,7 @@ pub struct WriteLimiter {
     unflushed_logs: AtomicU64,
     /// The bytes that replicas have copied while they were catching up or moving.
     copied: AtomicU64,
+    replicated: AtomicU64,
     // Copies of the state, so that a write takes no lock unless it must wait.
     limit: AtomicU64,
     promised: AtomicU64,
@@ -78,6 +79,8 @@ pub struct WriteLimitStatus {
     pub readers_waited: Duration,
     /// The total bytes that [`WriterKind::Copy`] has written.
     pub copied: u64,
+    /// The total bytes that replicas have received from their leaders.
+    pub replicated: u64,
     /// The time since a writer last waited, if one ever has.
     pub since_wait: Option<Duration>,
     /// The time since a sync last finished.
@@ -124,6 +127,7 @@ impl WriteLimiter {
             deferred: AtomicU64::new(0),
             unflushed_logs: AtomicU64::new(0),
             copied: AtomicU64::new(0),
+            replicated: AtomicU64::new(0),
             limit: AtomicU64::new(MIN_BOUND),
             promised: AtomicU64::new(0),
             first_waiting: AtomicU8::new(u8::MAX),
@@ -251,6 +255,11 @@ impl WriteLimiter {
         self.copied.fetch_add(bytes, SeqCst);
     }
 
+    /// Records that a replica has appended `bytes` from its leader.
+    pub fn on_replicated(&self, bytes: u64) {
+        self.replicated.fetch_add(bytes, SeqCst);
+    }
+
     /// Starts a thread that measures the disk's latency, if writers or readers have waited long enough since the last one.
     fn check_latency_if_due(self: &Arc<Self>) {
         if !self.state.lock().schedule.check.begin_if_due(Instant::now()) {
@@ -310,6 +319,7 @@ impl WriteLimiter {
             waited: state.schedule.writers_waited,
             readers_waited: state.schedule.readers_waited,
             copied: self.copied.load(SeqCst),
+            replicated: self.replicated.load(SeqCst),
             since_wait: state
                 .schedule
                 .last_write_wait

@@ -30,8 +30,9 @@ pub(super) struct DiskMeasurement {
     means: [Option<(Duration, MonotonicTime)>; 2],
     /// The bytes per second that were written and read in the last period, if the disk was saturated in it.
     saturated_rate: Option<u64>,
-    /// The bytes per second that the disk has shown in the last period, saturated or not.
-    rate: u64,
+    /// The bytes per second that came from leaders in the last period, and the most in any period.
+    pub(super) replicated_rate: u64,
+    pub(super) best_replicated_rate: u64,
     had_waiting_writers: bool,
     mostly_copies: bool,
     /// The bytes per second that the disk is known to store: the most since it was last at its limit. It does not expire,
@@ -53,7 +54,8 @@ impl DiskMeasurement {
             ended_at: now,
             means: [None; 2],
             saturated_rate: None,
-            rate: 0,
+            replicated_rate: 0,
+            best_replicated_rate: 0,
             had_waiting_writers: false,
             mostly_copies: false,
             shown_rate: None,
@@ -68,10 +70,6 @@ impl DiskMeasurement {
 
     pub(super) fn saturated_rate(&self) -> Option<u64> {
         self.saturated_rate
-    }
-
-    pub(super) fn rate(&self) -> u64 {
-        self.rate
     }
 
     /// Whether writers waited for the disk in most of the last period.
@@ -136,7 +134,10 @@ impl DiskMeasurement {
         // than it writes.
         let read_rate = read_bytes.saturating_mul(1_000_000) / period_micros;
         self.saturated_rate = (is_saturated || has_long_queue).then_some(rate.saturating_add(read_rate));
-        (self.rate, self.had_waiting_writers) = (rate, is_saturated);
+        self.had_waiting_writers = is_saturated;
+        let replicated = syncs.replicated_bytes.saturating_sub(last.replicated_bytes);
+        self.replicated_rate = replicated.saturating_mul(1_000_000) / period_micros;
+        self.best_replicated_rate = self.best_replicated_rate.max(self.replicated_rate);
         self.mostly_copies = syncs.copied_bytes.saturating_sub(last.copied_bytes) > bytes / 2;
         let is_at_write_limit = (is_saturated || is_queueing) && read_bytes <= bytes;
         if bytes > 0 && (is_at_write_limit || self.shown_rate < Some(rate)) {

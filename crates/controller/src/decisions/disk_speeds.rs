@@ -1,6 +1,6 @@
 //! Finds the disks that are lastingly much slower than those of the other brokers: their syncs take much longer, or they are
 //! saturated at a fraction of what the others have stored. If several leaders wait for a broker whose disks are not the limit, its
-//! network or its CPU is. Its disks then count as saturated at what they get to store.
+//! network or its CPU is. Its disks then count as slow if it receives a fraction of what the others have received.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -91,7 +91,7 @@ impl DiskSpeeds {
         leave_isr && has_slow_disk
     }
 
-    /// The rate of the broker's busiest disk, if leaders wait for the broker although none of its disks is saturated.
+    /// The bytes per second that the broker replicates, if leaders wait for it although none of its disks is saturated.
     fn rate_of_slow_broker(&self, broker: BrokerId) -> Option<u64> {
         let reports = self.slow_followers.values();
         let leaders = reports.filter(|(followers, _)| followers.contains(&broker.get()));
@@ -105,19 +105,42 @@ impl DiskSpeeds {
             return None;
         }
         let mut disks = self.measured.iter().filter(|(disk, _)| disk.0 == broker);
-        disks.try_fold(0, |most, (_, disk)| {
-            disk.saturated_rate().is_none().then(|| disk.rate().max(most))
+        disks.try_fold(0, |sum, (_, disk)| {
+            disk.saturated_rate()
+                .is_none()
+                .then_some(sum + disk.replicated_rate)
         })
+    }
+
+    /// The bytes per second that each broker is known to replicate.
+    fn best_replicated_rates(&self) -> BTreeMap<BrokerId, u64> {
+        let mut rates = BTreeMap::new();
+        for (&(broker, _), disk) in &self.measured {
+            *rates.entry(broker).or_default() += disk.best_replicated_rate;
+        }
+        rates
+    }
+
+    /// The rate of a slow broker, and the lower median of what the others have replicated.
+    fn compare_broker(&self, broker: BrokerId) -> Option<(u64, u64)> {
+        let own = self.rate_of_slow_broker(broker)?;
+        let mut others = self.best_replicated_rates();
+        others.remove(&broker);
+        let mut others: Vec<_> = others.into_values().collect();
+        others.sort_unstable();
+        Some((own, *others.get(others.len().saturating_sub(1) / 2)?))
     }
 
     /// Whether `disk` is slow compared with `other` by their last measurements.
     pub(super) fn is_much_slower(&self, disk: Disk, other: Disk) -> bool {
-        let broker_rate = self.rate_of_slow_broker(disk.0);
+        if self.slow.brokers.contains(&disk.0) {
+            return !self.slow.directories.contains_key(&other);
+        }
         let (Some(own), Some(other)) = (self.measured.get(&disk), self.measured.get(&other)) else {
             return false;
         };
         let means = own.mean().zip(other.mean());
-        let rates = own.saturated_rate().or(broker_rate).zip(other.shown_rate());
+        let rates = own.saturated_rate().zip(other.shown_rate());
         means.is_some_and(|(own, other)| own > limit(other))
             || rates.is_some_and(|(own, other)| own.saturating_mul(SLOW_FACTOR.into()) < other)
     }
@@ -128,20 +151,16 @@ impl DiskSpeeds {
         let others = self.median_without(disk.0, DiskMeasurement::mean);
         let shown = self.median_without(disk.0, |other| other.shown_rate().map(Reverse));
         let shown = shown.map(|Reverse(rate)| rate);
-        let broker_rate = self.rate_of_slow_broker(disk.0);
+        let broker_rates = self.compare_broker(disk.0);
         let Some(measured) = self.measured.get_mut(&disk) else {
             return;
         };
         // A disk whose syncs are as long as the others' is always busy too, and may just have less load.
         let has_own_queue = measured.had_waiting_writers() || others.is_some_and(|others| mean > 2 * others);
-        let rate = measured
-            .saturated_rate()
-            .filter(|_| has_own_queue)
-            .or(broker_rate);
-        let stores_less = |factor: u32| {
-            rate.zip(shown)
-                .is_some_and(|(own, shown)| own.saturating_mul(factor.into()) < shown)
-        };
+        let disk_rates = measured.saturated_rate().zip(shown).filter(|_| has_own_queue);
+        let rates = disk_rates.or(broker_rates);
+        let stores_less =
+            |factor: u32| rates.is_some_and(|(own, shown)| own.saturating_mul(factor.into()) < shown);
         let is_slow = if was_slow {
             // The lower limits keep a disk that is close to a limit from changing back and forth.
             mean > limit(others.unwrap_or_default()) / 4 * 3 || stores_less(SLOW_FACTOR - 1)
@@ -150,13 +169,13 @@ impl DiskSpeeds {
             others.is_some_and(|others| mean > limit(others))
                 || (stores_less(SLOW_FACTOR) && !measured.mostly_copies())
         };
-        let is_broker_slow = broker_rate.is_some() && mean <= SLOW_SYNC;
+        let is_broker_slow = broker_rates.is_some() && mean <= SLOW_SYNC;
         if is_slow != was_slow {
             if now < measured.differs_since.get_or_insert(now).plus(LASTING_MS) {
                 return;
             }
             let (broker, directory, sync_ms) = (disk.0, disk.1, mean.as_millis());
-            let (bytes_per_second, others_bytes_per_second) = (rate, shown);
+            let (bytes_per_second, others_bytes_per_second) = rates.unzip();
             if is_slow && is_broker_slow {
                 tracing::warn!(%broker, %directory, bytes_per_second, others_bytes_per_second, "a broker replicates much more slowly than the others, although its disk is not the limit");
             } else if is_slow {

@@ -81,6 +81,7 @@ impl Syncing {
             add_syncs(syncs, false, 10, if is_light { 1 } else { 100 }, bytes);
             syncs.write_wait_micros +=
                 u64::from(matches!(load, Load::Saturated | Load::CatchingUp)) * 1_000_000;
+            syncs.replicated_bytes += bytes;
             syncs.copied_bytes += u64::from(load == Load::CatchingUp) * bytes;
         });
     }

@@ -281,6 +281,7 @@ impl Partition {
         let was_granted = ticket.as_ref().is_some_and(WriteTicket::is_granted);
         let is_admitted = queue.admits(write);
         if is_admitted || queue.tolerates(write, was_granted) {
+            limiter.on_replicated(bytes as u64);
             if kind == WriterKind::Copy {
                 limiter.on_copied(bytes as u64);
             }

@@ -521,5 +521,6 @@ fn to_wire(message: StreamMessage) -> FollowerMessage {
         stop: message.stop.into_iter().map(partition_to_wire).collect(),
         heartbeat: message.heartbeat,
         throttled_ms: message.throttled.as_millis() as u32,
+        max_excess_bytes: message.max_excess_bytes,
     }
 }

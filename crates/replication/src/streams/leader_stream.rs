@@ -338,6 +338,7 @@ impl LeaderStreamTask {
             self.state.on_stop(partition);
             self.view.partitions.unsubscribe(partition);
         }
+        self.state.set_max_excess(message.max_excess_bytes);
         self.state.on_credit(message.credit);
         if message.throttled_ms > 0 {
             let delay = Duration::from_millis(message.throttled_ms.into());

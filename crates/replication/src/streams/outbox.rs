@@ -73,7 +73,7 @@ impl FollowerOutbox {
                 let chunks = batches.chunks().iter();
                 chunks.map(|chunk| chunk.len().max(MIN_CHARGED_BYTES)).sum()
             }
-            _ => 0,
+            _ => update.batch_bytes(),
         };
         let bytes = bytes + update.append_times.as_deref().map_or(0, <[u8]>::len);
         self.bytes += bytes;

@@ -20,6 +20,7 @@ mod appending;
 mod followed;
 mod follower;
 mod leader;
+mod pieces;
 #[cfg(test)]
 mod tests;
 mod work;

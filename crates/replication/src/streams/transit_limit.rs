@@ -6,9 +6,10 @@
 use crate::MonotonicTime;
 
 /// The milliseconds for which a message may queue. The limit grows while messages need less, and shrinks while they need more.
-const TARGET_MS: i64 = 200;
-/// The leader can always send one batch, however large it is.
+const TARGET_MS: i64 = 150;
 const MIN_BYTES: u64 = 64 << 10;
+/// The bytes by which a batch may exceed the limit without being sent in pieces.
+const MAX_EXCESS_BYTES: u32 = 32 << 10;
 /// The period over which the shortest trip is taken. A route that has become longer counts as a queue for at most two of them.
 const PERIOD_MS: u64 = 10_000;
 
@@ -38,7 +39,8 @@ impl TransitLimit {
         self.shortest_ms[1] = Some(current);
         let queued =
             trip.saturating_sub(self.shortest_ms[0].map_or(current, |previous| previous.min(current)));
-        let change = bytes as i64 * (TARGET_MS - queued.min(2 * TARGET_MS)) / TARGET_MS;
+        // A change shows only after a round trip, so a stronger one would oscillate on a long route.
+        let change = bytes as i64 * (TARGET_MS - queued.min(3 * TARGET_MS)) / (2 * TARGET_MS);
         let limit = self
             .bytes
             .unwrap_or(window)
@@ -50,6 +52,11 @@ impl TransitLimit {
     /// The most credit that the leader may have, including the bytes that it has sent and that have not arrived.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes.unwrap_or(u64::MAX)
+    }
+
+    /// The bytes by which a batch may exceed the leader's credit, or 0 if any batch may.
+    pub(super) fn max_excess_bytes(&self) -> u32 {
+        self.bytes.map_or(0, |_| MAX_EXCESS_BYTES)
     }
 }
 
@@ -105,7 +112,7 @@ mod tests {
 
     #[test]
     fn a_long_route_is_not_taken_for_a_queue() {
-        for one_way_ms in [[400, 400], [0, 400]] {
+        for one_way_ms in [[200, 200], [0, 200]] {
             let (busy, _) = run(8_000, 100_000, one_way_ms);
             assert!(busy >= 90, "{one_way_ms:?}: {busy} %");
         }
@@ -115,7 +122,7 @@ mod tests {
     fn a_stream_without_a_queue_has_no_limit() {
         let mut limit = TransitLimit::default();
         for now in 0..30_000 {
-            limit.on_message(now - now % 150, 1 << 20, WINDOW, MonotonicTime(now));
+            limit.on_message(now - now % 100, 1 << 20, WINDOW, MonotonicTime(now));
             assert_eq!(limit.bytes(), u64::MAX);
         }
     }

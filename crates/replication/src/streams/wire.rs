@@ -66,6 +66,8 @@ pub enum PartitionUpdateBody {
         /// The batches as stored in the leader's log. Never empty.
         batches: BatchChunks,
     },
+    /// The first or the next bytes of the partition's next [`Self::Batches`]. Never empty.
+    Piece(Bytes),
     /// The follower's (last epoch, log end) is not in the leader's log.
     Diverged {
         /// The largest epoch of the leader's log that is not above the follower's.
@@ -239,6 +241,8 @@ impl PartitionUpdate {
             PartitionUpdateBody::Diverged { epoch, end_offset }
         } else if message.batches.is_empty() {
             PartitionUpdateBody::Positions
+        } else if message.is_piece {
+            PartitionUpdateBody::Piece(message.batches)
         } else {
             PartitionUpdateBody::Batches {
                 previous: offset_from("previous_offset", message.previous_offset)?,
@@ -290,6 +294,7 @@ impl PartitionUpdate {
                 message.base_offset = base.get();
                 chunks = batches;
             }
+            PartitionUpdateBody::Piece(piece) => (message.is_piece, chunks) = (true, piece.into()),
             PartitionUpdateBody::Diverged { epoch, end_offset } => {
                 message.diverged = Some(v1::Diverged {
                     epoch: LeaderEpoch::to_wire(epoch),
@@ -308,6 +313,7 @@ impl PartitionUpdate {
     pub fn batch_bytes(&self) -> usize {
         match &self.content {
             PartitionUpdateBody::Batches { batches, .. } => batches.len(),
+            PartitionUpdateBody::Piece(piece) => piece.len(),
             _ => 0,
         }
     }

@@ -35,7 +35,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use metadata::{ClusterImage, InternalTopicFactors, SlowDisks};
 use protocol::grpc::v1::{DirectoryRuns, DirectorySpace, DirectorySyncs, Listener};
-use protocol::{BrokerEpoch, DirectoryId, TopicPartition};
+use protocol::{BrokerEpoch, BrokerId, DirectoryId, TopicPartition};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -80,7 +80,7 @@ pub trait MetadataImageListener: Send + Sync + 'static {
     }
 
     /// The followers that are lastingly slower than this broker's other followers.
-    fn slow_followers(&self) -> Vec<protocol::BrokerId> {
+    fn slow_followers(&self) -> Vec<BrokerId> {
         Vec::new()
     }
 

@@ -124,7 +124,7 @@ impl FollowedPartition {
             PartitionUpdateBody::Batches { .. } | PartitionUpdateBody::Positions => {
                 update.high_watermark > self.expected
             }
-            PartitionUpdateBody::Diverged { .. } => false,
+            PartitionUpdateBody::Diverged { .. } | PartitionUpdateBody::Piece(_) => false,
         };
         is_out_of_sync && self.reported.log_start == self.expected && update.log_start < self.expected
     }
@@ -184,7 +184,7 @@ impl FollowedPartition {
                     _ => return Err(ActionAfterPendingAppends::Backoff),
                 }
             }
-            PartitionUpdateBody::Positions => {}
+            PartitionUpdateBody::Positions | PartitionUpdateBody::Piece(_) => {}
         }
         self.removal = update.removal;
         self.behind = update.high_watermark > self.expected;

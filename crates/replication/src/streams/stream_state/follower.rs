@@ -11,6 +11,7 @@ use storage::WriteTicket;
 use super::PartitionMap;
 use super::appending::OperationsInFlight;
 use super::followed::{ActionAfterPendingAppends, FollowedPartition, FollowerFetchSessionPhase};
+use super::pieces::ReceivedPieces;
 use super::work::{
     FollowerAppendJob, FollowerPartitionLookup, FollowerTruncationJob, LogOperation, ReplicationStreamKind,
     StreamMessage,
@@ -44,6 +45,7 @@ pub struct FollowerStream {
     /// which must fit within the disk's bound.
     small_window: Option<(u64, MonotonicTime)>,
     transit_limit: TransitLimit,
+    pieces: ReceivedPieces,
     in_flight: OperationsInFlight,
     /// The time in throttle pauses that the leader has not been told of, and the end of the last pause.
     throttled: (Duration, MonotonicTime),
@@ -76,6 +78,7 @@ impl FollowerStream {
             partitions: PartitionMap::default(),
             small_window: None,
             transit_limit: TransitLimit::default(),
+            pieces: ReceivedPieces::default(),
             throttled: (Duration::ZERO, now),
             in_flight: OperationsInFlight::default(),
             to_report: VecDeque::new(),
@@ -190,6 +193,7 @@ impl FollowerStream {
     /// Handles a lost connection. Batches that were already received are still appended.
     pub fn disconnected(&mut self) {
         self.connected = false;
+        self.pieces = ReceivedPieces::default();
         self.unused_credit = 0;
     }
 
@@ -240,6 +244,9 @@ impl FollowerStream {
             followed.phase == FollowerFetchSessionPhase::Open && followed.generation == update.generation
         });
         let Some(followed) = current else {
+            return;
+        };
+        let Some(update) = self.pieces.join(update) else {
             return;
         };
         match followed.validate(&update) {
@@ -458,6 +465,7 @@ impl FollowerStream {
             return None;
         }
         message.credit = credit as u64;
+        message.max_excess_bytes = self.transit_limit.max_excess_bytes();
         message.throttled = std::mem::take(&mut self.throttled.0);
         self.unused_credit += credit;
         if message.heartbeat {

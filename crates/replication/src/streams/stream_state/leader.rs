@@ -10,6 +10,7 @@ use protocol::{ErrorCode, LeaderEpoch, Offset, StreamGeneration, TopicPartition}
 use storage::{CompactionProgress, TombstoneRemovalBounds};
 
 use super::PartitionMap;
+use super::pieces::SplitUpdate;
 use crate::exchange::{BatchesForFollower, FollowerFetch, FollowerFetchDecision, LeaderOffsets};
 use crate::streams::wire::{PartitionFetchInSession, PartitionUpdate, PartitionUpdateBody};
 
@@ -116,6 +117,8 @@ struct LeaderFetchSession {
     starved: bool,
     /// The stream's total of sent bytes after the partition's last batches, and their size.
     last_batches: (u64, u64),
+    /// Whether its last batches were large enough to be sent in pieces. It then waits while another partition's are.
+    has_large_batches: bool,
     /// Whether the partition is in the `throttled` list, where it waits for a replication throttle.
     throttled: bool,
     /// The high watermark and log start offset that were last sent to the follower.
@@ -143,6 +146,9 @@ pub struct LeaderStream {
     /// flight. It is negative after a batch that was larger than the remaining credit.
     credit: i64,
     sent_bytes: u64,
+    /// The bytes by which a batch may exceed the credit without being split, or 0 if any may.
+    max_excess: i64,
+    split: Option<SplitUpdate>,
     sessions: PartitionMap<LeaderFetchSession>,
     /// The keys of `sessions`, in the order in which heartbeats visit them.
     ordered: BTreeSet<TopicPartition>,
@@ -181,6 +187,47 @@ impl LeaderStream {
         self.set_credit(self.credit.saturating_add(bytes).min(CREDIT_MAX));
     }
 
+    /// Lets the leader send a batch in pieces if it exceeds the credit by more than `bytes`. With 0, no batch is split.
+    pub fn set_max_excess(&mut self, bytes: u32) {
+        self.max_excess = bytes.into();
+    }
+
+    /// Gives up the partition's split update, if it has one. The follower no longer wants it.
+    fn drop_split(&mut self, partition: TopicPartition) {
+        if self
+            .split
+            .take_if(|split| split.rest.partition == partition)
+            .is_some()
+        {
+            self.set_credit(self.credit);
+        }
+    }
+
+    /// Returns as much of the split update as the credit allows. Neither a pause nor a throttle delays it, because other
+    /// partitions wait for its end.
+    fn continue_split(&mut self) -> Option<PartitionUpdate> {
+        let split = self.split.as_mut()?;
+        let (partition, whole_bytes) = (split.rest.partition, split.whole_bytes);
+        let session = self.sessions.get_mut(&partition)?;
+        if self.credit <= 0 {
+            if !std::mem::replace(&mut session.starved, true) {
+                self.starved.push(partition);
+            }
+            return None;
+        }
+        let piece = split.next_piece(self.credit as usize);
+        let update = piece.or_else(|| Some(self.split.take()?.rest))?;
+        let sent = update.batch_bytes() as u64;
+        self.sent_bytes += sent;
+        session.last_batches = (
+            self.sent_bytes,
+            if self.split.is_some() { sent } else { whole_bytes },
+        );
+        self.set_credit(self.credit - sent as i64);
+        self.on_progress(partition);
+        Some(update)
+    }
+
     fn set_credit(&mut self, credit: i64) {
         self.credit = credit;
         if credit > 0 && !self.starved.is_empty() {
@@ -192,12 +239,15 @@ impl LeaderStream {
                 let (after, bytes) = self.sessions.get(partition)?.last_batches;
                 Some(after + 2 * others * bytes)
             });
+            // They have waited longer than those that are ready.
+            let ready = std::mem::take(&mut self.ready);
             for partition in starved {
                 if let Some(session) = self.sessions.get_mut(&partition) {
                     session.starved = false;
                 }
                 self.on_progress(partition);
             }
+            self.ready.extend(ready);
         }
     }
 
@@ -205,6 +255,7 @@ impl LeaderStream {
     pub fn on_stop(&mut self, partition: TopicPartition) {
         self.sessions.remove(&partition);
         self.ordered.remove(&partition);
+        self.drop_split(partition);
     }
 
     /// Handles a change of the partition's log, high watermark or role.
@@ -324,6 +375,9 @@ impl LeaderStream {
             ),
         };
         let diverged = verdict.is_some();
+        if opens || diverged {
+            self.drop_split(partition);
+        }
         if opens {
             let session = LeaderFetchSession {
                 generation,
@@ -339,6 +393,7 @@ impl LeaderStream {
                 queued: !diverged,
                 starved: false,
                 last_batches: (self.sent_bytes, 0),
+                has_large_batches: false,
                 throttled: false,
                 last_sent: None,
                 is_new: true,
@@ -387,6 +442,16 @@ impl LeaderStream {
                 session.moved = true;
                 continue;
             }
+            if self
+                .split
+                .as_ref()
+                .is_some_and(|split| split.rest.partition == partition)
+            {
+                match self.continue_split() {
+                    Some(update) => return Some(LeaderAction::SendUpdate(update)),
+                    None => continue,
+                }
+            }
             let generation = session.generation;
             let fetch = session.acked;
             let positions = match view.positions(partition) {
@@ -411,7 +476,7 @@ impl LeaderStream {
                 session.last_sent = None;
             }
             let wanted = positions.log_end > session.next && !session.paused;
-            let may_read = wanted && self.credit > 0;
+            let may_read = wanted && self.credit > 0 && !(session.has_large_batches && self.split.is_some());
             let wait = if may_read {
                 view.throttled_for(partition)
             } else {
@@ -457,7 +522,7 @@ impl LeaderStream {
     }
 
     /// Handles the result of a log read, and returns the update to send to the follower, unless the follower has
-    /// stopped or restarted fetching the partition since.
+    /// stopped or restarted fetching the partition since. A batch that is sent in pieces comes from [`LeaderStream::next`] instead.
     pub fn on_read(
         &mut self,
         order: &FollowerReadRequest,
@@ -487,16 +552,19 @@ impl LeaderStream {
         let has_changes = session.last_sent != Some(last_sent) || sent > 0;
         session.last_sent = Some(last_sent);
         session.next = session.next.max(read.next);
-        self.sent_bytes += sent as u64;
-        session.last_batches = (self.sent_bytes, sent as u64);
+        session.has_large_batches = self.max_excess > 0 && sent > promised + self.max_excess;
+        let splits = session.has_large_batches && self.split.is_none();
+        let charged = if splits { 0 } else { sent };
+        self.sent_bytes += charged as u64;
+        session.last_batches = (self.sent_bytes, charged as u64);
         // After an empty read, there is nothing to send until the partition changes.
         if (sent > 0 || session.moved) && !session.queued {
             session.queued = true;
             self.ready.push_back(order.partition);
         }
         let append_times = session.append_times(order.partition, view);
-        self.set_credit(self.credit + promised - sent);
-        has_changes.then_some(PartitionUpdate {
+        self.set_credit(self.credit + promised - charged);
+        let update = PartitionUpdate {
             partition: order.partition,
             generation: order.generation,
             leader_epoch: order.leader_epoch,
@@ -513,7 +581,15 @@ impl LeaderStream {
             } else {
                 PartitionUpdateBody::Positions
             },
-        })
+        };
+        if splits {
+            self.split = Some(SplitUpdate {
+                rest: update,
+                whole_bytes: sent as u64,
+            });
+            return None;
+        }
+        has_changes.then_some(update)
     }
 }
 

@@ -135,4 +135,6 @@ pub struct StreamMessage {
     pub heartbeat: bool,
     /// For how long a throttle has paused partitions since the last message.
     pub throttled: Duration,
+    /// Unless it is 0, the leader sends a batch in pieces if it exceeds the credit by more than this.
+    pub max_excess_bytes: u32,
 }

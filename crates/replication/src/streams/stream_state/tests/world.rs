@@ -500,6 +500,8 @@ impl World {
         for &stopped in &message.stop {
             stream.leader.on_stop(stopped);
         }
+        // Some batches are sent in pieces.
+        stream.leader.set_max_excess((message.credit % 2) as u32);
         stream.leader.on_credit(message.credit);
         for fetch in &message.fetches {
             let before = self.high_watermark(fetch.partition);
