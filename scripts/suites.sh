@@ -254,7 +254,7 @@ suite_spring() { tests/system/spring/run.sh; }
 suite mirroring full python3 "gaps, restored sources, failovers and reversals of mirror links"
 suite_mirroring() { slow_tests mirroring; }
 
-suite switchover full "go java javac mvn ip user-namespaces python3" "running clients through reversals, and a kill of the command after each step"
+suite switchover full "go java javac mvn node ip user-namespaces python3" "running clients through reversals, and a kill of the command after each step"
 suite_switchover() {
   slow_tests switchover
   tests/system/run.sh --isolated switchover

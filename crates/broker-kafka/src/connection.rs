@@ -214,14 +214,16 @@ async fn run(
         // A JoinGroup would wait for members that have left.
         let drops_poll = is_turned_away && is_long_poll && gate.is_leaving() && !in_flight.is_empty();
         if drops_poll || (is_turned_away && in_flight.is_empty()) {
-            let mut intent = match &held {
-                None => Intent::Idle,
-                Some(RequestOrUnsupportedApiVersions::Request(next)) => Intent::of(next.api.key),
-                Some(RequestOrUnsupportedApiVersions::UnknownApiVersions { .. }) => Intent::Introduction,
+            let (mut intent, bytes) = match &held {
+                None => (Intent::Idle, 0),
+                Some(RequestOrUnsupportedApiVersions::Request(next)) => {
+                    (Intent::of(next.api.key), next.body.len())
+                }
+                Some(RequestOrUnsupportedApiVersions::UnknownApiVersions { .. }) => (Intent::Introduction, 0),
             };
-            if let Some(discarded) = intent.discarded().filter(|_| !gate.is_leaving()) {
-                // The link that must catch up needs client memory too.
-                (intent, held, memory) = (discarded, None, MemoryReservation::default());
+            // A large request is not kept while it waits, because the link that must catch up needs client memory too.
+            if bytes >= LARGE_REQUEST_BYTES && intent.is_work() && !gate.is_leaving() {
+                (intent, held, memory) = (Intent::Work, None, MemoryReservation::default());
             }
             let may_go_on = !drops_poll && {
                 let passing = Box::pin(gate.pass(&node, &client, principal.as_str(), intent));

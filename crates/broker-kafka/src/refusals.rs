@@ -1,7 +1,8 @@
 //! The responses with which a former primary tells a client that it is neither its leader nor its coordinator.
 //!
-//! Closing the connection is not always enough. A busy Java client sends its Metadata request behind a Produce or a Fetch, which
-//! must be answered first. KafkaJS looks for another coordinator only after NOT_COORDINATOR.
+//! Closing the connection is not always enough. A busy client sends its Metadata request behind a Produce or a Fetch, which must
+//! be answered first: Java would never get a response, and kafka-python's consumer fails after losing two. KafkaJS looks for
+//! another coordinator only after NOT_COORDINATOR.
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};

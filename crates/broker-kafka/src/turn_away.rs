@@ -66,14 +66,9 @@ impl Intent {
         }
     }
 
-    /// What is left of a request that must wait, if it need not be kept. It will never be carried out, because its client may
-    /// have sent it again elsewhere by the time this cluster serves clients again.
-    pub(super) fn discarded(self) -> Option<Self> {
-        match self {
-            Self::Idle | Self::Introduction | Self::Discovery => None,
-            Self::Telemetry => Some(self),
-            Self::Refusable | Self::Work => Some(Self::Work),
-        }
+    /// Such a request is never carried out once it has waited, because its client may have sent it again elsewhere.
+    pub(super) fn is_work(self) -> bool {
+        matches!(self, Self::Refusable | Self::Work)
     }
 }
 
@@ -98,11 +93,11 @@ struct History {
 
 impl History {
     fn note(&mut self, intent: Intent, is_leaving: bool) {
-        self.has_worked |= intent.discarded().is_some();
+        self.has_worked |= intent.is_work() || intent == Intent::Telemetry;
         match intent {
             _ if !is_leaving => (self.is_redirected, self.first_refusal) = (false, None),
             Intent::Discovery => self.is_redirected = true,
-            Intent::Refusable => self.first_refusal = self.first_refusal.or(Some(Instant::now())),
+            Intent::Refusable => self.first_refusal = self.first_refusal.or_else(|| Some(Instant::now())),
             _ => {}
         }
     }
@@ -222,8 +217,7 @@ impl TurnAwayGate {
             return true;
         };
         let mut phase = self.phase(node, client).await;
-        let is_work = matches!(intent, Intent::Refusable | Intent::Work);
-        if is_work || (phase == Phase::Closing && intent != Intent::Idle) {
+        if intent.is_work() || (phase == Phase::Closing && intent != Intent::Idle) {
             let client_id = self.client_id.as_deref().unwrap_or_default();
             let clients = broker.connections.turned_away();
             if clients.add(client_id, client.address.ip(), principal, Instant::now()) {
@@ -234,7 +228,7 @@ impl TurnAwayGate {
         if phase == Phase::Holding && !self.history.may_go_on(phase, intent) {
             let _ = timeout(MAX_HOLD, self.changed()).await;
             phase = self.phase(node, client).await;
-        } else if phase == Phase::Redirecting && is_work && self.history == History::default() {
+        } else if phase == Phase::Redirecting && intent.is_work() && self.history == History::default() {
             sleep(RETURN_DELAY).await;
         }
         self.history.may_go_on(phase, intent)
