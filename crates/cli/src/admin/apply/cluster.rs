@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use anyhow::{Context, anyhow, bail, ensure};
+use futures::{StreamExt, TryStreamExt, stream};
 use metadata::access::to_admin_acl;
 use metadata::configs::is_bookkeeping_key;
 use metadata::configs::policies::REJECTION_PHRASE;
@@ -43,7 +44,8 @@ pub(super) async fn describe(
         include_figures: false,
     };
     let listed = response_of(client.list_topics(request).await)?.topics;
-    for topic in listed.into_iter().filter(|topic| prefixes.has_name(&topic.name)) {
+    let managed = listed.into_iter().filter(|topic| prefixes.has_name(&topic.name));
+    state.topics = read_each(client, managed, async |client, topic| {
         let OwnConfigs {
             mut configs,
             pinned_keys,
@@ -68,21 +70,19 @@ pub(super) async fn describe(
             );
         }
         let replication_factors = match desired.topics.get(&topic.name) {
-            Some(entry) if entry.replication_factor.is_some() => replication_factors(client, &topic)
+            Some(entry) if entry.replication_factor.is_some() => replication_factors(client, topic)
                 .await
                 .with_context(|| entry.at.clone())?,
             _ => BTreeSet::new(),
         };
-        state.topics.insert(
-            topic.name,
-            CurrentTopic {
-                partitions: topic.partitions,
-                replication_factors,
-                configs,
-                pinned_keys,
-            },
-        );
-    }
+        Ok(CurrentTopic {
+            partitions: topic.partitions,
+            replication_factors,
+            configs,
+            pinned_keys,
+        })
+    })
+    .await?;
     let mut groups: BTreeSet<String> = desired.groups.keys().cloned().collect();
     if prune.contains(&ResourceKind::Groups) {
         let listed = client
@@ -180,12 +180,11 @@ pub(super) async fn describe_all(
     ]
     .into();
     let mut state = describe(client, &DesiredState::default(), &kinds, prefixes, None).await?;
-    state.topics.clear();
     let listed = response_of(client.list_topics(ListTopicsRequest::default()).await)?.topics;
-    for topic in listed
+    let exported = listed
         .into_iter()
-        .filter(|topic| topic.name != "_schemas" && prefixes.has_name(&topic.name))
-    {
+        .filter(|topic| topic.name != "_schemas" && prefixes.has_name(&topic.name));
+    state.topics = read_each(client, exported, async |client, topic| {
         let context = || format!("cannot export topic {}", topic.name);
         let OwnConfigs {
             configs, pinned_keys, ..
@@ -196,17 +195,31 @@ pub(super) async fn describe_all(
         let replication_factors = if topic.has_default_replication_factor {
             BTreeSet::new()
         } else {
-            replication_factors(client, &topic).await.with_context(context)?
+            replication_factors(client, topic).await.with_context(context)?
         };
-        let current = CurrentTopic {
+        Ok(CurrentTopic {
             partitions: topic.partitions,
             replication_factors,
             configs,
             pinned_keys,
-        };
-        state.topics.insert(topic.name, current);
-    }
+        })
+    })
+    .await?;
     Ok(state)
+}
+
+/// Reads several topics at a time, because each needs its own requests. The error is that of the first topic that fails.
+async fn read_each(
+    client: &AuthenticatedAdminClient,
+    topics: impl Iterator<Item = TopicSummary>,
+    read: impl AsyncFn(&mut AuthenticatedAdminClient, &TopicSummary) -> anyhow::Result<CurrentTopic>,
+) -> anyhow::Result<BTreeMap<String, CurrentTopic>> {
+    const CONCURRENT_TOPICS: usize = 32;
+    let each = topics.map(async |topic| {
+        let current = read(&mut client.clone(), &topic).await?;
+        Ok((topic.name, current))
+    });
+    stream::iter(each).buffered(CONCURRENT_TOPICS).try_collect().await
 }
 
 /// The summary has only the largest replication factor, and omits an increase that is in progress.
