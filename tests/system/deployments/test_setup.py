@@ -154,6 +154,16 @@ def test_data_is_never_formatted(machines):
     assert "configures a node that has data" in machines.refusal(3, "--force")
 
 
+def test_formatting_writes_through_no_link(machines):
+    other = machines.root / "other"
+    other.write_text("kept")
+    (machines.data(1) / "controller").mkdir(parents=True)
+    for name in ("meta.properties.tmp", "first-credentials"):
+        (machines.data(1) / "controller" / name).symlink_to(other)
+    machines.setup(1)
+    assert other.read_text() == "kept"
+
+
 def test_a_wrong_bundle_changes_nothing(machines):
     first = machines.bundle(1)
     machines.init("--renew")

@@ -121,13 +121,14 @@ impl SetupArgs {
             self.config_dir.display()
         );
         for found in nodes.iter().filter(|found| found.is_empty) {
+            for dir in &found.directories {
+                create_for_all(dir)?;
+                lchown(dir, Some(owner.user), Some(owner.group))
+                    .with_context(|| format!("cannot give {} to {}", dir.display(), self.user))?;
+            }
             if found.node.role == Role::Controller {
                 let administrator = bundle.first_administrator.clone().filter(|_| is_first_run);
-                format_controller(found, &cluster_id, administrator)?;
-            }
-            for dir in &found.directories {
-                hand_over(dir, owner)
-                    .with_context(|| format!("cannot give {} to {}", dir.display(), self.user))?;
+                format_controller(found, &cluster_id, administrator, owner)?;
             }
         }
         write_file(
@@ -322,9 +323,9 @@ fn format_controller(
     found: &FoundNode<'_>,
     cluster_id: &ClusterId,
     administrator: Option<AdministratorKeys>,
+    owner: Owner,
 ) -> anyhow::Result<()> {
     let (dir, id) = (&found.directories[0], found.node.id);
-    create_for_all(dir)?;
     let scraper = AclBinding {
         resource_type: ResourceType::Cluster,
         pattern_type: PatternType::Literal,
@@ -348,8 +349,22 @@ fn format_controller(
             "It joins the running controllers, and never starts a new cluster",
         ),
     };
-    format::prepare_controller(dir, &quorum, credentials.as_ref())?;
-    meta_properties::format(dir, Some(cluster_id), id, DirectoryId::random())?;
+    // The nodes' user may have left links in the directory, which root must not write through. So the files are made elsewhere.
+    let staging = tempfile::tempdir().context("cannot create a temporary directory")?;
+    format::prepare_controller(staging.path(), &quorum, credentials.as_ref())?;
+    meta_properties::format(staging.path(), Some(cluster_id), id, DirectoryId::random())?;
+    let names = fs::read_dir(staging.path())?.map(|entry| entry.map(|entry| entry.file_name()));
+    let mut names = names.collect::<io::Result<Vec<_>>>()?;
+    // A directory counts as formatted once it has this file.
+    names.sort_by_key(|name| name == meta_properties::FILE_NAME);
+    for name in names {
+        write_file(
+            &dir.join(&name),
+            fs::read(staging.path().join(&name))?,
+            SECRET,
+            Some(owner),
+        )?;
+    }
     print_line!("formatted {} for controller {id}. {purpose}", dir.display());
     Ok(())
 }
@@ -361,17 +376,4 @@ fn create_for_all(dir: &Path) -> anyhow::Result<()> {
     storage::create_dir_durably(dir)
         .and_then(|()| missing.into_iter().try_for_each(open))
         .with_context(|| format!("cannot create {}", dir.display()))
-}
-
-/// Gives a new log directory to the nodes' user. Links are not followed, because that user may have made them.
-fn hand_over(dir: &Path, owner: Owner) -> anyhow::Result<()> {
-    create_for_all(dir)?;
-    let give = |path: &Path| lchown(path, Some(owner.user), Some(owner.group));
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        if entry.file_type()?.is_file() && !entry.file_name().as_encoded_bytes().starts_with(b".") {
-            give(&entry.path())?;
-        }
-    }
-    Ok(give(dir)?)
 }
