@@ -13,7 +13,7 @@ use protocol::Offset;
 
 use super::{Log, LogWriterState};
 use crate::error::StorageError;
-use crate::format::FileKind;
+use crate::format::{FileKind, LOG_SUMMARY_FILE};
 use crate::fs::disk;
 use crate::segment::SegmentSummary;
 
@@ -101,9 +101,11 @@ impl Log {
     }
 
     /// The files that the checkpoint at `offset` needs, besides the batches and the summary.
-    fn checkpoint_files(&self, offset: Offset) -> [PathBuf; 4] {
+    fn checkpoint_files(&self, offset: Offset) -> [PathBuf; 5] {
         let active = self.active();
         [
+            // Recovery trusts the leader epochs below the checkpoint only with this file.
+            self.files.dir().join(LOG_SUMMARY_FILE),
             active.path(FileKind::OffsetIndex),
             active.path(FileKind::TimeIndex),
             active.path(FileKind::TransactionIndex),

@@ -289,6 +289,31 @@ fn a_power_loss_during_a_checkpoint_changes_no_result() {
 }
 
 #[test]
+fn a_checkpoint_is_usable_after_a_power_loss_in_a_new_leader_epoch() {
+    let log = checkpointed();
+    let recorder = PowerLossRecorder::of(&log.dir());
+    let moments = recorder.moments(|| {
+        faults::with(recorder.hook(), || {
+            lead(&log, batch(1, 1), 1);
+            log.flush().unwrap();
+            checkpoint(&log);
+            disk::sync_if_present(&log.active().summary_path()).unwrap();
+            disk::sync_dir(&log.dir()).unwrap();
+        });
+    });
+    for seed in 0..6 {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("t-0");
+        moments
+            .last()
+            .unwrap()
+            .leave(DirectoryWriteOrdering::Files, seed, &path);
+        let (log, _) = Log::open(&path, config(), synced_below(1501)).unwrap();
+        assert_eq!(checkpoint_offset(&log), Some(1501), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_power_loss_after_a_roll_is_no_loss() {
     let log = TestLog::new(config());
     lead(&log, batch(1, 1), 0);
