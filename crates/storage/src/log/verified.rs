@@ -99,6 +99,13 @@ impl Log {
 
     /// Records that these bytes of a segment are whole batches with valid checksums in this log generation.
     pub(super) fn note_verified(&self, segment: &Segment, generation: u64, bytes: Range<u64>) {
+        let of = (segment.id(), generation);
+        self.caches.lock().verified.note(of, bytes, Instant::now());
+    }
+
+    /// Like [`Self::note_verified`], but mostly without reading the clock. If the bytes join an expired range, their first read
+    /// verifies them.
+    pub(super) fn note_verified_append(&self, segment: &Segment, generation: u64, bytes: Range<u64>) {
         let (of, verified) = ((segment.id(), generation), &mut self.caches.lock().verified);
         if !verified.extend_newest(of, &bytes) {
             verified.note(of, bytes, Instant::now());

@@ -155,7 +155,7 @@ impl Log {
         self.note_pending_work();
 
         let next_offset = last.header.next_offset();
-        self.note_verified(active, self.generation(), position..position + len);
+        self.note_verified_append(active, self.generation(), position..position + len);
         active.set_size(position + len);
         self.offsets.advance_end(next_offset);
         self.check_offsets()?;

@@ -1,12 +1,13 @@
 //! The thread that stores the index entries and takes the checkpoints of active segments. It visits only logs that have grown.
 //!
-//! Every sync on a busy disk waits for the whole queue. So a round first submits the files of all its logs, and then syncs them.
-//! The first syncs wait for everything, and the others find their work done.
+//! Every sync on a busy disk waits for the whole queue. So a round first submits the files of all its logs, and then syncs the
+//! logs at the same time. They then share the file system's commits and the disk's cache flushes.
 
 use std::{
     cmp::Reverse,
     collections::BTreeMap,
     sync::{Arc, Weak},
+    thread,
     time::{Duration, Instant},
 };
 
@@ -89,17 +90,30 @@ pub(super) fn run(changed: &Mutex<WaitingLogs>, signal: &BackgroundThreadWakeSig
         for serial in choose(visit(&mut waiting)) {
             if let Some((log, since)) = waiting.get_mut(&serial) {
                 *since = Instant::now();
-                chosen.push(Weak::clone(log));
+                chosen.extend(log.upgrade());
             }
         }
-        for step in [Log::begin_checkpoint, Log::sync_checkpoint] {
-            for log in chosen.iter().filter_map(Weak::upgrade) {
-                log.contain_panic("checkpoint", || report(&log, step(&log)));
-            }
-        }
+        begin_together(chosen);
         let took = began.elapsed();
         pause = INTERVAL.saturating_sub(took).max(2 * took).min(MAX_PAUSE);
     }
+}
+
+fn begin_together(logs: Vec<Arc<Log>>) {
+    for log in &logs {
+        log.contain_panic("checkpoint", || report(log, log.begin_checkpoint()));
+    }
+    thread::scope(|scope| {
+        for log in &logs {
+            let sync = move || {
+                log.contain_panic("checkpoint", || report(log, log.sync_checkpoint()));
+            };
+            let builder = thread::Builder::new().name("ottla-log-checkpoint".to_owned());
+            if builder.spawn_scoped(scope, sync).is_err() {
+                sync();
+            }
+        }
+    });
 }
 
 /// Stores the logs' index entries and completes their checkpoints. Forgets the logs that need no checkpoint, and returns the others.

@@ -164,8 +164,12 @@ impl Segment {
         );
         let written = file
             .and_then(|mut file| {
-                file.write_all(&bytes)
-                    .and_then(|()| file.set_len(bytes.len() as u64))
+                file.write_all(&bytes)?;
+                // On XFS, even a truncation that changes nothing waits for the disk.
+                if file.metadata()?.len() > bytes.len() as u64 {
+                    file.set_len(bytes.len() as u64)?;
+                }
+                Ok(())
             })
             // That fails if the old block is unreadable.
             .or_else(|_| std::fs::write(&path, &bytes));

@@ -17,10 +17,8 @@ pub(super) struct FairQueue<T> {
     /// The owners with waiting requests, by the position at which their oldest would end and by their arrival there.
     order: BTreeMap<(u64, u64), usize>,
     arrivals: u64,
-    /// The position at which the last granted request began.
+    /// The position at which the last granted request ended. Every grant advances it, so new owners cannot starve the others.
     position: u64,
-    /// The position at which each owner's last granted request ended.
-    finishes: BTreeMap<usize, u64>,
 }
 
 impl<T> Default for FairQueue<T> {
@@ -30,7 +28,6 @@ impl<T> Default for FairQueue<T> {
             order: BTreeMap::new(),
             arrivals: 0,
             position: 0,
-            finishes: BTreeMap::new(),
         }
     }
 }
@@ -54,9 +51,8 @@ impl<T> FairQueue<T> {
             self.owners.remove(&owner);
             return;
         };
-        let start = self.position.max(self.finishes.get(&owner).copied().unwrap_or(0));
         self.arrivals += 1;
-        self.order.insert((start + bytes, self.arrivals), owner);
+        self.order.insert((self.position + bytes, self.arrivals), owner);
     }
 
     /// Removes the request whose turn it is, and returns it with its size.
@@ -64,10 +60,8 @@ impl<T> FairQueue<T> {
         let ((finish, _), owner) = self.order.pop_first()?;
         let oldest = self.owners.get_mut(&owner).and_then(VecDeque::pop_front);
         let (serial, bytes, waiter) = oldest.expect("an owner with a position has a request");
-        self.position = self.position.max(finish.saturating_sub(bytes));
-        self.finishes.insert(owner, finish);
+        self.position = finish;
         self.place(owner);
-        self.forget_if_empty();
         Some((RequestKey { owner, serial }, bytes, waiter))
     }
 
@@ -79,14 +73,7 @@ impl<T> FairQueue<T> {
         if requests.is_empty() {
             self.owners.remove(&key.owner);
             self.order.retain(|_, owner| *owner != key.owner);
-            self.forget_if_empty();
         }
         Some(waiter)
-    }
-
-    fn forget_if_empty(&mut self) {
-        if self.is_empty() {
-            self.finishes.clear();
-        }
     }
 }

@@ -72,6 +72,18 @@ fn a_log_that_writes_rarely_overtakes_a_hundred_heavy_producers() {
 }
 
 #[test]
+fn producers_that_connect_for_each_request_do_not_starve_one_that_stays() {
+    let (mut queue, now) = (WriteQueue::default(), Instant::now());
+    queue.push(write(WriterKind::Producer, 0, 5 * MB), 0, now);
+    let is_its_turn = |round: usize| {
+        let now = now + Duration::from_secs(round as u64);
+        queue.push(write(WriterKind::Producer, round, 2 * MB), round, now);
+        queue.grant(load(MB), now).contains(&0)
+    };
+    assert_eq!((1..100).position(is_its_turn), Some(2));
+}
+
+#[test]
 fn writes_that_time_out_do_not_cost_their_log_its_share() {
     let (mut queue, mut now) = (WriteQueue::default(), Instant::now());
     let (mut crowded, mut granted) = (VecDeque::new(), [0; 2]);
