@@ -20,6 +20,8 @@ const SLOW_FACTOR: u32 = 4;
 pub(super) const LASTING_MS: u64 = 25_000;
 /// The number of leaders that must find a follower slow. With one, the cause may be that leader's route to it.
 const SLOW_TOWARDS_LEADERS: usize = 2;
+/// With longer syncs, a disk can be the reason why leaders wait for its broker.
+const HARMLESS_SYNC: Duration = Duration::from_millis(100);
 
 type Disk = (BrokerId, DirectoryId);
 
@@ -91,7 +93,7 @@ impl DiskSpeeds {
         leave_isr && has_slow_disk
     }
 
-    /// The bytes per second that the broker replicates, if leaders wait for it although none of its disks is saturated.
+    /// The bytes per second that the broker replicates, if leaders wait for it although its disks have short syncs and room to spare.
     fn rate_of_slow_broker(&self, broker: BrokerId) -> Option<u64> {
         let reports = self.slow_followers.values();
         let leaders = reports.filter(|(followers, _)| followers.contains(&broker.get()));
@@ -106,18 +108,18 @@ impl DiskSpeeds {
         }
         let mut disks = self.measured.iter().filter(|(disk, _)| disk.0 == broker);
         disks.try_fold(0, |sum, (_, disk)| {
-            disk.saturated_rate()
-                .is_none()
-                .then_some(sum + disk.replicated_rate)
+            let is_harmless = disk.saturated_rate().is_none() && disk.mean() <= Some(HARMLESS_SYNC);
+            is_harmless.then_some(sum + disk.replicated_rate)
         })
     }
 
-    /// The bytes per second that each broker is known to replicate.
+    /// The bytes per second that each broker is known to replicate. A broker that has reported none is left out.
     fn best_replicated_rates(&self) -> BTreeMap<BrokerId, u64> {
         let mut rates = BTreeMap::new();
         for (&(broker, _), disk) in &self.measured {
             *rates.entry(broker).or_default() += disk.best_replicated_rate;
         }
+        rates.retain(|_, rate| *rate > 0);
         rates
     }
 
@@ -125,7 +127,7 @@ impl DiskSpeeds {
     fn compare_broker(&self, broker: BrokerId) -> Option<(u64, u64)> {
         let own = self.rate_of_slow_broker(broker)?;
         let mut others = self.best_replicated_rates();
-        others.remove(&broker);
+        others.remove(&broker)?;
         let mut others: Vec<_> = others.into_values().collect();
         others.sort_unstable();
         Some((own, *others.get(others.len().saturating_sub(1) / 2)?))
@@ -169,7 +171,7 @@ impl DiskSpeeds {
             others.is_some_and(|others| mean > limit(others))
                 || (stores_less(SLOW_FACTOR) && !measured.mostly_copies())
         };
-        let is_broker_slow = broker_rates.is_some() && mean <= SLOW_SYNC;
+        let is_broker_slow = broker_rates.is_some();
         if is_slow != was_slow {
             if now < measured.differs_since.get_or_insert(now).plus(LASTING_MS) {
                 return;

@@ -310,3 +310,19 @@ fn a_slow_broker_stops_leading_but_stays_in_sync_if_it_is_the_last_of_its_rack()
     wait_for_broker_1(&mut world, &[2, 3], 2);
     assert_eq!(world.leader_and_isr(tp), (2, vec![2, 3]));
 }
+
+#[test]
+fn a_broker_is_not_blamed_if_its_disk_explains_the_wait_or_it_reports_no_rate() {
+    for (sync_ms, bytes) in [(300, 10_000), (1, 0)] {
+        let (mut world, _) = Syncing::new(3);
+        for heartbeat in &mut world.heartbeats[1..] {
+            heartbeat.slow_followers = vec![1];
+        }
+        let brokers = [(sync_ms, bytes), (1, 40_000_000), (1, 40_000_000)];
+        world.pass_with(60, &brokers, |syncs, &(sync_ms, bytes)| {
+            add_syncs(syncs, false, 1, sync_ms, bytes);
+            syncs.replicated_bytes += bytes;
+        });
+        assert!(world.cluster.disks.speeds.slow().directories.is_empty());
+    }
+}
