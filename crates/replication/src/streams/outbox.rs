@@ -88,7 +88,12 @@ impl FollowerOutbox {
                 *size += bytes;
             }
             _ => {
-                let mut updates = Vec::with_capacity(self.last_update_count.next_power_of_two());
+                let expected = if self.messages.is_empty() {
+                    self.last_update_count
+                } else {
+                    1
+                };
+                let mut updates = Vec::with_capacity(expected.next_power_of_two());
                 updates.push(update.into_wire());
                 let message = OutgoingMessage {
                     updates,

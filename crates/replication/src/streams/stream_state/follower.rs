@@ -142,12 +142,13 @@ impl FollowerStream {
         }
     }
 
-    /// Handles a heartbeat from the leader, which means that no batch is in transit.
+    /// Handles a heartbeat from the leader, which means that no whole batch is in transit.
     pub fn on_leader_idle(&mut self, now: MonotonicTime) {
         let is_open = |partition: &TopicPartition| {
-            self.partitions
-                .get(partition)
-                .is_some_and(|followed| followed.phase == FollowerFetchSessionPhase::Open)
+            self.partitions.get(partition).is_some_and(|followed| {
+                followed.phase == FollowerFetchSessionPhase::Open
+                    && !self.pieces.awaits(*partition, followed.generation)
+            })
         };
         for partition in self.moving.iter().copied().filter(is_open).collect::<Vec<_>>() {
             self.close(partition, ActionAfterPendingAppends::Move, now);

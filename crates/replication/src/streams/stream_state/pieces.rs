@@ -41,6 +41,13 @@ impl SplitUpdate {
 pub(super) struct ReceivedPieces(Option<((TopicPartition, StreamGeneration), Vec<Bytes>)>);
 
 impl ReceivedPieces {
+    /// Whether the rest of a batch is still to come in this session.
+    pub(super) fn awaits(&self, partition: TopicPartition, generation: StreamGeneration) -> bool {
+        self.0
+            .as_ref()
+            .is_some_and(|(session, _)| *session == (partition, generation))
+    }
+
     /// Keeps a piece. Returns any other update, with the pieces that precede its batches.
     pub(super) fn join(&mut self, mut update: PartitionUpdate) -> Option<PartitionUpdate> {
         let session = (update.partition, update.generation);
