@@ -287,10 +287,11 @@ impl ProduceArgs {
                     !counts.is_denied.load(Ordering::Relaxed),
                     "an earlier record was denied"
                 );
+                self.send(&producer, &record)?;
+                // Only a record that was queued before the metadata arrived gets the broker's own error.
                 if std::mem::take(&mut is_producer_new) {
                     prompt_producer_id(&producer, &self.topic);
                 }
-                self.send(&producer, &record)?;
                 counts.sent.fetch_add(1, Ordering::Relaxed);
                 // Even a hidden bar would read the clock.
                 if shows_progress {
