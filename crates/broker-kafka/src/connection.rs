@@ -211,6 +211,9 @@ async fn run(
         }
         // The requests that have begun are answered first.
         let is_turned_away = starting.is_none() && gate.is_closed();
+        if is_turned_away {
+            gate.note_moving(&node, &client);
+        }
         // A JoinGroup would wait for members that have left.
         let drops_poll = is_turned_away && is_long_poll && gate.is_leaving() && !in_flight.is_empty();
         if drops_poll || (is_turned_away && in_flight.is_empty()) {
@@ -403,6 +406,9 @@ fn accept(
     BYTES_IN.increment(bytes.len() as u64 + 4);
     gate.note_frame(&bytes);
     let next = dispatch::classify(&bytes)?;
+    if let RequestOrUnsupportedApiVersions::Request(request) = &next {
+        gate.note_request(request);
+    }
     if !next.is(ApiKey::SaslHandshake) && authenticator.is_some_and(SaslAuthenticator::is_expired) {
         return Err(DisconnectReason::Expired);
     }

@@ -4,8 +4,10 @@
 //! with the new primary's brokers, and no other request is carried out. Such a request soon closes its connection: if both
 //! clusters have the same broker ids, most clients would keep the connection to the old broker with the leader's id.
 //!
-//! If the new primary cannot be asked, no request is answered, not even ApiVersions. A client that can reach none of the brokers
-//! it knows may then resolve its bootstrap servers again.
+//! Only clients that were connected beforehand are redirected, because a tool that is pointed at this cluster must not change the
+//! other one. A producer with `acks=0` is neither held nor redirected, because it loses whatever it writes to an open connection.
+//! Such clients get no response, not even to ApiVersions, and nobody does if the new primary cannot be asked. A client that can
+//! reach none of the brokers it knows may then resolve its bootstrap servers again.
 
 use std::time::Duration;
 
@@ -19,6 +21,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::dispatch::ValidatedRequestFrame;
 use super::refusals;
 
 /// The start of the client id with which mirror links introduce themselves. This is routing and not access control, so the id
@@ -72,11 +75,13 @@ impl Intent {
     }
 }
 
-/// What the cluster does with its clients.
+/// What the cluster does with a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Serving,
     Holding,
+    /// Even ApiVersions waits, because the client is unknown and may produce with `acks=0`.
+    HoldingUnknown,
     Redirecting,
     Closing,
 }
@@ -113,7 +118,8 @@ impl History {
             }
             (Phase::Closing, _)
             | (_, Intent::Telemetry | Intent::Refusable | Intent::Work)
-            | (Phase::Holding, Intent::Discovery) => false,
+            | (Phase::Holding | Phase::HoldingUnknown, Intent::Discovery)
+            | (Phase::HoldingUnknown, Intent::Introduction) => false,
             (_, Intent::Idle | Intent::Introduction | Intent::Discovery) => true,
         }
     }
@@ -130,6 +136,10 @@ pub(super) struct TurnAwayGate {
     client_id: Option<Box<[u8]>>,
     /// Whether the first request was ApiVersions.
     has_asked_versions: bool,
+    /// Whether the connection was in use while the gate was open, and [`Self::note_moving`] has not yet reported that.
+    was_admitted: bool,
+    /// Whether the connection has sent a Produce request with `acks=0`.
+    lacks_acks: bool,
     history: History,
 }
 
@@ -146,6 +156,8 @@ impl TurnAwayGate {
             current: TurnedAway::Nobody,
             client_id: None,
             has_asked_versions: false,
+            was_admitted: false,
+            lacks_acks: false,
             history: History::default(),
         }
     }
@@ -162,6 +174,22 @@ impl TurnAwayGate {
             (self.setting, self.current) = (None, TurnedAway::Nobody);
         }
         true
+    }
+
+    /// Notes a request that has arrived, and may never start.
+    pub(super) fn note_request(&mut self, request: &ValidatedRequestFrame) {
+        self.lacks_acks |= request.api.key == ApiKey::Produce && has_no_acks(request.version, &request.body);
+    }
+
+    /// Tells the broker about the client once the gate has closed, so that its later connections are recognized.
+    pub(super) fn note_moving(&mut self, node: &ServingNode, client: &ClientConnection) {
+        if let ServingNode::Broker(broker) = node
+            && (std::mem::take(&mut self.was_admitted) || self.lacks_acks)
+        {
+            let client_id = self.client_id.as_deref().unwrap_or_default();
+            let clients = broker.connections.turned_away();
+            clients.note_moving(client_id, client.address.ip(), self.lacks_acks, Instant::now());
+        }
     }
 
     /// Notes that a request starts.
@@ -184,7 +212,9 @@ impl TurnAwayGate {
             self.current = *setting.borrow_and_update();
         }
         // Until its first request, the connection may be a mirror link's.
-        self.current.affects_all_requests() && self.client_id.is_some()
+        let (is_closed, is_used) = (self.current.affects_all_requests(), self.client_id.is_some());
+        self.was_admitted |= is_used && !is_closed;
+        is_closed && is_used
     }
 
     /// Whether the client belonged to another cluster when [`Self::is_closed`] or [`Self::pass`] was last called.
@@ -225,7 +255,7 @@ impl TurnAwayGate {
                 tracing::info!(peer = %client.address, ?client_id, "turning Kafka clients away, because {TURNED_AWAY_KEY} is set");
             }
         }
-        if phase == Phase::Holding && !self.history.may_go_on(phase, intent) {
+        if matches!(phase, Phase::Holding | Phase::HoldingUnknown) && !self.history.may_go_on(phase, intent) {
             let _ = timeout(MAX_HOLD, self.changed()).await;
             phase = self.phase(node, client).await;
         } else if phase == Phase::Redirecting && intent.is_work() && self.history == History::default() {
@@ -235,16 +265,20 @@ impl TurnAwayGate {
     }
 
     async fn phase(&mut self, node: &ServingNode, client: &ClientConnection) -> Phase {
-        match (self.is_closed(), node) {
-            (true, ServingNode::Broker(broker)) if self.is_leaving() => {
-                if broker.mirrors.can_redirect(&client.listener).await {
-                    Phase::Redirecting
-                } else {
-                    Phase::Closing
-                }
-            }
-            (true, _) => Phase::Holding,
-            (false, _) => Phase::Serving,
+        let (true, ServingNode::Broker(broker)) = (self.is_closed(), node) else {
+            return Phase::Serving;
+        };
+        let client_id = self.client_id.as_deref().unwrap_or_default();
+        let clients = broker.connections.turned_away();
+        let known = clients.moving(client_id, client.address.ip(), Instant::now());
+        if self.lacks_acks || known.is_some_and(|known| known.lacks_acks) {
+            return Phase::Closing;
+        }
+        match (self.is_leaving(), known.is_some()) {
+            (false, true) => Phase::Holding,
+            (false, false) => Phase::HoldingUnknown,
+            (true, true) if broker.mirrors.can_redirect(&client.listener).await => Phase::Redirecting,
+            (true, _) => Phase::Closing,
         }
     }
 
@@ -253,8 +287,9 @@ impl TurnAwayGate {
     pub(super) async fn close(&self, stream: &mut SniffedStream, has_responses: bool) {
         metrics::counter!(metric_names::CONNECTIONS_TURNED_AWAY).increment(1);
         // franz-go takes an orderly close before its first response for a wrong security protocol, and fails its records. KafkaJS,
-        // which reconnects without ApiVersions, forgets a broker only after an orderly close.
-        if has_responses || !self.has_asked_versions {
+        // which reconnects without ApiVersions, forgets a broker only after an orderly close. A producer with `acks=0` may never
+        // read, so only a reset stops its writes.
+        if !self.lacks_acks && (has_responses || !self.has_asked_versions) {
             close_after_responses(stream).await;
         } else {
             let _ = socket2::SockRef::from(stream.socket()).set_linger(Some(Duration::ZERO));
@@ -266,6 +301,14 @@ impl TurnAwayGate {
 fn client_id(frame: &[u8]) -> Option<&[u8]> {
     let (length, rest) = frame.get(8..)?.split_first_chunk::<2>()?;
     rest.get(..usize::try_from(i16::from_be_bytes(*length)).ok()?)
+}
+
+/// Whether the body of a Produce request has `acks=0`. That field follows the transactional id, which is then null or empty.
+fn has_no_acks(version: i16, body: &[u8]) -> bool {
+    matches!(
+        (version, body),
+        (0..=2, [0, 0, ..]) | (3..=8, [0xff, 0xff, 0, 0, ..] | [0, 0, 0, 0, ..]) | (9.., [0 | 1, 0, 0, ..])
+    )
 }
 
 /// Ends the stream, and discards requests until the client closes too. Closing a socket with unread requests would reset the
@@ -341,7 +384,25 @@ mod tests {
             allowed(history, Phase::Redirecting),
             [Introduction, Discovery, Refusable]
         );
+        assert_eq!(allowed(history, Phase::HoldingUnknown), [Idle]);
         assert_eq!(allowed(history, Phase::Closing), []);
+    }
+
+    #[test]
+    fn acks_0_is_recognized_in_every_version() {
+        use kafka_protocol::messages::ProduceRequest;
+        use kafka_protocol::protocol::{Encodable, Message};
+
+        for version in ProduceRequest::VERSIONS.min..=ProduceRequest::VERSIONS.max {
+            for acks in [-1, 0, 1] {
+                let mut body = bytes::BytesMut::new();
+                let request = ProduceRequest::default().with_acks(acks);
+                request
+                    .encode(&mut body, version)
+                    .expect("the version is supported");
+                assert_eq!(has_no_acks(version, &body), acks == 0, "version {version}");
+            }
+        }
     }
 
     #[tokio::test(start_paused = true)]

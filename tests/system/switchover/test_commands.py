@@ -34,7 +34,7 @@ def pair() -> Iterator[ClusterPair]:
 
 
 def named_hosts(cluster: Cluster) -> list[str]:
-    """The brokers that the cluster names to a new client."""
+    """The brokers that the cluster names on a new connection."""
     try:
         response = wire.send(cluster.address, MetadataRequest(version=4, topics=[], allow_auto_topic_creation=False))
     except ConnectionResetError:
@@ -61,12 +61,15 @@ def test_clients_move_although_their_name_changes_before_the_promotion(pair: Clu
         pair.run("reverse", "--move-clients", "--dry-run")
         assert (pair.primary.turned_away(), pair.standby.turned_away()) == ("false", "false")
 
-        kill_reversal_after(pair, "the source makes clients wait")
+        # Only a client that is connected at this step is redirected, and `named_hosts` has the same client id.
+        with wire.Connection(pair.primary.address) as connection:
+            connection.ask(MetadataRequest(version=4, topics=[], allow_auto_topic_creation=False))
+            kill_reversal_after(pair, "the source makes clients wait")
         pair.point_name_at(pair.standby)
         early = Producer({"bootstrap.servers": pair.standby.address, "logger": CLIENT_LOG})
         results = []
         early.produce("early", "first", partition=0, on_delivery=lambda error, _: results.append(error))
-        wait_for("the early client", lambda: any(client["clientId"] == "rdkafka" for client in pair.standby.clients()))
+        assert early.flush(1) == 1, "the record waits for the promotion"
         assert "point their bootstrap name at this cluster" in pair.run("reverse", "--move-clients")
         pair.swap_roles()
         application.wait_for_progress(time.monotonic())

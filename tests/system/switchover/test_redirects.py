@@ -1,18 +1,29 @@
 """What a former primary answers to single requests."""
 
 from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
+from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 from kafka.protocol.consumer import FetchRequest, HeartbeatRequest, OffsetCommitRequest
-from kafka.protocol.metadata import FindCoordinatorRequest, MetadataRequest
+from kafka.protocol.metadata import ApiVersionsRequest, FindCoordinatorRequest, MetadataRequest
 
 from support import kafka_requests, wire
 from support.site import Site
 from support.waiting import TIMEOUT
 
 NOT_LEADER, NOT_COORDINATOR = 6, 16
+KEY = "ottla.clients.turned.away"
+
+
+@contextmanager
+def connected(site: Site) -> Iterator[None]:
+    """Keeps a connection open, so that a reversal knows the client id of `wire`."""
+    with wire.Connection(site.address) as connection:
+        connection.ask(metadata(9))
+        yield
 
 
 @pytest.fixture(scope="class")
@@ -23,7 +34,8 @@ def sites() -> Iterator[tuple[Site, Site]]:
             east.create(topic)
         east.ottla("acls", "add", "--principal", "User:shop", "--topic", "orders", "--operation", "describe")
         west.link(east)
-        assert "warning: some clients" not in west.turn("reverse", east, "--move-clients")
+        with connected(east):
+            assert "warning: some clients" not in west.turn("reverse", east, "--move-clients")
         yield east, west
 
 
@@ -48,7 +60,7 @@ class TestFormerPrimary:
 
     def test_a_client_gets_its_own_listener_and_only_the_topics_that_it_may_describe(self, sites: tuple[Site, Site]) -> None:
         east, west = sites
-        listed = AdminClient(east.client("shop")).list_topics(timeout=TIMEOUT)
+        listed = AdminClient(east.client("shop") | {"client.id": "system-test"}).list_topics(timeout=TIMEOUT)
         assert [broker.port for broker in listed.brokers.values()] == [port(west.sasl_address)]
         assert list(listed.topics) == ["orders"]
 
@@ -75,6 +87,31 @@ class TestFormerPrimary:
         response = wire.send(east.address, OffsetCommitRequest(version=5, group_id="g", topics=[offsets]))
         assert response.topics[0].partitions[0].error_code == NOT_COORDINATOR
 
+    def test_a_tool_that_connects_later_does_not_reach_the_new_primary(self, sites: tuple[Site, Site]) -> None:
+        east, west = sites
+        request = metadata(9)
+        request.with_header(correlation_id=1, client_id="tool")
+        assert wire.exchange(east.address, request.encode(header=True)) is None
+        tool = AdminClient(east.client() | {"client.id": "tool"})
+        with pytest.raises(KafkaException):
+            tool.delete_topics(["salaries"], request_timeout=2)["salaries"].result()
+        assert "salaries" in west.topics()
+
+
+def test_a_producer_without_acknowledgements_is_reset_instead_of_held() -> None:
+    with Site() as east:
+        east.create("orders")
+        with wire.Connection(east.address) as connection:
+            connection.socket.sendall(wire.frame(kafka_requests.produce("orders", {0: kafka_requests.batch([(b"key", b"value")])}, acks=0)))
+            connection.ask(metadata(9))
+            east.ottla("configs", "alter", "--cluster", "--set", f"{KEY}=until-promoted")
+            with pytest.raises(ConnectionResetError):
+                connection.read_frame()
+        with wire.Connection(east.address) as connection, pytest.raises(ConnectionResetError):
+            connection.ask(ApiVersionsRequest(version=0))
+        east.ottla("configs", "alter", "--cluster", "--delete", KEY)
+        assert len(east.read("orders")) == 1
+
 
 def test_a_listener_without_a_counterpart_is_named_and_closes_its_connections() -> None:
     with Site() as east, Site() as west:
@@ -85,5 +122,6 @@ def test_a_listener_without_a_counterpart_is_named_and_closes_its_connections() 
         west.start()
         east.create("orders")
         west.link(east)
-        assert "listener PLAINTEXT: the new primary has no client listener" in west.turn("reverse", east, "--move-clients")
+        with connected(east):
+            assert "listener PLAINTEXT: the new primary has no client listener" in west.turn("reverse", east, "--move-clients")
         assert wire.send(east.address, metadata(9)) is None

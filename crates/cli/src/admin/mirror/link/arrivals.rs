@@ -92,7 +92,8 @@ impl MoveClientsArgs {
             eprint_line!("the peer turns Kafka clients away; point their bootstrap name at this cluster now");
         } else {
             eprint_line!(
-                "the peer sends Kafka clients here; point their bootstrap name at this cluster before you stop the peer"
+                "the peer sends its connected Kafka clients here; point their bootstrap name at this cluster now, because new \
+                 clients and producers with acks=0 are only turned away"
             );
         }
         if is_old {
@@ -123,7 +124,7 @@ impl MoveClientsArgs {
             let idle = abridged(departure.connected.missing_from(&arrived));
             if !idle.is_empty() {
                 eprint_line!(
-                    "these clients are idle or have ended; they move with their next request, as long as the peer runs: {}",
+                    "these clients are idle or have ended; they move with their next request, after an hour only by their bootstrap name: {}",
                     idle.join("; ")
                 );
             }
