@@ -699,6 +699,7 @@ export interface DiagnoseBrokerResponse {
   auditTopic?: AuditTopicStatus;
   ignoredGroupAcls: string;
   followerWaits: FollowerWait[];
+  nodeCertificateIssuer?: string;
 }
 
 export interface FollowerWait {
@@ -1698,6 +1699,12 @@ export interface AdminDescribeQuorumResponse {
   highWatermark: string;
   voters: QuorumReplica[];
   observers: QuorumReplica[];
+  duplicateBrokers: DuplicateBroker[];
+}
+
+export interface DuplicateBroker {
+  brokerId: number;
+  address: string;
 }
 
 export interface QuorumReplica {

@@ -661,6 +661,7 @@ impl ControllerService {
             committed_offset: quorum.committed.get(),
             voters: voters.into_iter().map(member).collect(),
             observers: others.into_iter().map(member).chain(brokers).collect(),
+            duplicate_brokers: applied.duplicates,
         }))
     }
 }

@@ -28,6 +28,7 @@ pub(super) fn describe(quorum: &DescribeQuorumReply) -> AdminDescribeQuorumRespo
         high_watermark: quorum.committed_offset + 1,
         voters: replicas(&quorum.voters),
         observers: replicas(&quorum.observers),
+        duplicate_brokers: quorum.duplicate_brokers.clone(),
     }
 }
 

@@ -162,6 +162,7 @@ mod tests {
             committed_offset: 8,
             voters: vec![member(101, 9), member(102, 7)],
             observers: Vec::new(),
+            duplicate_brokers: Vec::new(),
         };
         let requested = |name: &'static str, indexes: &[i32]| {
             let partitions = indexes

@@ -42,7 +42,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::active::is_fresh;
-use self::active::{ActiveControllerState, EventLoopAction, Next};
+use self::active::{EventLoopAction, Next};
 use self::clock::EventLoopClock;
 use self::in_flight::{InFlightProposals, ProposalOutcome};
 use self::leadership::{LeadershipState, claimed};
@@ -317,8 +317,8 @@ impl EventLoop {
             }
             ControllerEvent::Probed(broker, session, result) => active.probed(broker, session, result, now),
             ControllerEvent::DuplicateProbed(open, ProbeResult::Alive) => {
-                tracing::warn!(hello = ?open.register.hello, "two processes use the same node.id; rejecting the newer one");
-                ActiveControllerState::reject_duplicate(open);
+                tracing::warn!(hello = ?open.register.hello, address = %open.register.internal_address, "two processes use the same node.id; rejecting the newer one");
+                active.reject_duplicate(open, now);
             }
             ControllerEvent::DuplicateProbed(open, _) => active.register(open, &committed, next_offset, true),
         }

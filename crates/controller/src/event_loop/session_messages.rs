@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::grpc::v1::{BrokerState, ControllerAddress, Heartbeat, KafkaError, Register};
+use protocol::grpc::v1::{BrokerState, ControllerAddress, DuplicateBroker, Heartbeat, KafkaError, Register};
 use protocol::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
 use tokio::sync::{oneshot, watch};
 
@@ -73,11 +73,13 @@ pub(crate) enum SessionEvent {
 }
 
 /// The metadata offset that each live broker has applied, or −1 if it has not reported one yet.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct AppliedOffsetsByBroker {
     pub(crate) brokers: BTreeMap<BrokerId, Offset>,
     /// The wall clock time of each connected broker's last heartbeat. Its changes wake no receiver.
     pub(crate) last_seen_ms: BTreeMap<BrokerId, i64>,
+    /// The processes that were recently rejected because a running broker has their id. Its changes wake no receiver.
+    pub(crate) duplicates: Vec<DuplicateBroker>,
     pub(crate) commit_times: super::commit_times::CommitTimes,
 }
 

@@ -206,6 +206,7 @@ impl BrokerDiagnostics {
             internal_port_bypasses_acls: has_default_password
                 || (config.authorizer.is_some() && !config.node_security.is_authenticated()),
             node_certificate_seconds_left: node_tls.map(|tls| seconds_left(&tls.certificate())),
+            node_certificate_issuer: node_tls.map(|tls| tls.certificate().issuer),
         })
     }
 

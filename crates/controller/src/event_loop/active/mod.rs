@@ -89,6 +89,8 @@ pub(super) struct ActiveControllerState {
     tracker: SessionTracker,
     clocks: ClusterClock,
     links: BTreeMap<BrokerId, BrokerSessionHandle>,
+    /// For each broker id, the address of the last process that was rejected as a duplicate, and when.
+    duplicates: BTreeMap<BrokerId, (String, MonotonicTime)>,
     replica_limits: ReplicaLimits,
     balancer: Balancer,
     decided: Vec<UnproposedMetadataRecords<CommitWaiter>>,
@@ -133,6 +135,7 @@ impl ActiveControllerState {
             tracker: SessionTracker::new(session_timeout_ms, image, now),
             clocks: ClusterClock::default(),
             links: BTreeMap::new(),
+            duplicates: BTreeMap::new(),
             replica_limits: ReplicaLimits::default(),
             balancer: Balancer::awaiting(image),
             decided: Vec::new(),
@@ -337,6 +340,7 @@ impl ActiveControllerState {
             ))
         });
         published.last_seen_ms = seen.collect();
+        published.duplicates = self.recent_duplicates(committed, now);
         published
             .commit_times
             .note(committed.offset.map_or(Offset(0), Offset::next), wall_ms);

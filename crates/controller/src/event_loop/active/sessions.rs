@@ -3,7 +3,7 @@
 
 use metadata::ClusterImage;
 use metadata::configs::{node_keys, node_setting};
-use protocol::grpc::v1::{BrokerState, DamagedPartition, Heartbeat, KafkaError};
+use protocol::grpc::v1::{BrokerState, DamagedPartition, DuplicateBroker, Heartbeat, KafkaError};
 use protocol::{
     BrokerEpoch, BrokerId, DirectoryId, ErrorCode, IncarnationId, Offset, PartitionIndex, TopicId,
     TopicPartition,
@@ -16,6 +16,9 @@ use crate::event_loop::session_messages::{
     BrokerSessionStatusUpdate, OpenSessionError, OpenSessionRequest, OpenedSession, SessionEndReason,
 };
 use crate::event_loop::waiting::{BrokerSessionHandle, CommitWaiter, PendingSession};
+
+/// How long a rejected duplicate is reported. It outlasts the pause in which a supervisor restarts that process.
+const DUPLICATE_REPORT_MS: u64 = 60_000;
 
 impl ActiveControllerState {
     /// Handles a broker's request to register and open a session. `next_offset` is a lower bound for the next metadata
@@ -89,12 +92,30 @@ impl ActiveControllerState {
     }
 
     /// Rejects a broker because another process with its id is alive.
-    pub(in crate::event_loop) fn reject_duplicate(open: OpenSessionRequest) {
+    pub(in crate::event_loop) fn reject_duplicate(&mut self, open: OpenSessionRequest, now: MonotonicTime) {
         let broker = BrokerId(open.register.hello.as_ref().map_or(-1, |hello| hello.node_id));
+        self.duplicates
+            .insert(broker, (open.register.internal_address.clone(), now));
         let error = decisions::RegisterError::Duplicate { broker };
         let _ = open
             .reply
             .send(Err(OpenSessionError::Rejected(decisions::kafka_error(&error))));
+    }
+
+    /// The rejected processes that would take a broker's id at its next restart. One that has registered since is left out.
+    pub(super) fn recent_duplicates(
+        &self,
+        committed: &ClusterImage,
+        now: MonotonicTime,
+    ) -> Vec<DuplicateBroker> {
+        let recent = self.duplicates.iter().filter_map(|(id, (address, rejected_at))| {
+            let is_elsewhere = committed.brokers.get(id)?.internal_address != *address;
+            (is_elsewhere && now < rejected_at.plus(DUPLICATE_REPORT_MS)).then(|| DuplicateBroker {
+                broker_id: id.get(),
+                address: address.clone(),
+            })
+        });
+        recent.collect()
     }
 
     /// Starts a broker's session once its registration is committed.

@@ -8,6 +8,7 @@ mod client_state;
 mod clocks;
 mod group_lag;
 mod health;
+mod identities;
 mod identity_provider;
 mod names;
 mod panics;
@@ -37,6 +38,7 @@ pub(super) fn validate(seen: &CollectedDiagnostics) -> DoctorReport {
             peers::validate(cluster, &mut report);
             resources::validate(cluster, &mut report);
             rejected_files::check(cluster, &mut report);
+            identities::check(cluster, &mut report);
             slow_followers::check(cluster, &mut report);
             client_state::check(cluster, &mut report);
             clocks::validate(cluster, &mut report);

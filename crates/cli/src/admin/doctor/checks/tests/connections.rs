@@ -10,6 +10,24 @@ fn an_unauthenticated_inter_broker_port_with_an_authorizer_is_reported() {
 }
 
 #[test]
+fn only_the_issuers_of_ottla_init_must_agree() {
+    let found = |issuers: [&str; 3]| {
+        problems(|cluster| {
+            for (id, issuer) in BROKERS.into_iter().zip(issuers) {
+                diagnosis(cluster, id).node_certificate_issuer = Some(format!("CN={issuer}"));
+            }
+        })
+    };
+    assert_eq!(found(["East", "West", "Ottla CA a"]), [""; 0]);
+    assert_eq!(
+        found(["Ottla CA a", "Ottla CA a", "Ottla CA b"]),
+        [
+            "The nodes' certificates have different issuers: CN=Ottla CA a for brokers 1 and 2 and CN=Ottla CA b for broker 3."
+        ]
+    );
+}
+
+#[test]
 fn advertised_addresses_must_reach_their_brokers() {
     let found = problems(|cluster| {
         diagnosis(cluster, 1).listeners[0].falls_back_to_localhost = true;
