@@ -119,10 +119,10 @@ class Workstation:
 
     def follow(self, heading: str) -> None:
         print(f"\n## {heading}")
-        lines = commands(heading).splitlines()
-        for line in lines:
+        block = commands(heading)
+        for line in block.replace("&&\n", "&& ").splitlines():
             self.run(line)
-        self.counts[heading] = len(lines)
+        self.counts[heading] = len(block.splitlines())
 
     def processes(self, *hosts: str) -> list[str]:
         return [

@@ -8,6 +8,7 @@ import shutil
 import ssl
 import subprocess
 import sys
+import tempfile
 import urllib.request
 from pathlib import Path
 
@@ -138,6 +139,39 @@ def test_a_machine_may_bootstrap_only_once(machines):
     assert not (machines.folder / f"{machines.host(3)}.bundle").exists()
 
 
+def test_a_wrong_first_address_is_explained(machines):
+    # Reserved for documentation. It is only bound, never contacted.
+    elsewhere = machines.bundle(3).replace(machines.host(3), "192.0.2.1")
+    assert "If the cluster has never run" in machines.refusal(3, bundle=elsewhere)
+    assert "If the cluster has never run" in machines.init("--replace", f"{machines.host(3)}={machines.host(5)}").stdout
+    assert "If the cluster has never run" not in machines.init("--replace", f"{machines.host(2)}={machines.host(6)}").stdout
+
+
+def test_a_removal_can_be_repeated_and_says_how_to_keep_the_machine_out(machines):
+    machines.init("--add", f"{machines.host(4)}=rack-1")
+    for _ in range(2):
+        assert "systemctl disable --now ottla-broker" in machines.init("--remove", machines.host(4)).stdout
+    assert "not one of the machines" in machines.init("--remove", machines.host(44), check=False).stderr
+
+
+def test_a_disk_that_is_not_mounted_is_not_replaced(machines):
+    # A link to another file system stands for the mount, which would need root.
+    data = machines.data(1)
+    data.parent.mkdir()
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as disk:
+        if Path(disk).stat().st_dev == data.parent.stat().st_dev:
+            pytest.skip("needs two file systems")
+        data.symlink_to(disk)
+        machines.setup(1)
+        shutil.rmtree(data / "controller")
+        assert "formatted" in machines.setup(1).stdout
+    data.unlink()
+    data.mkdir()
+    assert "is not mounted" in machines.refusal(1)
+    assert "formatted" in machines.setup(1, "--force").stdout
+    assert not machines.may_bootstrap(1)
+
+
 def test_data_is_never_formatted(machines):
     (machines.data(1) / "controller/__cluster_metadata-0").mkdir(parents=True)
     assert "has no meta.properties" in machines.refusal(1, "--force")
@@ -258,3 +292,23 @@ def test_a_cluster_outlives_a_machine_and_its_certificates(machines):
     machines.wait_for_doctor()
     assert ssl.get_server_certificate((machines.host(5), 9092)) in (machines.etc(5) / "broker.pem").read_text()
     assert machines.ottla("consume", "orders", "--from-beginning", "--until", "end").stdout == "first\n"
+
+    machines.init("--new-ca", "trust")
+    for machine in (1, 2, 5):
+        machines.setup(machine)
+    machines.wait_for_doctor()
+
+    # The replaced machine gets power again.
+    machines.spawn(33, machines.etc(3) / "broker.properties")
+    duplicate = f"A second process at {machines.host(3)}:19092"
+    wait_for("the duplicate", lambda: duplicate in machines.ottla("doctor", check=False).stdout)
+    report = json.loads(machines.ottla("doctor", "--before-restart", "--json", check=False).stdout)
+    assert any(duplicate in found["problem"] for found in report["findings"])
+    machines.kill(33)
+
+    machines.init("--new-ca", "issue")
+    for machine in (1, 2):
+        machines.setup(machine)
+    wait_for("the machine that missed a step", lambda: "different issuers" in machines.ottla("doctor", check=False).stdout)
+    machines.setup(5)
+    wait_for("one issuer", lambda: "different issuers" not in machines.ottla("doctor", check=False).stdout)

@@ -103,8 +103,9 @@ impl BundleIdentity {
         );
         ensure!(
             installed.trusted.contains(&self.issuer) && self.trusted.contains(&installed.issuer),
-            "this machine has missed a step of `ottla init --new-ca`. If the others have missed it too, they would reject \
-             this one, so go back to that step"
+            "this machine has missed a step of `ottla init --new-ca`. If the other machines have taken that step, or \
+             `--new-ca finish` has run, use --force on every machine that refuses its bundle. Otherwise the others would \
+             reject this one, so go back with `--new-ca trust`"
         );
         Ok(())
     }

@@ -94,6 +94,9 @@ pub(super) struct ClusterDescription {
     pub(super) machines: Vec<Machine>,
     /// The highest number so far. A removed machine's number is not used again, because its certificate stays valid.
     last_number: i32,
+    /// Tells a repeated removal from a mistyped host.
+    #[serde(default)]
+    removed_hosts: BTreeSet<String>,
     pub(super) names: Vec<String>,
     authority: Authority,
     new_authority: Option<Authority>,
@@ -126,6 +129,7 @@ impl ClusterDescription {
             first_machines: placements.iter().cloned().collect(),
             machines: Vec::new(),
             last_number: 0,
+            removed_hosts: BTreeSet::new(),
             names: Vec::new(),
             authority: Authority::create()?,
             new_authority: None,
@@ -200,12 +204,16 @@ impl ClusterDescription {
     }
 
     pub(super) fn remove(&mut self, host: &str) -> anyhow::Result<()> {
+        if self.machine(host).is_none() && self.removed_hosts.contains(host) {
+            return Ok(());
+        }
         let index = self.index_of(host)?;
         ensure!(
             !self.machines[index].has_controller(),
             "{host} runs one of the three controllers: use --replace {host}=NEW_HOST"
         );
         self.machines.remove(index);
+        self.removed_hosts.insert(host.to_owned());
         Ok(())
     }
 
@@ -255,6 +263,11 @@ impl ClusterDescription {
             | (AuthorityStep::Finish, false, _) => {}
         }
         Ok(())
+    }
+
+    /// Whether the controllers' bundles may bootstrap a quorum.
+    pub(super) fn may_bootstrap(&self) -> bool {
+        self.first_administrator.is_some()
     }
 
     /// Makes the bundles newer than all earlier ones.

@@ -10,8 +10,8 @@ use cli::printable::print_line;
 use cli::profiles::ProfileOfFile;
 
 use super::bundle::{self, CONTROLLER_ID_OFFSET};
-use super::client_files;
 use super::description::{self, AuthorityStep, ClusterDescription, Placement};
+use super::{IF_NEVER_RUN, client_files};
 use crate::commands::certificates::{AUTHORITY, AUTHORITY_KEY};
 use crate::commands::file_writer::{PUBLIC, SECRET, write_file};
 
@@ -156,6 +156,18 @@ impl InitArgs {
                 "Prometheus needs the new files in {}.",
                 self.folder.join("prometheus").display()
             ),
+        }
+        if let Some(host) = &self.remove {
+            print_line!("Keep {host} from joining again at its next boot:");
+            print_line!("  ssh root@{host} systemctl disable --now ottla-broker");
+        }
+        if let Some((old, new)) = &self.replace {
+            print_line!(
+                "Unless {new} is the same machine, erase {old} or disable its units. Otherwise its broker competes for the id whenever it runs."
+            );
+        }
+        if !cluster.may_bootstrap() && earlier.is_none_or(ClusterDescription::may_bootstrap) {
+            print_line!("From now on, a new controller only joins a running quorum. {IF_NEVER_RUN}.");
         }
         let hosts = cluster.hosts_changed_since(earlier);
         if !hosts.is_empty() {

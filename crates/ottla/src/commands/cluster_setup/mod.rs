@@ -8,6 +8,7 @@ mod bundle;
 mod client_files;
 mod description;
 mod init;
+mod mounts;
 mod node_files;
 mod properties_text;
 mod services;
@@ -23,6 +24,10 @@ const CONTROLLER_PORT: u16 = 19192;
 const ADMINISTRATOR: &str = "admin";
 /// The common name in the scraper's certificate.
 const SCRAPER: &str = "prometheus";
+/// The way out of a wrong address in the first `init`. `--replace` is none, because no quorum is bootstrapped after it.
+const IF_NEVER_RUN: &str = "If the cluster has never run, begin again instead: delete the folder, and run `ottla init` with the \
+                            right addresses. On machines that are already set up, stop the nodes, empty their data \
+                            directories, and pass --force to `ottla setup`";
 
 /// The `host:port` of each host.
 fn addresses<'a>(hosts: impl IntoIterator<Item = &'a String>, port: u16) -> Vec<String> {

@@ -4,6 +4,7 @@
 //! Only an empty directory is formatted. A controller may bootstrap a quorum only if nothing on the machine shows an
 //! earlier run, and even then it does so only together with two other empty controllers.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
@@ -19,19 +20,20 @@ use security::acl::{AclBinding, CLUSTER, Operation, PatternType, Permission, Res
 use security::scram::ScramMechanism;
 use security::tls::{KeyStore, TrustStore};
 use security::{Principal, Secret};
+use serde::{Deserialize, Serialize};
 use storage::format::meta_properties::{self, MetaPropertiesError};
 use transport::ClientTls;
 
 use super::bundle::{self, AdministratorKeys, Bundle, BundleIdentity};
 use super::node_files::{BOOTSTRAP_SERVERS, BundledNode, Role};
-use super::{ADMINISTRATOR, SCRAPER, properties_text, services};
+use super::{ADMINISTRATOR, IF_NEVER_RUN, SCRAPER, mounts, properties_text, services};
 use crate::commands::certificates::AUTHORITY;
 use crate::commands::file_writer::{Owner, PUBLIC, SECRET, write_file};
 use crate::commands::initial_quorum::InitialQuorum;
 use crate::commands::{auto_format, format};
 use crate::config::{self, NodeConfig};
 
-/// The identity of the bundle that was installed last. It is not on the data disk, so it outlasts that disk.
+/// The file of the last [`Installation`]. It is not on the data disk, so it outlasts that disk.
 const INSTALLED: &str = "machine.json";
 const MAX_BUNDLE_BYTES: u64 = 1 << 20;
 
@@ -52,10 +54,20 @@ pub(crate) struct SetupArgs {
     /// The user that runs the nodes.
     #[arg(long, default_value = "ottla", requires = "no_start")]
     user: String,
-    /// Accept a bundle that is older than the installed one, skips a step of a new CA, or is another machine's. Data is
-    /// never overwritten.
+    /// Accept a bundle that is older than the installed one, skips a step of a new CA, or is another machine's, and a data
+    /// disk that is no longer mounted. Data is never overwritten.
     #[arg(long)]
     force: bool,
+}
+
+/// What a machine remembers of its last set-up.
+#[derive(Serialize, Deserialize)]
+struct Installation {
+    #[serde(flatten)]
+    identity: BundleIdentity,
+    /// Where the disks of the nodes' directories have been mounted.
+    #[serde(default)]
+    mount_points: BTreeSet<PathBuf>,
 }
 
 /// What the machine has of one node.
@@ -76,7 +88,7 @@ impl SetupArgs {
         ensure!(
             config::resolves_to_this_machine(&identity.host),
             "the bundle is for {}, which is not an address or a name of this machine. Use this machine's bundle, or give \
-             its address to `ottla init` with --add or --replace",
+             its address to `ottla init` with --add or --replace. {IF_NEVER_RUN}",
             identity.host
         );
         let owner = services::account(&self.user)?;
@@ -100,8 +112,17 @@ impl SetupArgs {
         let nodes: Vec<FoundNode<'_>> = nodes.collect::<anyhow::Result<_>>()?;
         let has_moved = installed
             .as_ref()
-            .is_some_and(|known| known.host != identity.host);
+            .is_some_and(|known| known.identity.host != identity.host);
         let is_first_run = installed.is_none() && nodes.iter().all(|found| found.is_empty);
+        let mut mount_points = installed.map_or_default(|known| known.mount_points);
+        // A controller that was formatted on the bare mount point would take the vote of the one on the disk.
+        for dir in nodes
+            .iter()
+            .filter(|found| found.is_empty)
+            .flat_map(|found| &found.directories)
+        {
+            mounts::check_mounted(dir, &mount_points)?;
+        }
 
         // A running node loads its key store only once the trust store has the issuer.
         write_file(
@@ -131,9 +152,15 @@ impl SetupArgs {
                 format_controller(found, &cluster_id, administrator, owner)?;
             }
         }
+        let directories = nodes.iter().flat_map(|found| &found.directories);
+        mount_points.extend(directories.filter_map(|dir| mounts::mount_point_of(dir)));
+        let installation = Installation {
+            identity: identity.clone(),
+            mount_points,
+        };
         write_file(
             &self.config_dir.join(INSTALLED),
-            bundle::encode(identity)?,
+            bundle::encode(&installation)?,
             PUBLIC,
             None,
         )?;
@@ -163,21 +190,24 @@ impl SetupArgs {
         Ok(ExitCode::SUCCESS)
     }
 
-    /// The identity of this machine's earlier bundle. Fails if `next` must not follow it.
-    fn installed(&self, next: &BundleIdentity) -> anyhow::Result<Option<BundleIdentity>> {
+    /// This machine's earlier set-up. Fails if `next` must not follow it. `--force` forgets its mount points.
+    fn installed(&self, next: &BundleIdentity) -> anyhow::Result<Option<Installation>> {
         let file = self.config_dir.join(INSTALLED);
         let context = || format!("cannot read {}", file.display());
         let Some(bytes) = storage::read_if_present(&file).with_context(context)? else {
             return Ok(None);
         };
-        let installed = bundle::decode::<BundleIdentity>(&bytes).with_context(context);
+        let installed = bundle::decode::<Installation>(&bytes).with_context(context);
         if self.force {
             // A damaged file still shows that this is not the first run.
-            let installed = installed.unwrap_or_else(|_| next.clone());
-            return Ok(installed.is_same_machine(next).then_some(installed));
+            let identity = installed.map_or_else(|_| next.clone(), |known| known.identity);
+            return Ok(identity.is_same_machine(next).then_some(Installation {
+                identity,
+                mount_points: BTreeSet::new(),
+            }));
         }
         let checked =
-            installed.and_then(|installed| next.check_follows(&installed).map(|()| Some(installed)));
+            installed.and_then(|installed| next.check_follows(&installed.identity).map(|()| Some(installed)));
         checked.map_err(|error| {
             anyhow::anyhow!("{error:#}. Nothing was changed. --force installs the bundle anyway")
         })
