@@ -108,6 +108,7 @@ impl ApplyArgs {
         let mut prune: BTreeSet<ResourceKind> = self.prune.iter().copied().collect();
         prune.extend(self.check.then_some(ResourceKind::Configs));
         plan::check_prunable(&desired, &prune, &mut problems);
+        prefixes.check_prunable(&self.prune, &mut problems);
         fail_on(&problems)?;
         let caller = self.caller()?;
         self.target.run(async |mut client| {
@@ -117,6 +118,7 @@ impl ApplyArgs {
                 prune.clone()
             };
             let mut current = cluster::describe(&mut client, &desired, &read, prefixes, caller).await?;
+            prefixes.hide_unlisted_shared(&desired, &mut current);
             // Only a check that has found drift asks for the links, because that needs a right on the cluster.
             if self.check && !plan::changes(&desired, &current, &prune, &mut Vec::new()).is_empty() {
                 let mirrors = cluster::mirror_topics(&mut client).await?;

@@ -1,9 +1,11 @@
 //! `--prefix`: the part of a cluster that one repository manages. The plan sees nothing else, so it changes nothing else.
 
-use security::acl::{AclBinding, ResourceType};
+use security::acl::{AclBinding, Permission, ResourceType};
 
 use super::desired::{DesiredState, QuotaOwner};
-use super::plan::CurrentState;
+use super::plan::{CurrentState, ResourceKind};
+
+const SEPARATORS: [char; 3] = ['.', '-', '_'];
 
 /// The prefixes of the managed names. Without any, everything is managed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -14,13 +16,16 @@ impl Prefixes<'_> {
         self.0.is_empty() || self.0.iter().any(|prefix| name.starts_with(prefix))
     }
 
-    /// The team `search.` also has the user `search`.
+    /// The user `search.app` is called `CN=search.app` if it logs in with a certificate.
+    fn owns_user(self, name: &str) -> bool {
+        self.has_name(name) || self.has_name(without_common_name_key(name))
+    }
+
+    /// The team `search.` may also list the user `search`. It does not own that user, because `search-` may list it too.
     fn has_user(self, name: &str) -> bool {
-        let mut teams = self
-            .0
-            .iter()
-            .filter_map(|prefix| prefix.strip_suffix(['.', '-', '_']));
-        self.has_name(name) || (!name.is_empty() && teams.any(|team| team == name))
+        let bare = without_common_name_key(name);
+        let mut teams = self.0.iter().filter_map(|prefix| prefix.strip_suffix(SEPARATORS));
+        self.owns_user(name) || (!bare.is_empty() && teams.any(|team| team == bare))
     }
 
     /// An ACL belongs to the team of its resource, whoever its principal is. So no two teams share one.
@@ -66,6 +71,47 @@ impl Prefixes<'_> {
         }
     }
 
+    /// Adds a message to `problems` if pruning could delete what belongs to another team or to the platform.
+    pub(super) fn check_prunable(self, prune: &[ResourceKind], problems: &mut Vec<String>) {
+        if prune.is_empty() {
+            return;
+        }
+        for prefix in self.0.iter().filter(|prefix| !prefix.ends_with(SEPARATORS)) {
+            problems.push(format!(
+                "--prefix {prefix} may also match other teams' names; to use --prune, end it with '.', '-' or '_'"
+            ));
+        }
+        if !self.0.is_empty() && prune.contains(&ResourceKind::Policies) {
+            problems.push(
+                "--prune policies with --prefix would delete the policies that limit the team; remove `policies` from --prune"
+                    .to_owned(),
+            );
+        }
+    }
+
+    /// Removes what others may have put inside the prefixes, unless the files list it or have just dropped it: policies,
+    /// DENY rules, and the user without the separator, with its quotas. So none of it is pruned or counts as drift.
+    pub(super) fn hide_unlisted_shared(self, desired: &DesiredState, state: &mut CurrentState) {
+        if self.0.is_empty() {
+            return;
+        }
+        state
+            .policies
+            .retain(|prefix, _| desired.policies.contains_key(prefix));
+        state.acls.retain(|acl| {
+            acl.permission == Permission::Allow
+                || desired.acls.contains_key(acl)
+                || desired.dropped_acls.contains(acl)
+        });
+        state.users.retain(|name, _| {
+            self.owns_user(name) || desired.users.contains_key(name) || desired.dropped_users.contains(name)
+        });
+        state.quotas.retain(|owner, _| {
+            owner.0[0].as_deref().is_none_or(|user| self.owns_user(user))
+                || desired.quotas.contains_key(owner)
+        });
+    }
+
     /// Removes everything that is outside the prefixes.
     pub(super) fn restrict(self, state: &mut CurrentState) {
         state.topics.retain(|name, _| self.has_name(name));
@@ -75,4 +121,8 @@ impl Prefixes<'_> {
         state.acls.retain(|acl| self.has_acl(acl));
         state.quotas.retain(|owner, _| self.has_quota(owner));
     }
+}
+
+fn without_common_name_key(user: &str) -> &str {
+    user.strip_prefix("CN=").unwrap_or(user)
 }
