@@ -13,7 +13,7 @@ use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::Spanned;
 
-use super::kinds::{DocumentKind, EntriesOfKind};
+use super::kinds::{DocumentKind, EntriesOfKind, UNRELATED_KINDS};
 use super::strimzi::{ObjectMetadata, ResourceSpec};
 use super::syntax_error;
 use super::values::{self, ConfigValue};
@@ -217,6 +217,21 @@ fn report_skipped(documents: &[FileDocument]) {
             "note: resources of these kinds are skipped: {}",
             mirror::link::abridged(kinds).join(", ")
         );
+    }
+}
+
+/// Reports the skipped documents that may declare something, which would be removed as if the files did not list it.
+pub(super) fn check_skipped_for_removal(documents: &[FileDocument], problems: &mut Vec<String>) {
+    for (file, document) in documents {
+        if let DocumentKind::Skipped(kind) = &document.value.kind
+            && !UNRELATED_KINDS.contains(&kind.as_str())
+        {
+            problems.push(format!(
+                "{}: unknown kind {kind:.100}; --prune and --previous would remove any topic, user or ACL that it declares, so \
+                 correct the kind or leave this document out",
+                position(file, document)
+            ));
+        }
     }
 }
 

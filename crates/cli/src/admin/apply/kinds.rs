@@ -21,6 +21,32 @@ const KINDS: [(&str, KubernetesKind); 6] = [
     ("KafkaTopicList", KubernetesKind::List),
     ("KafkaUserList", KubernetesKind::List),
 ];
+/// The kinds that are known to declare no topic, user or ACL. Any other may be a misspelling, or wrap a resource that does.
+pub(super) const UNRELATED_KINDS: &[&str] = &[
+    "ConfigMap",
+    "CronJob",
+    "Deployment",
+    "Ingress",
+    "Job",
+    "Kafka",
+    "KafkaBridge",
+    "KafkaConnect",
+    "KafkaConnector",
+    "KafkaMirrorMaker2",
+    "KafkaNodePool",
+    "KafkaRebalance",
+    "Kustomization",
+    "Namespace",
+    "NetworkPolicy",
+    "PodDisruptionBudget",
+    "PodMonitor",
+    "Role",
+    "RoleBinding",
+    "Service",
+    "ServiceAccount",
+    "ServiceMonitor",
+    "StatefulSet",
+];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum KubernetesKind {

@@ -81,11 +81,11 @@ impl ApplyArgs {
             return export::write(&state, path, self.yes).map(|()| ExitCode::SUCCESS);
         }
         let mut problems = Vec::new();
-        let mut desired = DesiredState::of(
-            document::read_all(&self.files)?,
-            self.check || self.dry_run,
-            &mut problems,
-        );
+        let documents = document::read_all(&self.files)?;
+        if !self.prune.is_empty() || self.previous.is_some() {
+            document::check_skipped_for_removal(&documents, &mut problems);
+        }
+        let mut desired = DesiredState::of(documents, self.check || self.dry_run, &mut problems);
         if self.check {
             // An export names no passwords, and a user that it lists may be missing.
             desired.users_without_password.clear();

@@ -1,7 +1,7 @@
 use std::path::Path;
 
 use super::super::desired::DesiredState;
-use super::super::document::parse;
+use super::super::document::{check_skipped_for_removal, parse};
 
 /// The topics of the file, or its problems.
 fn topics(yaml: &str) -> Result<Vec<String>, String> {
@@ -57,5 +57,31 @@ fn a_misspelling_is_never_taken_for_another_resource() {
     ] {
         let error = topics(yaml).expect_err(yaml);
         assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn only_kinds_that_declare_nothing_are_skipped_if_something_may_be_removed() {
+    for (yaml, expected) in [
+        (
+            "apiVersion: kafka.strimzi.io/v1beta2\nkind: Topic\nmetadata: {name: a}\n",
+            1,
+        ),
+        (
+            "apiVersion: v1\nkind: Template\nobjects: [{kind: KafkaTopic, metadata: {name: a}}]\n",
+            1,
+        ),
+        ("apiVersion: v1\nkind: Topics\ntopics: [{name: a}]\n", 1),
+        (
+            "apiVersion: v1\nkind: List\nitems: [{apiVersion: v1, kind: Topic}]\n",
+            1,
+        ),
+        ("apiVersion: kafka.strimzi.io/v1\nkind: Kafka\n", 0),
+        ("apiVersion: apps/v1\nkind: Deployment\n", 0),
+    ] {
+        let documents = parse(Path::new("f"), yaml.as_bytes()).expect(yaml);
+        let mut problems = Vec::new();
+        check_skipped_for_removal(&documents, &mut problems);
+        assert_eq!(problems.len(), expected, "{yaml}");
     }
 }
