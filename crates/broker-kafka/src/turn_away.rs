@@ -84,6 +84,8 @@ enum Phase {
     HoldingUnknown,
     Redirecting,
     Closing,
+    /// Another broker may know the client and redirect it, so its attempt does not show that it has stayed behind.
+    ClosingUnknown,
 }
 
 /// The requests that a connection has started.
@@ -116,7 +118,7 @@ impl History {
             (Phase::Redirecting, Intent::Idle) => {
                 !self.has_worked || (self.first_refusal.is_some() && !self.is_redirected)
             }
-            (Phase::Closing, _)
+            (Phase::Closing | Phase::ClosingUnknown, _)
             | (_, Intent::Telemetry | Intent::Refusable | Intent::Work)
             | (Phase::Holding | Phase::HoldingUnknown, Intent::Discovery)
             | (Phase::HoldingUnknown, Intent::Introduction) => false,
@@ -277,8 +279,9 @@ impl TurnAwayGate {
         match (self.is_leaving(), known.is_some()) {
             (false, true) => Phase::Holding,
             (false, false) => Phase::HoldingUnknown,
-            (true, true) if broker.mirrors.can_redirect(&client.listener).await => Phase::Redirecting,
-            (true, _) => Phase::Closing,
+            (true, _) if !broker.mirrors.can_redirect(&client.listener).await => Phase::Closing,
+            (true, true) => Phase::Redirecting,
+            (true, false) => Phase::ClosingUnknown,
         }
     }
 
@@ -386,6 +389,7 @@ mod tests {
         );
         assert_eq!(allowed(history, Phase::HoldingUnknown), [Idle]);
         assert_eq!(allowed(history, Phase::Closing), []);
+        assert_eq!(allowed(history, Phase::ClosingUnknown), []);
     }
 
     #[test]
