@@ -130,10 +130,12 @@ impl Running {
         let output = |why: &Option<String>| why.as_ref().is_some_and(|why| why.contains(word));
         let why = timeout(TIMEOUT, waits.wait_for(output)).await;
         let why = why.unwrap_or_else(|_| panic!("it never says {word}: {:?}", self.handle.waits().borrow()));
+        // The controller cannot change its reason while this borrows it.
+        let why = why.map(|why| why.clone()).unwrap().unwrap();
         let mut active = self.handle.active();
         let nobody = active.wait_for(|view| view.active.is_none());
         timeout(TIMEOUT, nobody).await.unwrap().unwrap();
-        why.unwrap().clone().unwrap()
+        why
     }
 }
 
