@@ -270,6 +270,14 @@ def test_a_cluster_outlives_a_machine_and_its_certificates(machines):
     voters = machines.voters()
     assert voters == {101: f"{machines.host(1)}:19192", 102: f"{machines.host(2)}:19192", 103: f"{machines.host(5)}:19192"}
 
+    # The old machine gets power again while its successor's broker is down.
+    machines.kill(5)
+    machines.spawn(3, machines.etc(3) / "broker.properties")
+    wait_for("the old broker to be rejected", lambda: "this machine has been replaced" in machines.log(3))
+    machines.kill(3)
+    machines.spawn(5, machines.etc(5) / "broker.properties")
+    machines.wait_for_doctor()
+
     # The old machine is installed from scratch, with the bundle that had bootstrapped the quorum.
     shutil.rmtree(machines.root / "machine-3")
     machines.setup(3, bundle=old_bundle)

@@ -24,6 +24,7 @@ use super::{
     found_directories::{BrokerReportedLogDirs, ReplicaLogDirLocation, placeholder_for, version_of},
     log_comparison::needs_comparison_first,
     partition_change::{PartitionChange, partitions_of},
+    replaced_machines::check_not_replaced,
 };
 
 /// The result of registering a broker: a new registration, or the existing one of the same process.
@@ -56,7 +57,7 @@ pub struct RegistrationResult {
 /// replicas' logs are compared.
 ///
 /// A broker whose binary does not support a finalized feature level is rejected, because it would misread the metadata
-/// log. So is a broker that would not enforce the cluster's ACLs.
+/// log. So is a broker that would not enforce the cluster's ACLs, and one on a machine that has been replaced.
 ///
 /// A broker process (incarnation) that is already registered keeps its broker epoch and its leaderships.
 /// `connected_elsewhere` means that another process with this broker id has a live session, in which case the new
@@ -98,6 +99,7 @@ pub fn register(
     if connected_elsewhere {
         return Err(RegisterError::Duplicate { broker: id });
     }
+    check_not_replaced(view, request, &registration)?;
     let damaged = topic_partitions(&request.damaged).map_err(RegisterError::Malformed)?;
     let flush_defaults = NodeDefaults::of_broker(id, static_flush(request));
     let directories = BrokerReportedLogDirs::of(request, &registration, known.map(|known| &**known));

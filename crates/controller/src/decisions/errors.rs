@@ -40,6 +40,17 @@ pub enum RegisterError {
         /// The duplicated `node.id`.
         broker: BrokerId,
     },
+    /// The process runs on a machine that another one has replaced.
+    #[error(
+        "this machine has been replaced: broker {broker} has since registered at {successor} with other log directories. \
+         Disable this broker. If it should take the id back, stop the other one and run `ottla brokers unregister {broker}`"
+    )]
+    Replaced {
+        /// The `node.id` of both machines.
+        broker: BrokerId,
+        /// The internal address of the registered machine.
+        successor: String,
+    },
     /// A field of the request is invalid.
     #[error("registration is malformed: {0}")]
     Malformed(String),
@@ -482,7 +493,7 @@ impl ToKafkaErrorCode for BrokerError {
 impl ToKafkaErrorCode for RegisterError {
     fn code(&self) -> ErrorCode {
         match self {
-            Self::Duplicate { .. } => ErrorCode::DuplicateBrokerRegistration,
+            Self::Duplicate { .. } | Self::Replaced { .. } => ErrorCode::DuplicateBrokerRegistration,
             Self::Malformed(_) => ErrorCode::InvalidRequest,
             Self::FeatureLevel { .. } => ErrorCode::UnsupportedVersion,
             Self::Authorizer(_) => ErrorCode::PolicyViolation,

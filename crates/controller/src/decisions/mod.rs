@@ -46,6 +46,7 @@ mod producer_ids;
 mod quotas;
 mod reassignments;
 mod recovered;
+mod replaced_machines;
 mod replica_limits;
 mod scram;
 mod session_tracker;

@@ -43,6 +43,55 @@ fn elect_unclean(cluster: &mut Cluster) -> usize {
     cluster.commit(outcome).len()
 }
 
+/// Moves broker 1 to a new machine with an empty disk. Returns the old machine's next registration.
+fn replace_machine(cluster: &mut Cluster) -> Register {
+    let old = cluster.registration_from(1, &[(1, cluster.epoch(1))]);
+    let successor = Register {
+        internal_address: "10.0.0.5:19092".to_owned(),
+        metadata_offset: -1,
+        ..cluster.registration_from(1, &[(99, NEVER)])
+    };
+    starts(cluster, 1, &successor);
+    cluster.fence(1);
+    old
+}
+
+#[test]
+fn a_replaced_machine_gets_its_id_back_only_after_the_broker_is_unregistered() {
+    let mut cluster = three();
+    cluster.create("t", &[1, 2, 3], &[]);
+    let old = replace_machine(&mut cluster);
+    let only_cut_off = Register {
+        log_dir_epochs: vec![NEVER.get()],
+        metadata_offset: cluster.epoch(1).get() - 1,
+        ..old.clone()
+    };
+    for request in [&old, &only_cut_off] {
+        let error =
+            decisions::register(cluster.view(), request, BrokerEpoch(999), false).expect_err("replaced");
+        assert!(
+            error
+                .to_string()
+                .contains("broker 1 has since registered at 10.0.0.5:19092"),
+            "{error}"
+        );
+    }
+    let moved_disk = cluster.registration_from(1, &[(99, cluster.epoch(1))]);
+    assert!(decisions::register(cluster.view(), &moved_disk, BrokerEpoch(999), false).is_ok());
+    let unregistered = decisions::unregister(cluster.view(), b(1)).expect("registered");
+    cluster.commit(unregistered);
+    starts(&mut cluster, 1, &old);
+}
+
+#[test]
+fn a_replaced_machine_with_the_only_copy_of_a_partition_may_return() {
+    let mut cluster = three();
+    let alone = cluster.create("alone", &[1], &[]);
+    let old = replace_machine(&mut cluster);
+    starts(&mut cluster, 1, &old);
+    assert_eq!(cluster.state(alone).0, Some(1));
+}
+
 #[test]
 fn the_last_replica_is_awaited_and_leads_when_it_returns() {
     let mut cluster = three();

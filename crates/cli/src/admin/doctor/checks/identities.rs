@@ -27,7 +27,7 @@ fn check_duplicates(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
             check: CheckKind::Broker,
             subject: format!("broker {id} at {address}"),
             problem: format!(
-                "A second process at {address} has tried to register as broker {id}. It takes that id when the running broker stops."
+                "A second process at {address} has tried to register as broker {id}. It may take that id when the running broker stops."
             ),
             next_step: "Stop the one that does not belong to the cluster, and erase its machine or disable its units. \
                         `ottla brokers list` shows the running one. This warning ends a minute after the last attempt."
