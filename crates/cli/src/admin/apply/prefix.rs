@@ -28,7 +28,7 @@ impl Prefixes<'_> {
         self.owns_user(name) || (!bare.is_empty() && teams.any(|team| team == bare))
     }
 
-    /// An ACL belongs to the team of its resource, whoever its principal is. So no two teams share one.
+    /// An ACL belongs to the team of its resource, and its principal does not matter. So no two teams share one.
     fn has_acl(self, acl: &AclBinding) -> bool {
         self.0.is_empty()
             || (acl.resource_type != ResourceType::Cluster
