@@ -3,12 +3,12 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use metadata::configs::{
-    ShareBrokerSettings, ShareGroupSettings, StreamsBrokerSettings, StreamsGroupSettings,
+    PausedTopics, ShareBrokerSettings, ShareGroupSettings, StreamsBrokerSettings, StreamsGroupSettings,
 };
 
-use protocol::CONSUMER_OFFSETS;
+use protocol::{CONSUMER_OFFSETS, TopicId};
 
-use super::{assignor::AssignorKind, ids::GroupId};
+use super::{assignor::AssignorKind, ids::GroupId, topics::TopicsView};
 use crate::runtime::record_limit;
 
 /// The group coordinator's configuration. Field names are Kafka's keys, with underscores for dots.
@@ -37,6 +37,8 @@ pub struct GroupConfig {
     pub consumer_migration_policy: MigrationPolicy,
     /// The per-group overrides of the KIP-848 session timeout and heartbeat interval.
     pub consumer_overrides: Arc<BTreeMap<GroupId, ConsumerGroupOverrides>>,
+    /// The paused groups.
+    pub paused: Arc<BTreeMap<GroupId, Arc<PausedTopics>>>,
     /// The broker's `group.share.*` keys.
     pub share: ShareBrokerSettings,
     /// Each share group's settings.
@@ -79,6 +81,7 @@ impl Default for GroupConfig {
             consumer_assignors: AssignorKind::ALL.to_vec(),
             consumer_migration_policy: MigrationPolicy::default(),
             consumer_overrides: Arc::default(),
+            paused: Arc::default(),
             share_groups: PerGroupSettings::all(share.defaults.clone()),
             share,
             streams_groups: PerGroupSettings::all(streams.defaults.clone()),
@@ -105,6 +108,20 @@ impl GroupConfig {
             self.max_records_bytes,
             CONSUMER_OFFSETS,
         ))
+    }
+
+    /// Whether a group's members must not get the partitions of a topic.
+    pub(super) fn is_paused(&self, group: &GroupId, topic: &str) -> bool {
+        self.paused.get(group).is_some_and(|pause| pause.contains(topic))
+    }
+
+    /// Whether a topic with this id exists and is paused in a group.
+    pub(super) fn is_id_paused(&self, group: &GroupId, topic: TopicId, view: &TopicsView) -> bool {
+        let pause = self.paused.get(group);
+        pause.is_some_and(|pause| {
+            view.topic_by_id(topic)
+                .is_some_and(|topic| pause.contains(topic.name.as_str()))
+        })
     }
 
     /// Returns this group's session timeout, in milliseconds.

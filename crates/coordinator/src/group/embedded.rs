@@ -125,22 +125,50 @@ pub(super) fn read_assignment(bytes: &[u8]) -> Option<ClassicMemberAssignment> {
     })
 }
 
+/// Rewrites a leader's assignment so that the `withheld` topics have no partitions. Returns `None` if it is malformed.
+pub(super) fn without_partitions(bytes: &[u8], withheld: impl Fn(&str) -> bool) -> Option<Bytes> {
+    let (mut reader, mut writer) = (WireReader::new(bytes), WireWriter::default());
+    writer.i16(read_version(&mut reader)?);
+    let mut assigned = read_partitions(&mut reader)?;
+    assigned
+        .iter_mut()
+        .filter(|(topic, _)| withheld(topic))
+        .for_each(|(_, partitions)| partitions.clear());
+    write_partitions(
+        &mut writer,
+        assigned.iter().map(|(topic, partitions)| (&**topic, partitions)),
+    );
+    match reader.nullable_bytes().ok().flatten() {
+        Some(user_data) => writer.bytes(user_data),
+        None => writer.null_bytes(),
+    }
+    Some(writer.finish())
+}
+
+/// Writes the topics of an assignment.
+pub(super) fn write_partitions<'a>(
+    writer: &mut WireWriter,
+    topics: impl ExactSizeIterator<Item = (&'a str, &'a BTreeSet<PartitionIndex>)>,
+) {
+    writer.count(topics.len());
+    for (topic, partitions) in topics {
+        writer.string(topic);
+        writer.count(partitions.len());
+        for partition in partitions {
+            writer.i32(partition.0);
+        }
+    }
+}
+
 /// Encodes an assignment in the version of the member's subscription.
 pub(super) fn write_assignment(version: i16, assignment: &Assignment, topics: &TopicsView) -> Bytes {
     let mut writer = WireWriter::default();
     writer.i16(version);
     let named: Vec<_> = assignment
         .iter()
-        .filter_map(|(id, partitions)| Some((topics.topic_by_id(*id)?, partitions)))
+        .filter_map(|(id, partitions)| Some((topics.topic_by_id(*id)?.name.as_str(), partitions)))
         .collect();
-    writer.count(named.len());
-    for (topic, partitions) in named {
-        writer.string(topic.name.as_str());
-        writer.count(partitions.len());
-        for partition in partitions {
-            writer.i32(partition.0);
-        }
-    }
+    write_partitions(&mut writer, named.into_iter());
     writer.null_bytes();
     writer.finish()
 }

@@ -29,7 +29,7 @@ impl GroupReply {
                 results.iter().any(|result| result.error_code == not_found)
             }
             // No client receives it.
-            Self::Import(_) | Self::NoteLogStarts => false,
+            Self::Import(_) | Self::InspectMembers(_) | Self::NoteLogStarts => false,
             Self::FetchOffsets(reply) => is_final(reply.error_code),
             Self::Describe(reply) => {
                 is_final(reply.error_code) || reply.group_state.as_str() == replies::DEAD

@@ -24,6 +24,7 @@ use super::{
     rejections, replies,
     request::{GroupCoordinatorResult, GroupReply, GroupRequest, RequestingClientInfo},
     shard::{Group, GroupShard, GroupWithOffsets},
+    timers::TimerKey,
 };
 use crate::runtime::{CoordinatorRecord, EventTime, RequestCorrelationToken};
 
@@ -75,6 +76,10 @@ impl GroupShard {
             let may_have_changed_members = !is_commit && !handling.outcome.records.is_empty();
             if may_have_changed_members && let Some((entry, mut fx)) = handling.group(group_id.as_str()) {
                 entry.note_ended_subscriptions(&group_id, &mut fx);
+                // A group with members rejects commits without a generation anyway.
+                if entry.group.members() > 0 {
+                    fx.cancel(&TimerKey::RemovalFence(group_id.clone()));
+                }
             }
             self.remove_if_vacant(&group_id);
         }
@@ -202,6 +207,11 @@ impl GroupRequestHandler<'_> {
             GroupRequest::Import(import) if import.share_group => self.import_share_group(&import),
             GroupRequest::Import(import) => self.import(&import),
             GroupRequest::ScanPositions(scan) => self.scan_positions(&scan),
+            GroupRequest::ResetOffsets(reset) => self.reset_offsets(&reset),
+            GroupRequest::InspectMembers { group_id, topics } => {
+                let activity = self.member_activity(&group_id, topics.iter().map(String::as_str));
+                self.respond_after_commit(GroupReply::InspectMembers(Ok(activity)));
+            }
             GroupRequest::NoteLogStarts(starts) => {
                 self.shard.log_starts = starts;
                 self.respond_now(GroupReply::NoteLogStarts);
@@ -225,6 +235,9 @@ impl GroupRequestHandler<'_> {
             self.outcome
                 .report_rejection(&body.group_id, ErrorCode::InvalidSessionTimeout, why);
             let reply = refused(ErrorCode::InvalidSessionTimeout);
+            return self.respond_now(reply);
+        }
+        if let Some(reply) = self.held_back_join(&body) {
             return self.respond_now(reply);
         }
         // Only a request without a member id can create a group.
@@ -291,7 +304,7 @@ impl GroupRequestHandler<'_> {
     }
 
     fn commit(&mut self, body: &OffsetCommitRequest) {
-        let (version, token, now) = (self.caller.api_version, self.token, self.now);
+        let (version, token) = (self.caller.api_version, self.token);
         let group_id = body.group_id.as_str();
         let known = self.shard.groups.contains_key(group_id);
         if !known && body.generation_id_or_member_epoch >= 0 {
@@ -302,6 +315,25 @@ impl GroupRequestHandler<'_> {
             };
             return self.respond_now(replies::commit_error(body, error));
         }
+        if self.is_fenced(group_id, body.generation_id_or_member_epoch) {
+            return self.respond_now(replies::commit_error(body, ErrorCode::UnknownMemberId));
+        }
+        let (entry, mut fx) = self.group_or_new(group_id);
+        let allowed = match &entry.group {
+            Group::Classic(group) => group.check_commit(body, &mut fx),
+            Group::Consumer(group) => group.check_commit(version, body, &fx.topics.view),
+            Group::Streams(group) => group.check_commit(version, body),
+            Group::Share(_) => Err(ErrorCode::GroupIdNotFound),
+        };
+        match allowed {
+            Ok(()) => self.store_commit(body),
+            Err(error) => fx.respond_now(token, replies::commit_error(body, error)),
+        }
+    }
+
+    /// Stores a commit that the group has accepted, and responds to it.
+    pub(super) fn store_commit(&mut self, body: &OffsetCommitRequest) {
+        let (group_id, token, now) = (body.group_id.as_str(), self.token, self.now);
         for topic in &body.topics {
             self.shard.deleted.note_offset_in(&topic.name);
         }
@@ -312,15 +344,6 @@ impl GroupRequestHandler<'_> {
         );
         let log_starts = Arc::clone(&self.shard.log_starts);
         let (entry, mut fx) = self.group_or_new(group_id);
-        let allowed = match &entry.group {
-            Group::Classic(group) => group.check_commit(body, &mut fx),
-            Group::Consumer(group) => group.check_commit(version, body, &fx.topics.view),
-            Group::Streams(group) => group.check_commit(version, body),
-            Group::Share(_) => Err(ErrorCode::GroupIdNotFound),
-        };
-        if let Err(error) = allowed {
-            return fx.respond_now(token, replies::commit_error(body, error));
-        }
         let (mut changes, reply) = offsets::commit(&group_id.into(), fx.config, &fx.topics.view, now, body);
         record_loss::count_in_commits(&mut changes, &entry.offsets, &log_starts);
         let records: Vec<_> = changes.iter().map(GroupStateChange::encode).collect();

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 
-use super::embedded::{CONSUMER, PartitionsByTopicName, Subscription, read_assignment};
+use super::embedded::{CONSUMER, PartitionsByTopicName, Subscription, read_assignment, write_partitions};
 use crate::wire::WireWriter;
 
 /// Rewrites the members' subscriptions and assignments without the topics that are not `visible`.
@@ -45,14 +45,10 @@ pub fn hide_topics(group: &mut DescribedGroup, may_see_user_data: bool, visible:
 fn write_assignment(assigned: &PartitionsByTopicName) -> Bytes {
     let mut writer = WireWriter::default();
     writer.i16(0);
-    writer.count(assigned.len());
-    for (topic, partitions) in assigned {
-        writer.string(topic);
-        writer.count(partitions.len());
-        for partition in partitions {
-            writer.i32(partition.0);
-        }
-    }
+    write_partitions(
+        &mut writer,
+        assigned.iter().map(|(topic, partitions)| (&**topic, partitions)),
+    );
     writer.null_bytes();
     writer.finish()
 }

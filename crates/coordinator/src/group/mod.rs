@@ -40,6 +40,7 @@ mod request;
 mod retention;
 mod shard;
 mod share;
+mod steering;
 mod streams;
 mod subscription;
 #[cfg(test)]
@@ -62,6 +63,7 @@ pub use request::{
 };
 pub use shard::GroupShard;
 pub use share::{PersistedShareGroupState, ShareOffset};
+pub use steering::{MemberActivity, OffsetReset, SpecialMembers};
 pub use streams::{PersistedStreamsGroupState, StreamsHeartbeatReply, StreamsStatusCode};
 pub use subscription::{PatternError, TopicPattern};
 pub use topics::{TopicView, TopicsView};

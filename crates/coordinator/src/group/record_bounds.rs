@@ -98,6 +98,8 @@ fn needs_group_id(request: &GroupRequest) -> bool {
         | GroupRequest::List(_)
         | GroupRequest::ScanPositions(_)
         | GroupRequest::NoteLogStarts(_)
+        | GroupRequest::ResetOffsets(_)
+        | GroupRequest::InspectMembers { .. }
         | GroupRequest::Import(_)
         | GroupRequest::Delete(_) => false,
     }

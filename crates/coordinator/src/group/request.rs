@@ -33,6 +33,7 @@ use super::{
     record_loss::LogStartOffsets,
     replies,
     share::{ShareOffset, refusals},
+    steering::{MemberActivity, OffsetReset},
 };
 use crate::runtime::{self, TransactionalProducerContext};
 pub use crate::runtime::{EventTime, RequestCorrelationToken, ResponseSendCondition};
@@ -164,6 +165,15 @@ pub enum GroupRequest {
     Import(ImportedGroup),
     /// Lowers and lists all groups' positions in mirror topics. The response is [`GroupReply::Import`].
     ScanPositions(Arc<GroupPositionScan>),
+    /// An operator's change of offsets, in a group that may have members. The response is [`GroupReply::CommitOffsets`].
+    ResetOffsets(Box<OffsetReset>),
+    /// Asks what the members read. A group that does not exist has none.
+    InspectMembers {
+        /// The group.
+        group_id: String,
+        /// The topics of an intended reset.
+        topics: Vec<String>,
+    },
     /// Tells the shard where the logs start, so that commits count the deleted records that they move past.
     NoteLogStarts(Arc<LogStartOffsets>),
 }
@@ -215,6 +225,8 @@ pub enum GroupReply {
     DescribeStreams(DescribedStreamsGroup),
     /// The positions that an import has left unchanged, or that a scan has found.
     Import(Result<Vec<GroupPositionReport>, ErrorCode>),
+    /// What the members read.
+    InspectMembers(Result<MemberActivity, ErrorCode>),
     /// It has no error, because the next lag measurement repeats the request.
     NoteLogStarts,
 }
@@ -247,6 +259,8 @@ impl GroupRequest {
             Self::StreamsHeartbeat(_) => streams::heartbeat_error(error, None),
             Self::DescribeStreams(group) => streams::describe_error(group, error, None),
             Self::Import(_) | Self::ScanPositions(_) => GroupReply::Import(Err(error)),
+            Self::ResetOffsets(reset) => replies::commit_error(&reset.commit, error),
+            Self::InspectMembers { .. } => GroupReply::InspectMembers(Err(error)),
             Self::NoteLogStarts(_) => GroupReply::NoteLogStarts,
         }
     }
@@ -296,6 +310,8 @@ impl GroupRequest {
             Self::SyncShareWindows { group_id, .. } => Some(group_id),
             Self::StreamsHeartbeat(body) => Some(&body.group_id),
             Self::DescribeStreams(group) => Some(group),
+            Self::ResetOffsets(reset) => Some(&reset.commit.group_id),
+            Self::InspectMembers { group_id, .. } => Some(group_id),
             Self::Import(import) => Some(&import.group_id),
             Self::List(_) | Self::ScanPositions(_) | Self::NoteLogStarts(_) => None,
         }
@@ -318,6 +334,7 @@ impl GroupRequest {
             | Self::SyncShareWindows { .. }
             | Self::Import(_)
             | Self::ScanPositions(_)
+            | Self::ResetOffsets(_)
             | Self::Delete(_) => true,
             Self::Heartbeat(_)
             | Self::FetchOffsets { .. }
@@ -327,6 +344,7 @@ impl GroupRequest {
             | Self::DescribeStreams(_)
             | Self::DescribeShareOffsets(_)
             | Self::NoteLogStarts(_)
+            | Self::InspectMembers { .. }
             | Self::List(_) => false,
         }
     }

@@ -6,6 +6,8 @@
 
 use std::sync::Arc;
 
+use protocol::PartitionIndex;
+
 use super::{
     effects::GroupEventContext,
     ids::GroupId,
@@ -81,14 +83,35 @@ impl GroupWithOffsets {
             fx.now.wall_ms,
             fx.config.offsets_retention_ms / RETENTION_PRECISION,
         );
-        let idle = ended.filter(|(topic, partition, value)| {
-            // A new record would take precedence over the offset of an open transaction.
-            let is_pending = self.offsets.waiting().has(topic, *partition);
-            !is_pending
-                && value.expire_timestamp_ms.is_none()
-                && now_ms.saturating_sub(value.used_ms()) > precision_ms
+        let idle = ended.filter(|(.., value)| now_ms.saturating_sub(value.used_ms()) > precision_ms);
+        let changes = self.renewal(id, idle, now_ms);
+        self.write(changes, fx);
+    }
+
+    /// Renews the paused offsets that are halfway to their expiry, so that the consumers have time to start after the pause.
+    pub(super) fn renew_paused_offsets(&mut self, id: &GroupId, fx: &mut GroupEventContext<'_>) {
+        let Some(pause) = fx.config.paused.get(id) else {
+            return;
+        };
+        let (now_ms, half_ms) = (fx.now.wall_ms, fx.config.offsets_retention_ms / 2);
+        let paused = self.offsets.of_topics(|topic| pause.contains(topic));
+        let old = paused.filter(|(topic, _, value)| self.group.has_expired(topic, value, now_ms, half_ms));
+        let changes = self.renewal(id, old, now_ms);
+        self.write(changes, fx);
+    }
+
+    /// The changes that start the retention period of these offsets again.
+    fn renewal<'a>(
+        &self,
+        id: &GroupId,
+        offsets: impl Iterator<Item = (&'a Arc<str>, PartitionIndex, OffsetValue)>,
+        now_ms: i64,
+    ) -> Vec<GroupStateChange> {
+        // A new record would take precedence over the offset of an open transaction.
+        let renewable = offsets.filter(|(topic, partition, value)| {
+            !self.offsets.waiting().has(topic, *partition) && value.expire_timestamp_ms.is_none()
         });
-        let changes = idle.map(|(topic, partition, value)| {
+        let changes = renewable.map(|(topic, partition, value)| {
             let key = OffsetKey {
                 group: id.clone(),
                 topic: Arc::clone(topic),
@@ -100,7 +123,6 @@ impl GroupWithOffsets {
             };
             GroupStateChange::Offset(key, Some(value))
         });
-        let changes = changes.collect();
-        self.write(changes, fx);
+        changes.collect()
     }
 }

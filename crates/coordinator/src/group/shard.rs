@@ -257,6 +257,10 @@ impl GroupShard {
 
     /// Applies a configuration change. Running timers are not affected.
     pub fn configure(&mut self, config: GroupConfig) {
+        // A pause changes the topics that can be assigned, so the groups must look at them again.
+        if self.topics.version > 0 && config.paused != self.config.paused {
+            self.topics.version += 1;
+        }
         self.config = config;
     }
 
@@ -381,8 +385,8 @@ impl GroupShard {
                         ConsumerGroup::uses_classic_protocol,
                     );
                 }
-                // Removing the timer is enough to forget the issued id.
-                TimerKey::IssuedMemberId(..) => {}
+                // Removing these timers is enough.
+                TimerKey::IssuedMemberId(..) | TimerKey::RemovalFence(_) => {}
                 TimerKey::Expiry => self.expire(now, &mut outcome),
             }
         }
@@ -463,6 +467,7 @@ impl GroupShard {
                 };
                 group.delete_windows(is_replaced, &mut fx);
             }
+            entry.renew_paused_offsets(id, &mut fx);
             let group = &entry.group;
             // A redrive would send all old dead letters again.
             let expires = !id.as_str().starts_with(protocol::REDRIVE_GROUP_PREFIX);
@@ -472,6 +477,7 @@ impl GroupShard {
                 .map_or_else(Vec::new, |now_ms| {
                     entry.offsets.expiry(id, |topic, offset| {
                         group.has_expired(topic, offset, now_ms, retention_ms)
+                            && !self.config.is_paused(id, topic)
                     })
                 });
             let abandoned = entry.is_abandoned();

@@ -22,6 +22,8 @@ pub(super) enum TimerKey {
     /// The deadline for joining with a member id that a consumer group has issued. While the timer runs, the
     /// coordinator knows that the id is new and does not belong to a removed member.
     IssuedMemberId(GroupId, MemberId),
+    /// While it runs, members that a reset has removed may still send commits without a generation.
+    RemovalFence(GroupId),
     /// The next check for expired offsets.
     Expiry,
 }

@@ -69,6 +69,9 @@ impl GroupRequestHandler<'_> {
             .map(|entry| &entry.group);
         let knows_newer_errors = self.caller.api_version >= NEWER_ERRORS_VERSION;
         let allowed = match group {
+            _ if self.is_fenced(&body.group_id, body.generation_id_or_member_epoch) => {
+                Err(ErrorCode::UnknownMemberId)
+            }
             Some(Group::Classic(group)) => group.check_transactional_commit(body),
             Some(Group::Consumer(group)) => group.check_transactional_commit(body, &self.shard.topics.view),
             Some(Group::Streams(group)) => group.check_transactional_commit(body),

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use metadata::configs::{SessionAndHeartbeatOverrides, TurnedAway};
+use metadata::configs::{PausedTopics, SessionAndHeartbeatOverrides, TurnedAway};
 use metadata::delta::ImageDelta;
 use metadata::{ClusterImage, ConfigResource};
 
@@ -23,6 +23,8 @@ pub(super) fn follow(config: &mut GroupConfig, newer: &ClusterImage, delta: &Ima
     let before = config.clone();
     config.have_clients_moved = have_clients_moved;
     config.consumer_overrides = Arc::new(overrides(newer));
+    let paused = PausedTopics::by_group(newer).map(|(group, pause)| (group.into(), Arc::new(pause)));
+    config.paused = Arc::new(paused.collect());
     config.share_groups = per_group(newer, |image, group| before.share.for_group(image, group));
     config.streams_groups = per_group(newer, |image, group| before.streams.for_group(image, group));
     *config != before

@@ -35,6 +35,10 @@ config_keys! {
     ERRORS_DEADLETTERQUEUE_TOPIC_NAME: String =
         string("errors.deadletterqueue.topic.name").default("").valid(DeadLetterTopic);
 
+    /// The topics whose partitions the group's members do not get, or `*` for all. `ottla groups pause` and
+    /// `ottla groups resume` change it.
+    OTTLA_PAUSED_TOPICS: String = list(super::PAUSED_TOPICS_KEY).default("").valid(DistinctNames);
+
     /// The wait at which `ottla.share.retry.backoff.ms` stops doubling. A value below that key keeps the wait constant.
     OTTLA_SHARE_RETRY_BACKOFF_MAX_MS: i32 =
         int("ottla.share.retry.backoff.max.ms").default("3600000").valid(Between(0, 604_800_000));

@@ -145,6 +145,7 @@ pub fn check_group_overrides(
     node: &NodeDefaults,
 ) -> Result<(), ConfigError> {
     SessionAndHeartbeatOverrides::set_for(image, group).check(image, node)?;
+    super::paused_topics::check_level(image, group)?;
     for keys in [SHARE, STREAMS] {
         for def in keys.inherited() {
             if let Some(value) = own_value(image, group, def) {

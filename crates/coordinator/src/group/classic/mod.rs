@@ -19,6 +19,7 @@ mod leave;
 mod member;
 mod membership;
 mod migrate;
+mod pause;
 mod rebalance;
 mod sync;
 
@@ -36,13 +37,14 @@ use kafka_protocol::{
 };
 use protocol::ErrorCode;
 
-use self::member::ClassicMember;
 pub(super) use self::{
     join::JoinContext,
     leave::{leave_response, leaving},
     member::supported,
     migrate::{FormerConsumerMember, UpgradeError},
+    pause::STREAMS_PROTOCOL,
 };
+use self::{member::ClassicMember, pause::AppliedPause};
 use super::{
     effects::GroupEventContext,
     embedded,
@@ -115,6 +117,7 @@ pub(super) struct ClassicGroup {
     subscribed: Option<BTreeSet<Arc<str>>>,
     /// The group's latest record in the log.
     recorded: Option<Arc<GroupMetadata>>,
+    applied_pause: AppliedPause,
 }
 
 impl ClassicGroup {
@@ -134,6 +137,7 @@ impl ClassicGroup {
             pending_sync: BTreeSet::new(),
             subscribed: None,
             recorded: None,
+            applied_pause: AppliedPause::Unknown,
         }
     }
 
@@ -182,6 +186,7 @@ impl ClassicGroup {
         let mut group = self.clone();
         group.pending.clear();
         group.pending_sync.clear();
+        group.applied_pause = AppliedPause::Unknown;
         let protocol = self.protocol.as_deref();
         for member in group.members.values_mut() {
             member.is_new = false;

@@ -84,6 +84,7 @@ impl ClassicGroup {
                 .get(member.id.as_str())
                 .map_or_else(Bytes::new, |bytes| Bytes::copy_from_slice(bytes));
         }
+        self.withhold_paused(fx);
         if self.write_generation(Some(fx.now.wall_ms), fx) {
             self.send_assignments(fx);
         } else {
@@ -106,6 +107,7 @@ impl ClassicGroup {
             return ErrorCode::IllegalGeneration;
         }
         self.renew_session(&body.member_id, fx);
+        self.follow_pause(fx);
         match self.state {
             ClassicGroupState::Empty => ErrorCode::UnknownMemberId,
             ClassicGroupState::PreparingRebalance { .. } => ErrorCode::RebalanceInProgress,

@@ -67,8 +67,8 @@ impl ConsumerGroup {
         self.write(ConsumerGroupChange::Group(Some(group)), fx);
     }
 
-    /// Hashes the assignor and the existing subscribed topics, including their replicas' racks if any member has a rack.
-    /// The hash is the same on every broker.
+    /// Hashes the assignor and the existing subscribed topics that are not paused, including their replicas' racks if any
+    /// member has a rack. The hash is the same on every broker.
     pub(super) fn input_hash(&self, fx: &GroupEventContext<'_>) -> i64 {
         let view = &fx.topics.view;
         let assignor: u64 = match self.assignor(fx.config) {
@@ -76,7 +76,11 @@ impl ConsumerGroup {
             AssignorKind::Range => 1,
         };
         let with_racks = self.store.knows_racks();
-        let topics = self.store.topics().filter_map(|name| view.topic_by_name(name));
+        let topics = self
+            .store
+            .topics()
+            .filter(|name| !fx.config.is_paused(&self.id, name));
+        let topics = topics.filter_map(|name| view.topic_by_name(name));
         let hash = topics.fold(assignor, |hash, topic| {
             let of_topic = if with_racks {
                 topic.metadata_hash_with_racks
@@ -228,7 +232,9 @@ impl ConsumerGroup {
                 || {
                     let subscription = (&member_info.topics, member_info.pattern.as_deref());
                     *subscriptions.entry(subscription).or_insert_with(|| {
-                        wanted.push(self.subscribed_topic_ids(member_info, view));
+                        let mut topics = self.subscribed_topic_ids(member_info, view);
+                        topics.retain(|&topic| !fx.config.is_id_paused(&self.id, topic, view));
+                        wanted.push(topics);
                         wanted.len() - 1
                     })
                 },

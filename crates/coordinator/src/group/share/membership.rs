@@ -204,7 +204,7 @@ impl ShareGroup {
         let mut metadata = stored;
         if subscribes || self.topics_seen != Some(fx.topics.version) {
             self.topics_seen = Some(fx.topics.version);
-            metadata.metadata_hash = self.hash_of(&fx.topics.view);
+            metadata.metadata_hash = self.hash_of(fx);
         }
         if subscribes || metadata.metadata_hash != stored.metadata_hash {
             metadata.epoch = stored.epoch.next();
@@ -213,7 +213,10 @@ impl ShareGroup {
         let is_due = metadata.assignment_epoch != metadata.epoch
             && fx.now.instant_ms >= self.assigned_at_ms + u64::from(interval_ms.unsigned_abs());
         if subscribes || is_due || self.target.is_none() {
-            let target = assignor::assign(&self.stored.members, self.target.as_ref(), &fx.topics.view);
+            let mut target = assignor::assign(&self.stored.members, self.target.as_ref(), &fx.topics.view);
+            for assigned in target.values_mut() {
+                assigned.retain(|&topic, _| !fx.config.is_id_paused(&self.id, topic, &fx.topics.view));
+            }
             // A new coordinator may compute another target than its predecessor did, which needs a new epoch.
             let mut members = self.stored.members.values().zip(target.values());
             if members.any(|(member, target)| member.epoch == metadata.epoch && member.assigned != *target) {
@@ -227,11 +230,14 @@ impl ShareGroup {
         }
     }
 
-    /// Hashes the existing subscribed topics. The hash is the same on every broker.
-    fn hash_of(&self, view: &TopicsView) -> i64 {
+    /// Hashes the existing subscribed topics that are not paused. The hash is the same on every broker.
+    fn hash_of(&self, fx: &GroupEventContext<'_>) -> i64 {
         let members = self.stored.members.values();
         let names: BTreeSet<&Arc<str>> = members.flat_map(|member| &member.topics).collect();
-        let topics = names.into_iter().filter_map(|name| view.topic_by_name(name));
+        let names = names
+            .into_iter()
+            .filter(|name| !fx.config.is_paused(&self.id, name));
+        let topics = names.filter_map(|name| fx.topics.view.topic_by_name(name));
         let hash = topics.fold(0_u64, |hash, topic| {
             hash.rotate_left(31).wrapping_add(topic.metadata_hash)
         });

@@ -104,6 +104,10 @@ impl StreamsGroup {
         self.store.members.is_empty()
     }
 
+    pub(super) fn member_ids(&self) -> Vec<MemberId> {
+        self.store.members.keys().cloned().collect()
+    }
+
     pub(super) fn members(&self) -> usize {
         self.store.members.len()
     }

@@ -16,6 +16,7 @@ use crate::group::{
     records::GroupStateChange,
     request::GroupReply,
     shard::{Group, GroupWithOffsets},
+    steering::STREAMS_IS_PAUSED,
 };
 
 /// Builds a StreamsGroupHeartbeat error response with an optional message.
@@ -76,6 +77,12 @@ impl GroupRequestHandler<'_> {
     ) -> Result<StreamsHeartbeatReply, StreamsGroupError> {
         validate(body)?;
         let (caller, id, epoch) = (self.caller, body.group_id.as_str(), GroupEpoch(body.member_epoch));
+        if epoch == GroupEpoch::JOINING && self.holds_streams_back(id) {
+            return Err(StreamsGroupError::new(
+                ErrorCode::CoordinatorLoadInProgress,
+                STREAMS_IS_PAUSED,
+            ));
+        }
         let (entry, mut fx) = if epoch == GroupEpoch::JOINING {
             self.group_or_new(id)
         } else {

@@ -71,8 +71,13 @@ pub(super) fn error_of(reply: &GroupReply) -> ErrorCode {
             _ => reply.error_code,
         },
         GroupReply::Describe(reply) => reply.error_code,
-        GroupReply::List(Ok(_)) | GroupReply::Import(Ok(_)) | GroupReply::NoteLogStarts => 0,
-        GroupReply::List(Err(error)) | GroupReply::Import(Err(error)) => error.code(),
+        GroupReply::List(Ok(_))
+        | GroupReply::Import(Ok(_))
+        | GroupReply::InspectMembers(Ok(_))
+        | GroupReply::NoteLogStarts => 0,
+        GroupReply::List(Err(error))
+        | GroupReply::Import(Err(error))
+        | GroupReply::InspectMembers(Err(error)) => error.code(),
         GroupReply::Delete(reply) => reply.error_code,
         GroupReply::ShareHeartbeat(reply) => reply.error_code,
         GroupReply::StreamsHeartbeat(reply) => reply.response.error_code,
@@ -563,6 +568,7 @@ fn check_barrier(response: &DeferredGroupResponse) {
         | GroupReply::DeleteShareOffsets(_)
         | GroupReply::SyncShareWindows(_)
         | GroupReply::Import(_)
+        | GroupReply::InspectMembers(_)
         | GroupReply::Delete(_) => error_of(&response.reply) == ErrorCode::None,
     };
     if shows_records {
@@ -596,6 +602,7 @@ fn encode(reply: &GroupReply, version: i16) {
             .encode(&mut bytes, version),
         GroupReply::NoteLogStarts
         | GroupReply::Import(_)
+        | GroupReply::InspectMembers(_)
         | GroupReply::DescribeShareOffsets(_)
         | GroupReply::SyncShareWindows(_) => Ok(()),
         GroupReply::ShareHeartbeat(reply) => reply.encode(&mut bytes, version),

@@ -10,5 +10,6 @@ mod replica;
 mod share;
 mod states;
 mod static_members;
+mod steering;
 mod streams;
 mod transactions;
