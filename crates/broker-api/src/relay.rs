@@ -17,8 +17,9 @@ use protocol::grpc::v1::{
 };
 use protocol::grpc::v1::{
     RedriveGivenUpResponse, RelayConfirmLeaderReply, RelayConfirmLeaderRequest, RelayCutReply,
-    RelayCutRequest, RelayRedriveShareRecordsRequest, RelaySkipShareRecordRequest, RelayTieredFollowerReply,
-    RelayTieredFollowerRequest, RelayWatchReply, RelayWatchRequest, SkipRecordResponse,
+    RelayCutRequest, RelayLockRedriveReply, RelayLockRedriveRequest, RelayRedriveShareRecordsRequest,
+    RelaySkipShareRecordRequest, RelayTieredFollowerReply, RelayTieredFollowerRequest, RelayWatchReply,
+    RelayWatchRequest, SkipRecordResponse,
 };
 use protocol::{BrokerId, LeaderEpoch, Offset, TopicId};
 use tokio::time::Instant;
@@ -101,6 +102,7 @@ protocol::grpc::implement_service! {
         fn inspect_share_windows(RelayInspectShareWindowsRequest) -> RelayInspectShareWindowsReply;
         fn skip_share_record(RelaySkipShareRecordRequest) -> SkipRecordResponse;
         fn redrive_share_records(RelayRedriveShareRecordsRequest) -> RedriveGivenUpResponse;
+        fn lock_redrive(RelayLockRedriveRequest) -> RelayLockRedriveReply;
         fn change_schemas(RelayChangeSchemasRequest) -> RelayChangeSchemasReply;
         fn committed(RelayCommittedRequest) -> RelayCommittedReply;
         fn fetch_offsets(RelayFetchOffsetsRequest) -> RelayFetchOffsetsReply;
@@ -235,6 +237,18 @@ impl InterBrokerForwardingService {
         Ok(Response::new(
             share::redrive_locally(&self.broker, &request).await,
         ))
+    }
+
+    async fn lock_redrive(
+        &self,
+        request: Request<RelayLockRedriveRequest>,
+    ) -> Result<Response<RelayLockRedriveReply>, Status> {
+        self.check_hello(request.get_ref().hello.as_ref())?;
+        let is_granted = self
+            .broker
+            .redrive_leases
+            .apply(request.get_ref(), Instant::now());
+        Ok(Response::new(RelayLockRedriveReply { is_granted }))
     }
 
     async fn change_schemas(

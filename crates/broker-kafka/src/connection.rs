@@ -25,9 +25,10 @@ use super::handlers::api_versions;
 use super::in_flight::{InFlightRequest, RequestOutcome, RequestStarter};
 use super::login::{SaslAuthenticator, SaslLoginError};
 use super::response_writer::ResponseWriter;
-use super::turn_away::{Intent, TurnAwayGate};
+use super::turn_away::{Intent, TurnAwayGate, close_after_responses};
 use super::{EncodedResponse, dispatch};
 use broker::clients::caller::{CallerIdentity, ClientConnection};
+use broker::clients::connections::ListedConnection;
 use broker::clients::memory::MemoryReservation;
 use broker::metric_names;
 use broker::serving_node::ServingNode;
@@ -134,6 +135,8 @@ async fn run(
     stop: CancellationToken,
 ) -> Result<(), DisconnectReason> {
     let idle = node.idle_timeout();
+    // An operator can stop this connection alone.
+    let stop = stop.child_token();
     let stale = StaleMetadataGuard::new(&node, info.verifier.as_deref());
     node.confirm_metadata().await;
     stale.check_login()?;
@@ -185,7 +188,7 @@ async fn run(
     let mut only_produce = true;
     let mut is_fetch = false;
     let mut has_responses = false;
-    let mut listed = None;
+    let mut listed: Option<ListedConnection> = None;
     // At most one request is starting at a time, so appends follow arrival order. Nothing is read meanwhile, so a
     // received batch is appended even if the client has disconnected.
     let mut starting = pin!(None);
@@ -206,7 +209,19 @@ async fn run(
     let mut finish_by: Option<Instant> = None;
 
     loop {
+        // A producer that always has requests in flight would never reach the branch for `stop`.
+        if listed.as_ref().is_some_and(ListedConnection::is_disconnected)
+            && starting.is_none()
+            && end_of_requests.is_none()
+        {
+            (held, end_of_requests) = (None, Some(Ok(())));
+            finish_by.get_or_insert_with(|| Instant::now() + FINISH_TIMEOUT);
+        }
         if let Some(result) = end_of_requests.take_if(|_| in_flight.is_empty()) {
+            if listed.take().is_some_and(|listed| listed.is_disconnected()) {
+                drop(memory);
+                Box::pin(close_after_responses(frames.stream())).await;
+            }
             return result;
         }
         // The requests that have begun are answered first.
@@ -280,7 +295,9 @@ async fn run(
                     if let (None, ServingNode::Broker(broker)) = (&listed, &node)
                         && (has_responses || !gate.is_mirror_link())
                     {
-                        listed = Some(broker.connections.add(&client, &checked.client_id));
+                        let added = broker.connections.add(&client, &checked.client_id, stop.clone());
+                        starter.count_topics_in(added.topics());
+                        listed = Some(added);
                     }
                     gate.note_start(checked.api.key);
                     starter.set_mirror_link(gate.is_mirror_link());
@@ -313,8 +330,8 @@ async fn run(
                 if !throttle_time.is_zero() {
                     let until = Instant::now() + throttle_time;
                     muted_until = muted_until.max(Some(until));
-                    if is_fetch && let Some(listed) = &listed {
-                        listed.throttle_fetches(until);
+                    if let Some(listed) = &listed {
+                        listed.throttle(until, is_fetch);
                     }
                 }
                 if let Some(response) = response {

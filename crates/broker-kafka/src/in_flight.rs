@@ -8,7 +8,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use kafka_protocol::protocol::StrBytes;
 use protocol::ApiKey;
-use security::quota::QuotaKey;
+use security::quota::{QuotaKey, ThrottleDecision};
 use storage::TransferMode;
 
 use super::api::KafkaApi;
@@ -19,6 +19,7 @@ use super::{EncodedResponse, RequestContext, dispatch, throttle};
 use broker::clients::caller::{Caller, ClientConnection, QuotaViolationPolicy};
 use broker::clients::memory::MemoryReservation;
 use broker::clients::quotas::{ClientQuotas, RequestQuotaUsage};
+use broker::clients::topic_use::TopicLedger;
 use broker::clients::usage::UserUsage;
 use broker::service::CallerScopedBrokerService;
 use broker::serving_node::ServingNode;
@@ -128,6 +129,11 @@ impl RequestStarter {
             .store(is_mirror_link, Ordering::Relaxed);
     }
 
+    /// Makes the connection's requests count their topics in this ledger.
+    pub(super) fn count_topics_in(&self, topics: Arc<TopicLedger>) {
+        self.connection.topics.get_or_init(|| topics);
+    }
+
     /// Notes whether the next request follows others that have no response yet.
     pub(super) fn set_pipelined(&self, is_pipelined: bool) {
         self.connection
@@ -182,7 +188,10 @@ impl RequestStarter {
             self.user = node.quotas().user_of(&caller);
         }
         let user = self.user.clone().filter(|_| api.key != ApiKey::ApiVersions);
-        let charged = node.quotas().are_set().then(|| (node.clone(), caller.clone()));
+        let charged = node
+            .quotas()
+            .are_set()
+            .then(|| (node.clone(), caller.clone(), Arc::clone(&self.connection)));
         let request = RequestContext {
             service: CallerScopedBrokerService::on(node.clone(), caller),
             key: api.key,
@@ -203,8 +212,8 @@ impl RequestStarter {
         Ok(async move {
             let response = poll_fn(|context| timed(&mut busy, || starting.poll_unpin(context))).await?;
             let pending = match charged {
-                Some((node, caller)) => PendingOutcome::WithQuotas(Box::pin(async move {
-                    within_quotas(node.quotas(), &caller, responded, bytes, response).await
+                Some((node, caller, connection)) => PendingOutcome::WithQuotas(Box::pin(async move {
+                    within_quotas(node.quotas(), &caller, &connection, responded, bytes, response).await
                 })),
                 None => PendingOutcome::WithoutQuotas(response),
             };
@@ -243,6 +252,7 @@ fn quota_policy(api: ApiKey, version: i16) -> QuotaViolationPolicy {
 async fn within_quotas(
     quotas: &ClientQuotas,
     caller: &Caller,
+    connection: &ConnectionState,
     responded: ThrottledRequest,
     request_bytes: usize,
     mut pending: ResponseFuture,
@@ -260,6 +270,9 @@ async fn within_quotas(
             mutation_throttle_time,
         },
     );
+    if let (ThrottleDecision::Later(_), Some(topics)) = (given, connection.topics.get()) {
+        topics.retract_read(responded.correlation_id);
+    }
     let response = response.map(|response| throttle::notify(responded, response, given));
     Ok(RequestOutcome {
         response: response.transpose()?,

@@ -10,8 +10,9 @@ use smallvec::SmallVec;
 use storage::{FileRange, TransferMode};
 
 use super::rejected_batches::RejectedProduceBatches;
+use broker::clients::topic_use::{Direction, TopicLedger};
 use broker::partitions::fetch_session::FetchSessionReceipt;
-use broker::service::CallerScopedBrokerService;
+use broker::service::{CallerScopedBrokerService, TopicRef};
 use broker::share::ConnectionShareSessions;
 
 /// The context that a handler receives with the decoded request.
@@ -36,6 +37,8 @@ pub(crate) struct ConnectionState {
     /// The batches that failed with a retriable error.
     pub(crate) rejected_batches: Mutex<RejectedProduceBatches>,
     pub(crate) share_sessions: ConnectionShareSessions,
+    /// The topics that the client has used, once its connection is listed.
+    pub(crate) topics: std::sync::OnceLock<Arc<TopicLedger>>,
     /// Whether a batch of the request that is starting has waited long for overloaded disks.
     pub(crate) has_waited: std::sync::atomic::AtomicBool,
     /// Whether the request that is starting follows others that have no response yet.
@@ -95,6 +98,19 @@ impl RequestContext {
         self.connection
             .is_redirected
             .load(std::sync::atomic::Ordering::Relaxed)
+    }
+
+    /// Counts the bytes that this request has written to or read from a topic, for `ottla clients`.
+    pub(crate) fn count_topic(
+        &self,
+        topic: &TopicRef,
+        direction: Direction,
+        bytes: usize,
+        now: tokio::time::Instant,
+    ) {
+        if let Some(topics) = self.connection.topics.get() {
+            topics.count(topic, direction, bytes, self.correlation_id, now);
+        }
     }
 
     /// Encodes `message` as the response, in the request's version.

@@ -417,6 +417,7 @@ impl CoreBrokerComponents {
                 ports.client_tls(),
             ),
             connections: OpenConnections::default(),
+            redrive_leases: broker::service::RedriveLeases::default(),
             lag_history: LagHistory::default(),
             activity: ActivityHistory::default(),
             audit_queue: AuditQueue::default(),

@@ -82,6 +82,8 @@ pub struct BrokerContext {
     pub broker_epoch: watch::Receiver<Option<BrokerEpoch>>,
     /// The open Kafka connections.
     pub connections: OpenConnections,
+    /// Which redrive works on each partition of dead letters whose progress this broker coordinates.
+    pub redrive_leases: crate::service::RedriveLeases,
     /// Client quotas.
     pub quotas: ClientQuotas,
     /// The metrics that clients push to this broker.

@@ -228,6 +228,7 @@ mod tests {
             "shift_by": -5,
             "execute": false,
             "read_committed": true,
+            "remove_members": false,
         });
         assert_eq!(shown("ResetGroupOffsetsRequest", reset.clone()), reset);
     }

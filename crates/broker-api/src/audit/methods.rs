@@ -102,9 +102,10 @@ pub(super) fn rule_of(method: &str) -> AuditRule {
     match method {
         "Produce" | "ProduceMany" => event(ProduceRecords).only_in_console().with_response(),
         "Fetch" => event(FetchRecords).only_in_console(),
-        "Search" => event(SearchRecords).only_in_console(),
+        "Search" | "Find" => event(SearchRecords).only_in_console(),
         "Commit" => event(CommitOffsets),
         "Resend" => event(ResendRecord).with_response(),
+        "DiscardDeadLetters" => event(AuditedOperation::DiscardDeadLetters).with_response(),
         "Redrive" | "RedriveWithOptions" => event(RedriveDeadLetters).with_response(),
         _ => AUDIT_RULES
             .iter()

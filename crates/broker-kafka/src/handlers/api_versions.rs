@@ -36,9 +36,12 @@ fn handle(request: &RequestContext, message: &ApiVersionsRequest) -> ApiVersions
     if request.version >= 3 && !names_software || message.cluster_id.is_some() != (message.node_id != -1) {
         return response.with_error_code(ErrorCode::InvalidRequest.code());
     }
-    request
-        .service
-        .set_client_software(&message.client_software_name, &message.client_software_version);
+    // Java begins a SASL login with version 0, which names no software.
+    if names_software {
+        request
+            .service
+            .set_client_software(&message.client_software_name, &message.client_software_version);
+    }
     let view = request.service.view();
     if let Some(expected) = message.cluster_id.as_deref() {
         let is_other_cluster = view

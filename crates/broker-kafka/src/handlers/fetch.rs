@@ -21,6 +21,7 @@ use crate::api::KafkaApi;
 use crate::dispatch::{decode, started};
 use crate::fetch_encoder::{FetchResponseData, FetchedPartition, FetchedTopic};
 use crate::{EncodedResponse, RequestContext, cluster_view, fetch_encoder, known_codes, topic_ref};
+use broker::clients::topic_use::Direction;
 use broker::partitions::fetch_request::{FetchPartition, FetchTopic, TopicRef};
 use broker::partitions::fetch_session::{FetchSessionRequest, FetchSessionUse, ForgottenTopic};
 use broker::partitions::read::{FetchLimits, PartitionReadResult};
@@ -175,9 +176,14 @@ impl<'a> FetchResponseBuilder<'a> {
         topic: &TopicRef,
         reads: impl Iterator<Item = (PartitionIndex, PartitionReadResult)>,
     ) {
-        let partitions = reads
+        let partitions: Vec<_> = reads
             .map(|(index, read)| self.partition(topic, index, read))
             .collect();
+        if partitions.iter().any(|partition| partition.error.is_none()) {
+            let bytes = partitions.iter().map(|partition| partition.records.len()).sum();
+            self.request
+                .count_topic(topic, Direction::Read, bytes, Instant::now());
+        }
         let name = match topic {
             TopicRef::Name(name) => name.clone(),
             TopicRef::Id(_) => String::new(),

@@ -35,6 +35,7 @@ use crate::dispatch::{FatalRequestError, ResponseFuture, decode};
 use crate::rejected_batches::{BatchSequenceRange, RejectedProduceBatches, TopicHash};
 use crate::topic_ref::TopicRef;
 use crate::{EncodedResponse, RequestContext, cluster_view, known_codes, topic_ref};
+use broker::clients::topic_use::Direction;
 use broker::partitions::append::{AppendError, StartedAppend};
 use broker::service::{
     CooperativeYieldBudget, PartitionRecordsToProduce, ProduceOptions, ProducerTransaction,
@@ -106,6 +107,8 @@ type ProduceTopics = SmallVec<ProduceTopicEntry, 1>;
 struct ProduceTopicEntry {
     name: WireTopicName,
     reference: TopicRef,
+    /// The size of its batches.
+    bytes: usize,
     entries: Vec<ProducePartitionEntry>,
 }
 
@@ -260,6 +263,15 @@ async fn begin(
         (Some(options), None) => merge_hand_offs_of(flow, pin!(append(&request, &mut topics, options))).await,
         (None, _) => reject_acks(&mut topics, message.acks),
     }
+    for topic in &topics {
+        if topic
+            .entries
+            .iter()
+            .any(|entry| matches!(entry.state, PartitionProduceState::Appending(_)))
+        {
+            request.count_topic(&topic.reference, Direction::Write, topic.bytes, now);
+        }
+    }
     finish(request, topics, acks, deadline)
 }
 
@@ -267,9 +279,15 @@ fn arrive(request: &RequestContext, topics: Vec<TopicProduceData>, now: Instant)
     let rejected = &mut *request.connection.rejected_batches.lock();
     let topics = topics.into_iter().map(|topic| {
         let reference = topic_ref::by_version(request.version >= 13, &topic.name, topic.topic_id);
+        let sizes = topic
+            .partition_data
+            .iter()
+            .map(|data| data.records.as_ref().map_or(0, Bytes::len));
+        let bytes = sizes.sum();
         let (hash, partitions) = (TopicHash::of(&reference), topic.partition_data.into_iter());
         ProduceTopicEntry {
             name: topic.name,
+            bytes,
             entries: partitions
                 .map(|data| ProducePartitionEntry::new(rejected, hash, data, now))
                 .collect(),

@@ -13,7 +13,8 @@ use crate::RequestContext;
 use crate::api::KafkaApi;
 use crate::dispatch::{decode, started};
 use crate::share_responses::{ShareApi, respond};
-use broker::service::{ShareFetchParams, ShareRequest, ShareResponse};
+use broker::clients::topic_use::Direction;
+use broker::service::{ShareFetchParams, ShareRequest, ShareResponse, TopicRef};
 use broker::share::{FetchBudget, ShareError, ShareFetchLimits, parse_acknowledgements};
 
 pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::ShareFetch, 1, 2, |request, body| {
@@ -65,7 +66,24 @@ async fn handle(request: &RequestContext, message: ShareFetchRequest) -> Result<
     {
         API.count_error(error);
     }
+    count_topics(request, &response);
     Ok(response)
+}
+
+fn count_topics(request: &RequestContext, response: &ShareResponse) {
+    let mut reads = response
+        .partitions
+        .iter()
+        .filter(|(_, result)| result.fetch_error.is_none())
+        .peekable();
+    while let Some(topic) = reads.peek().map(|(tp, _)| tp.topic_id) {
+        let of_topic = std::iter::from_fn(|| reads.next_if(|(tp, _)| tp.topic_id == topic));
+        let bytes = of_topic.map(|(_, result)| result.delivery.size()).sum();
+        // An acknowledgement gets a result whatever its topic is, so only delivered records show a use.
+        if bytes > 0 {
+            request.count_topic(&TopicRef::Id(topic), Direction::Read, bytes, Instant::now());
+        }
+    }
 }
 
 fn limits(message: &ShareFetchRequest) -> Result<ShareFetchLimits, ShareError> {

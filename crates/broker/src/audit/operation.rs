@@ -38,6 +38,7 @@ operations! {
     SearchRecords "search records",
     ResendRecord "resend record",
     RedriveDeadLetters "redrive dead letters",
+    DiscardDeadLetters "discard dead letters",
     RedriveGivenUpRecords "redrive given-up records",
 
     // Groups and transactions
@@ -48,6 +49,8 @@ operations! {
     DeleteGroup "delete group",
     RemoveGroupMembers "remove group members",
     SkipRecord "skip record",
+    PauseGroup "pause group",
+    ResumeGroup "resume group",
     AlterShareGroupOffsets "alter share group offsets",
     DeleteShareGroupOffsets "delete share group offsets",
     FenceProducer "fence producer",
@@ -61,6 +64,7 @@ operations! {
     AlterScramCredentials "alter SCRAM credentials",
     RemoveUser "remove user",
     AlterClientQuotas "alter client quotas",
+    DisconnectClients "disconnect clients",
     CreateDelegationToken "create delegation token",
     RenewDelegationToken "renew delegation token",
     ExpireDelegationToken "expire delegation token",

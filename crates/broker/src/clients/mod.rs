@@ -3,9 +3,11 @@
 pub(crate) mod access_policy;
 pub mod caller;
 pub mod connections;
+pub(crate) mod listing;
 pub mod memory;
 pub mod quotas;
 pub mod rejected_creations;
 pub mod telemetry;
+pub mod topic_use;
 pub mod turned_away;
 pub mod usage;

@@ -45,11 +45,12 @@ use crate::config::BrokerConfig;
 use crate::control_plane::clock::ClusterClock;
 use crate::control_plane::session::MetadataImageStore;
 use crate::coordinators::GroupCoordinator;
-pub(crate) use cause::diagnose;
+pub(crate) use cause::{diagnose, time};
 use partitions::TopicMetadata;
 pub(crate) use partitions::lookups;
 pub use queries::LagHistory;
 pub(crate) use queries::PartialDiagnosis;
+pub(crate) use usual_wait::MIN_ALLOWED_WAIT;
 
 /// The interval between consumer lag measurements.
 const INTERVAL: Duration = Duration::from_secs(10);

@@ -3,7 +3,7 @@
 use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 /// How the client named the topic.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TopicRef {
     /// By name, which may be invalid.
     Name(String),

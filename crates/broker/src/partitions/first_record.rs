@@ -22,18 +22,28 @@ pub(crate) async fn first_record(
     leader: &Partition,
     from: Offset,
 ) -> Result<(Offset, Option<i64>), PartitionReadError> {
+    first_record_for(leader, from, FetchIsolation::ReadCommitted).await
+}
+
+/// Like [`first_record`], but an aborted record counts if a consumer with this isolation level receives it.
+pub(crate) async fn first_record_for(
+    leader: &Partition,
+    from: Offset,
+    consumer: FetchIsolation,
+) -> Result<(Offset, Option<i64>), PartitionReadError> {
     let from = from.max(leader.earliest(None)?.0);
     if leader.is_only_remote(from) {
         let local_start = leader.log().log_start_offset();
-        let (_, timestamp) = first_local_record(leader, local_start).await?;
+        let (_, timestamp) = first_local_record(leader, local_start, consumer).await?;
         return Ok((from, timestamp));
     }
-    first_local_record(leader, from).await
+    first_local_record(leader, from, consumer).await
 }
 
 async fn first_local_record(
     leader: &Partition,
     mut next: Offset,
+    consumer: FetchIsolation,
 ) -> Result<(Offset, Option<i64>), PartitionReadError> {
     let (end, _) = leader.latest(None, FetchIsolation::ReadUncommitted)?;
     let (stable, _) = leader.latest(None, FetchIsolation::ReadCommitted)?;
@@ -46,7 +56,7 @@ async fn first_local_record(
             max_bytes,
             min_one_batch: true,
             isolation: if next < stable {
-                FetchIsolation::ReadCommitted
+                consumer
             } else {
                 FetchIsolation::ReadUncommitted
             },

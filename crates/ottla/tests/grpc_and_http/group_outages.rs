@@ -30,6 +30,7 @@ async fn commit(cluster: &Cluster, group: &str, topic: &str, offsets: &[i64]) {
     });
     let request = CommitRequest {
         group_id: group.to_owned(),
+        expected_metadata: None,
         offsets: offsets.collect(),
     };
     // The first call creates `__consumer_offsets` with the replication factor of the broker that receives it, which is
@@ -64,7 +65,7 @@ async fn reset(cluster: &Cluster, broker: usize, group: &str, to: To) -> ResetGr
         topics: Vec::new(),
         to: Some(to),
         execute: true,
-        read_committed: false,
+        ..ResetGroupOffsetsRequest::default()
     };
     let response = cluster.admin(broker).reset_group_offsets(request).await;
     response.unwrap().into_inner()

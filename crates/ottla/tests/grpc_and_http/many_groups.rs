@@ -16,6 +16,7 @@ fn many_groups_are_described_like_each_one_alone() {
         for (group_id, offset) in group_ids.iter().zip(0..) {
             let request = CommitRequest {
                 group_id: group_id.clone(),
+                expected_metadata: None,
                 offsets: vec![OffsetToCommit {
                     topic: "read-by-many".to_owned(),
                     offset,
@@ -29,6 +30,7 @@ fn many_groups_are_described_like_each_one_alone() {
             group_ids: group_ids.clone(),
             include_lag: true,
             refresh: true,
+            refresh_all_coordinators: false,
         };
         let described = cluster
             .admin(1)

@@ -162,6 +162,7 @@ fn read_committed_readers_end_at_the_last_stable_offset() {
                 to: Some(To::Latest(LatestOffset {})),
                 execute: false,
                 read_committed,
+                remove_members: false,
             };
             let reset = cluster
                 .admin(2)

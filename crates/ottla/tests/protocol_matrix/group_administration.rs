@@ -86,8 +86,18 @@ fn the_groups_command_administers_groups() {
     );
 
     assert!(refused(&node, &["delete", with_members]).contains("NON_EMPTY_GROUP"));
-    let busy = refused(&node, &["reset-offsets", with_members, "--to-latest"]);
-    assert!(busy.contains("NON_EMPTY_GROUP"), "{busy}");
+    let busy = refused(
+        &node,
+        &[
+            "reset-offsets",
+            with_members,
+            "--to-latest",
+            "--execute",
+            "--topic",
+            &topic,
+        ],
+    );
+    assert!(busy.contains("has members"), "{busy}");
     assert!(refused(&node, &["describe", "no-such-group"]).contains("GROUP_ID_NOT_FOUND"));
     assert!(refused(&node, &["reset-offsets", idle]).contains("--to-earliest"));
 

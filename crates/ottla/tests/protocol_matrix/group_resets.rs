@@ -1,5 +1,5 @@
-//! `ottla groups reset-offsets`, as a dry run and executed: for every target and both group protocols. It is rejected
-//! while the group has members.
+//! `ottla groups reset-offsets`, as a dry run and executed: for every target and both group protocols. Without
+//! `--remove-members`, it is not executed while the group has members.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -124,15 +124,19 @@ impl Group<'_> {
         );
     }
 
-    /// Checks that every kind of reset is rejected, as a dry run and executed. `lives` keeps the member alive.
+    /// Checks that every kind of reset works as a dry run, and is rejected when executed. `lives` keeps the member alive.
     fn is_rejected(&mut self, mut lives: impl FnMut(&mut Client)) {
         let topic = self.topic.clone();
-        for (to, _) in TARGETS {
+        for (to, expected) in TARGETS {
             for (only, execute) in [(false, false), (false, true), (true, false), (true, true)] {
                 let mut more = to.to_vec();
                 more.extend(only.then_some(["--topic", topic.as_str()]).into_iter().flatten());
                 more.extend(execute.then_some("--execute"));
                 lives(&mut self.client);
+                if !execute {
+                    assert_eq!(self.reset(&more), (BEFORE.into(), expected.into()), "{more:?}");
+                    continue;
+                }
                 let output = refused(self.node, &self.arguments(&more));
                 assert!(
                     output.contains("NON_EMPTY_GROUP") && output.contains("has members"),

@@ -3,8 +3,9 @@
 use protocol::grpc::v1::{
     AdminDescribeQuorumRequest, AdminDescribeQuorumResponse, DescribeClientMetricsRequest,
     DescribeClientMetricsResponse, DescribeClusterRequest, DescribeClusterResponse, DescribeFeaturesRequest,
-    DescribeFeaturesResponse, DescribeHealthRequest, DescribeHealthResponse, ListClientsRequest,
-    ListClientsResponse, RemoveControllerRequest, RemoveControllerResponse,
+    DescribeFeaturesResponse, DescribeHealthRequest, DescribeHealthResponse, DisconnectClientsRequest,
+    DisconnectClientsResponse, ListClientsRequest, ListClientsResponse, ListMovingClientsRequest,
+    ListMovingClientsResponse, RemoveControllerRequest, RemoveControllerResponse,
 };
 use tokio::time::Instant;
 use tonic::Status;
@@ -36,7 +37,7 @@ pub(super) async fn describe_cluster(
 ) -> Result<DescribeClusterResponse, Status> {
     let quorum = call.describe_quorum(Instant::now() + QUERY_TIMEOUT).await?;
     let image = whole(call)?;
-    Ok(describe::cluster(&image, quorum))
+    Ok(describe::cluster(&image, &quorum))
 }
 
 pub(super) fn describe_features(
@@ -62,10 +63,25 @@ pub(super) async fn remove_controller(
     quorum::remove(call, &request).await
 }
 
+pub(super) fn list_moving_clients(
+    call: &AdminCall<'_>,
+    _: ListMovingClientsRequest,
+) -> Result<ListMovingClientsResponse, Status> {
+    let clients = call.moving_clients()?;
+    Ok(ListMovingClientsResponse { clients })
+}
+
 pub(super) async fn list_clients(
     call: &AdminCall<'_>,
     request: ListClientsRequest,
 ) -> Result<ListClientsResponse, Status> {
     call.known_view()?;
-    Ok(call.list_clients(request, call.forwarding).await?)
+    call.list_clients(request, call.forwarding).await
+}
+
+pub(super) async fn disconnect_clients(
+    call: &AdminCall<'_>,
+    request: DisconnectClientsRequest,
+) -> Result<DisconnectClientsResponse, Status> {
+    call.disconnect_clients(request, call.forwarding).await
 }

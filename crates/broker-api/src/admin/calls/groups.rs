@@ -4,9 +4,9 @@ use protocol::grpc::v1::{
     AdminDeleteGroupsRequest, AdminDeleteGroupsResponse, AdminListOffsetsRequest, AdminListOffsetsResponse,
     DeleteGroupOffsetsRequest, DeleteGroupOffsetsResponse, DescribeGroupLagRequest, DescribeGroupLagResponse,
     DescribeGroupRequest, DescribeGroupResponse, DescribeManyGroupsRequest, DescribeManyGroupsResponse,
-    ListGroupLagRequest, ListGroupLagResponse, ListGroupsRequest, ListGroupsResponse, RedriveGivenUpRequest,
-    RedriveGivenUpResponse, ResetGroupOffsetsRequest, ResetGroupOffsetsResponse, SkipRecordRequest,
-    SkipRecordResponse,
+    ListGroupLagRequest, ListGroupLagResponse, ListGroupsRequest, ListGroupsResponse, PauseGroupRequest,
+    PauseGroupResponse, RedriveGivenUpRequest, RedriveGivenUpResponse, ResetGroupOffsetsRequest,
+    ResetGroupOffsetsResponse, SkipRecordRequest, SkipRecordResponse,
 };
 use tonic::Status;
 
@@ -51,6 +51,14 @@ pub(super) async fn admin_delete_groups(
 ) -> Result<AdminDeleteGroupsResponse, Status> {
     call.known_view()?;
     Ok(call.delete_groups(request, call.forwarding).await)
+}
+
+pub(super) async fn pause_group(
+    call: &AdminCall<'_>,
+    request: PauseGroupRequest,
+) -> Result<PauseGroupResponse, Status> {
+    call.known_view()?;
+    Ok(call.pause_group(&request).await)
 }
 
 pub(super) async fn reset_group_offsets(

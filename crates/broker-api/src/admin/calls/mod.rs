@@ -9,6 +9,7 @@ mod groups;
 mod mirroring;
 mod partitions;
 mod policies;
+mod review;
 mod tables;
 mod tiering;
 mod topics;
@@ -101,6 +102,7 @@ route! {
     brokers::admin_drain_broker(AdminDrainBrokerRequest).await -> AdminDrainBrokerResponse,
         event(DrainBroker);
     brokers::list_brokers(ListBrokersRequest) -> ListBrokersResponse, NO_EVENT;
+    brokers::check_restart(CheckRestartRequest).await -> CheckRestartResponse, NO_EVENT;
     brokers::shutdown_broker(ShutdownBrokerRequest).await -> ShutdownBrokerResponse,
         event(ShutDownBroker);
     brokers::admin_unregister_broker(AdminUnregisterBrokerRequest).await -> AdminUnregisterBrokerResponse,
@@ -111,7 +113,10 @@ route! {
 
     cluster::describe_health(DescribeHealthRequest).await -> DescribeHealthResponse, NO_EVENT;
     cluster::describe_client_metrics(DescribeClientMetricsRequest).await -> DescribeClientMetricsResponse, NO_EVENT;
+    cluster::disconnect_clients(DisconnectClientsRequest).await -> DisconnectClientsResponse,
+        event(DisconnectClients);
     cluster::list_clients(ListClientsRequest).await -> ListClientsResponse, NO_EVENT;
+    cluster::list_moving_clients(ListMovingClientsRequest) -> ListMovingClientsResponse, NO_EVENT;
     cluster::describe_cluster(DescribeClusterRequest).await -> DescribeClusterResponse, NO_EVENT;
     cluster::describe_features(DescribeFeaturesRequest) -> DescribeFeaturesResponse, NO_EVENT;
     cluster::admin_describe_quorum(AdminDescribeQuorumRequest).await -> AdminDescribeQuorumResponse, NO_EVENT;
@@ -123,6 +128,8 @@ route! {
         event(UpdateFeatures);
 
     configs::describe_configs(DescribeConfigsRequest).await -> DescribeConfigsResponse, NO_EVENT;
+    configs::describe_cluster_defaults(DescribeClusterDefaultsRequest) -> DescribeConfigsResponse, NO_EVENT;
+    review::review_change(ReviewChangeRequest) -> ReviewChangeResponse, NO_EVENT;
     configs::list_configured_groups(ListConfiguredGroupsRequest) -> ListConfiguredGroupsResponse, NO_EVENT;
     configs::admin_alter_configs(AdminAlterConfigsRequest).await -> AdminAlterConfigsResponse,
         event(AlterConfigs);
@@ -140,6 +147,8 @@ route! {
     groups::list_group_lag(ListGroupLagRequest).await -> ListGroupLagResponse, NO_EVENT;
     groups::admin_delete_groups(AdminDeleteGroupsRequest).await -> AdminDeleteGroupsResponse,
         event(DeleteGroup);
+    groups::pause_group(PauseGroupRequest).await -> PauseGroupResponse,
+        event(PauseGroup).or_if("resume", true, ResumeGroup);
     groups::reset_group_offsets(ResetGroupOffsetsRequest).await -> ResetGroupOffsetsResponse,
         event(ResetOffsets).with_response();
     groups::delete_group_offsets(DeleteGroupOffsetsRequest).await -> DeleteGroupOffsetsResponse,

@@ -1,19 +1,21 @@
 //! Sends dead letters back to the partitions that they came from, or to another topic.
 //!
 //! Dead letters stay in their topic. A consumer group without members records which of them are handled, after they have been
-//! sent. A crash can therefore duplicate the records of one call, and loses none.
+//! sent. A crash can therefore duplicate the records of one call, and loses none. Calls for one partition take turns, so
+//! two redrives do not send the same letter.
 
 mod compacted;
 mod dead_letter;
 mod letters;
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker::redrive_progress::HandledOffsets;
-use broker::service::{CallerScopedBrokerService, ForwardingPolicy};
+use broker::service::{CallerScopedBrokerService, ForwardingPolicy, RedriveLock};
 use metadata::Topic;
 use parking_lot::Mutex;
 use protocol::grpc::v1::offset_query::At;
@@ -70,6 +72,8 @@ struct Redrive {
     filter: String,
     to_topic: Option<String>,
     overwrite: bool,
+    /// Whether the letters are only marked as handled.
+    discard: bool,
     /// The hash of each destination that this call has sampled.
     key_hashes: Mutex<HashMap<TopicId, KeyHash>>,
 }
@@ -89,6 +93,7 @@ impl RecordsService {
     pub(super) async fn redrive_part(
         &self,
         request: Request<RedriveWithOptionsRequest>,
+        discard: bool,
     ) -> Result<RedriveResponse, Status> {
         let service = self.service(&request);
         let options = request.into_inner();
@@ -99,6 +104,7 @@ impl RecordsService {
             filter: options.filter,
             to_topic: Some(options.to_topic).filter(|name| !name.is_empty()),
             overwrite: options.overwrite,
+            discard,
             key_hashes: Mutex::default(),
         };
         // The progress is committed even if the client disconnects.
@@ -109,17 +115,72 @@ impl RecordsService {
 
 impl Redrive {
     async fn run(self) -> Result<RedriveResponse, Status> {
-        let mut response = RedriveResponse {
-            remaining: self.ranges().await?,
+        let ranges = self.ranges().await?;
+        let selection = self.selection().await?;
+        let hints = selection.as_ref().map_or(&[][..], RecordSelection::hints);
+        // Unlike a search, a redrive cannot be undone.
+        if self.request.execute && !hints.is_empty() {
+            let why = format!(
+                "nothing was changed, because the filter is ambiguous: {}. Put literal text in double quotes",
+                hints.join("; ")
+            );
+            return Err(status::refused(ErrorCode::InvalidRequest, why));
+        }
+        let response = RedriveResponse {
+            remaining: ranges.clone(),
+            warnings: hints.iter().cloned().chain(self.warnings()).collect(),
+            ranges,
             ..RedriveResponse::default()
         };
-        let selection = self.selection().await?;
         if let Some(name) = &self.to_topic {
             self.destination(name, None).await?;
         }
         let Some(&range) = response.remaining.first() else {
             return Ok(response);
         };
+        if !self.request.execute {
+            return self.run_range(range, selection, None, response).await;
+        }
+        let lock = RedriveLock::acquire(&self.service, &self.request.topic, range.partition).await;
+        let lock = lock.map_err(|error| self.group_error(&error))?;
+        let outcome = tokio::select! {
+            outcome = self.run_range(range, selection, Some(&lock), response) => outcome,
+            never = lock.keep() => match never {},
+        };
+        lock.release().await;
+        outcome
+    }
+
+    /// What an operator should know before confirming the dry run.
+    fn warnings(&self) -> impl Iterator<Item = String> {
+        let warnings = [
+            (
+                self.discard,
+                "discarded letters stay in their topic, but later redrives leave them out",
+            ),
+            (
+                !self.discard,
+                "every group that reads these topics gets the records again",
+            ),
+            (
+                self.overwrite,
+                "in a compacted topic, they replace newer values of their keys",
+            ),
+        ];
+        warnings
+            .into_iter()
+            .filter(|&(applies, _)| applies && !self.request.execute)
+            .map(|(_, text)| text.to_owned())
+    }
+
+    /// Handles the first part of `range`, which is the first of the response's remaining ranges. A dry run has no `lock`.
+    async fn run_range(
+        &self,
+        range: SearchRange,
+        selection: Option<RecordSelection>,
+        lock: Option<&RedriveLock>,
+        mut response: RedriveResponse,
+    ) -> Result<RedriveResponse, Status> {
         let (topic, partition) = (&self.request.topic, range.partition);
         let start = self
             .offset(topic, partition, At::Earliest(EarliestOffset {}), false)
@@ -153,6 +214,7 @@ impl Redrive {
                 offsets.start..until.min(readable_end),
                 selection,
                 handled,
+                lock,
                 &mut response,
             )
             .await?
@@ -174,14 +236,21 @@ impl Redrive {
         let partitions = topic_to_read(&view, &self.request.topic)?.partitions.len() as i32;
         let mut ranges = self.request.ranges.clone();
         if ranges.is_empty() {
-            for partition in 0..partitions {
-                let end = self.offset(&self.request.topic, partition, LATEST, false).await?;
-                ranges.push(SearchRange {
-                    partition,
-                    from_offset: None,
-                    until_offset: Some(end),
-                });
+            ranges.extend((0..partitions).map(|partition| SearchRange {
+                partition,
+                from_offset: None,
+                until_offset: None,
+            }));
+        }
+        let mut ends = HashMap::new();
+        for range in ranges.iter_mut().filter(|range| range.until_offset.is_none()) {
+            if let Entry::Vacant(end) = ends.entry(range.partition) {
+                end.insert(
+                    self.offset(&self.request.topic, range.partition, LATEST, false)
+                        .await?,
+                );
             }
+            range.until_offset = ends.get(&range.partition).copied();
         }
         Ok(ranges)
     }
@@ -223,6 +292,7 @@ impl Redrive {
         offsets: Range<i64>,
         selection: Option<RecordSelection>,
         stored: HandledOffsets,
+        lock: Option<&RedriveLock>,
         response: &mut RedriveResponse,
     ) -> Result<i64, Status> {
         let (first, until) = (offsets.start, offsets.end);
@@ -240,7 +310,9 @@ impl Redrive {
             decode,
         )
         .await?;
-        let mut compacted = self.scan_compacted(&letters, &stored).await;
+        let mut compacted = self
+            .scan_compacted(if self.discard { &[] } else { &letters }, &stored)
+            .await;
         // The scan does not count, or a slow one would be repeated for each letter.
         let began = Instant::now();
         let mut handled = stored.clone();
@@ -291,7 +363,12 @@ impl Redrive {
                 offset,
                 ..RedrivenRecord::default()
             };
-            match self.send_back(letter, &mut compacted, &mut result).await {
+            let outcome = if self.discard {
+                Ok(())
+            } else {
+                self.send_back(letter, &mut compacted, lock, &mut result).await
+            };
+            match outcome {
                 Ok(()) => handled = extended,
                 Err(error) if is_refusal(&error) => {
                     result.problem = format!("{}. The next redrive tries it again", error.message());
@@ -425,6 +502,7 @@ impl Redrive {
         &self,
         letter: LogRecord,
         compacted: &mut CompactedPartitions,
+        lock: Option<&RedriveLock>,
         result: &mut RedrivenRecord,
     ) -> Result<(), Status> {
         let Some(outgoing) = self.prepare(letter, result).await? else {
@@ -445,7 +523,12 @@ impl Redrive {
                 None => {}
             }
         }
-        if self.request.execute {
+        if let Some(lock) = lock {
+            if !lock.is_held() {
+                return Err(Status::unavailable(
+                    "the group's coordinator has not confirmed that no other redrive is running",
+                ));
+            }
             let (name, deadline) = (outgoing.topic.name.as_str(), deadline::of_attempt(None, None));
             let sent = self.records.append_copy(
                 &self.service,
@@ -581,6 +664,7 @@ impl Redrive {
         };
         let request = CommitRequest {
             group_id: self.group(),
+            expected_metadata: None,
             offsets: vec![offset],
         };
         let error = match self

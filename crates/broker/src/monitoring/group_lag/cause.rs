@@ -160,6 +160,7 @@ pub(crate) fn diagnose(evidence: &LagEvidence, group: &DescribeGroupResponse) ->
         .or_else(|| rules.speed())
         .or_else(|| rules.retries())
         .or_else(|| rules.delivery_delay())
+        .or_else(|| rules.missing_commit())
 }
 
 struct Rules<'a> {
@@ -442,7 +443,7 @@ impl<'a> Rules<'a> {
                 LagCause::HotPartition,
                 Some((hot, hot.first_unread)),
                 format!("Partition {name} gets {percent:.0}% of the records of {count} partitions.{reader}"),
-                "Look for a frequent key, and choose keys that spread the records evenly.",
+                &format!("Look for a frequent key with `ottla find {} --partition {} --since 10m --count-by key`, and choose keys that spread the records evenly.", hot.topic, hot.partition),
             )
         })
     }
@@ -473,6 +474,21 @@ impl<'a> Rules<'a> {
         let (topic, delay) = (&partition.topic, time(partition.delay.as_secs_f64()));
         let explanation = format!("The records of {topic} wait for its delivery delay of {delay}.");
         Some(diagnosis(LagCause::CauseUnknown, None, explanation, ""))
+    }
+
+    /// Like [`Self::no_commit`], for one partition of a group that commits in others.
+    fn missing_commit(&self) -> Option<LagDiagnosis> {
+        let mut partitions = self.evidence.partitions.iter();
+        let partition =
+            partitions.find(|partition| !partition.has_commit && partition.retained > partition.unread)?;
+        Some(status(
+            "commits missing",
+            format!(
+                "The group has committed no offset in {}, so its progress there is unknown.",
+                partition.name()
+            ),
+            "That is normal for a consumer that has started at the end. Otherwise it may hang on its first record: read its log.",
+        ))
     }
 
     /// A consumer that hangs on its first records looks the same as a cache, or one that has started at the end. Its
@@ -514,6 +530,7 @@ fn diagnosis(
         LagCause::Quota => "quota",
         LagCause::HotPartition => "hot partition",
         LagCause::TooSlow => "too slow",
+        LagCause::Paused => "paused",
     };
     LagDiagnosis {
         cause: cause.into(),
@@ -544,7 +561,8 @@ fn rate(per_second: f64) -> String {
     format!("{per_second:.decimals$}")
 }
 
-fn time(seconds: f64) -> String {
+/// A rounded duration for a sentence.
+pub(crate) fn time(seconds: f64) -> String {
     match seconds {
         ..100.0 => format!("{seconds:.0} s"),
         ..6_000.0 => format!("{:.0} min", seconds / 60.0),

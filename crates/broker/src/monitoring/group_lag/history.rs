@@ -194,6 +194,7 @@ impl GroupHistory {
             seconds: latest.behind.as_secs_f64(),
             trend: self.trend().into(),
             diagnosis: None,
+            headline: None,
             unprocessed: Vec::new(),
         })
     }
@@ -223,6 +224,7 @@ impl GroupHistory {
         DescribeGroupLagResponse {
             error: None,
             diagnosis: None,
+            headline: None,
             unprocessed: Vec::new(),
             group_id: group.to_owned(),
             trend: self.trend().into(),

@@ -234,6 +234,11 @@ impl LagHistory {
         self.schedule.refresh().await;
     }
 
+    /// Notes that an operator has changed offsets, so that no description shows the lag from before.
+    pub(crate) fn invalidate(&self) {
+        self.schedule.invalidate();
+    }
+
     /// The latest lag of the `visible` groups that have partitions. Of the idle ones, it has only the `max_idle` that are
     /// furthest behind.
     pub(crate) async fn summaries(
@@ -298,6 +303,7 @@ impl LagHistory {
         groups: Vec<String>,
         find_offsets: impl Fn(Vec<OffsetQuery>) -> R,
     ) -> Vec<Option<(DescribeGroupLagResponse, PartialDiagnosis)>> {
+        self.schedule.until_valid().await;
         let planned = self.run(move |monitor| {
             let tracked = |id: &String| Some(monitor.describe(id, monitor.histories.get(id)?));
             let described: Vec<_> = groups.iter().map(tracked).collect();

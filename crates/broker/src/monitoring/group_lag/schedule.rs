@@ -3,8 +3,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::INTERVAL;
 
@@ -20,6 +21,8 @@ pub(super) struct MeasurementSchedule {
     requested: Notify,
     /// When the last measurement began and ended.
     last: watch::Sender<Option<Range<Instant>>>,
+    /// When an operator last changed offsets.
+    invalidated_at: Mutex<Option<Instant>>,
 }
 
 impl MeasurementSchedule {
@@ -42,9 +45,28 @@ impl MeasurementSchedule {
 
     /// Requests a measurement and waits for it. If that takes too long, the caller uses the previous one.
     pub(super) async fn refresh(&self) {
-        let (asked, mut last) = (Instant::now(), self.last.subscribe());
+        let asked = Instant::now();
         self.requested.notify_one();
+        self.until_measured(asked).await;
+    }
+
+    /// Requests a measurement, because an operator has changed offsets.
+    pub(super) fn invalidate(&self) {
+        *self.invalidated_at.lock() = Some(Instant::now());
+        self.requested.notify_one();
+    }
+
+    /// Waits for the measurement that the last [`Self::invalidate`] has requested, unless that takes too long.
+    pub(super) async fn until_valid(&self) {
+        let invalidated_at = *self.invalidated_at.lock();
+        if let Some(at) = invalidated_at {
+            self.until_measured(at).await;
+        }
+    }
+
+    async fn until_measured(&self, asked: Instant) {
+        let mut last = self.last.subscribe();
         let measured = last.wait_for(|last| last.as_ref().is_some_and(|last| last.start >= asked));
-        let _ = timeout(MAX_WAIT, measured).await;
+        let _ = timeout_at(asked + MAX_WAIT, measured).await;
     }
 }

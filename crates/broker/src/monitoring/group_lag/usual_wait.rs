@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 /// The age up to which any group keeps up. Clients commit every five seconds by default, and the age is an estimate.
-pub(super) const MIN_ALLOWED_WAIT: Duration = Duration::from_secs(15);
+pub(crate) const MIN_ALLOWED_WAIT: Duration = Duration::from_secs(15);
 /// The number of cycles that are remembered.
 const CYCLES: usize = 6;
 /// A cycle is forgotten once the group has read without waiting for this many times its length.

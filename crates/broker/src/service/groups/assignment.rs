@@ -31,6 +31,8 @@ pub(super) fn read(bytes: &[u8]) -> Option<Vec<AssignedTopic>> {
             partitions,
         });
     }
+    // A paused topic stays in the assignment without partitions.
+    topics.retain(|topic| !topic.partitions.is_empty());
     Some(topics)
 }
 

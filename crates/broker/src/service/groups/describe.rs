@@ -88,6 +88,7 @@ impl CallerScopedBrokerService {
         };
         group.clone_into(&mut described.group_id);
         described.coordinator = self.broker_id().get();
+        self.describe_pause(&mut described).await?;
         Ok(described)
     }
 

@@ -63,6 +63,14 @@ impl CallerScopedBrokerService {
                 by_coordinator.entry(coordinator).or_default().push(index);
             }
         }
+        if request.refresh_all_coordinators {
+            let asked = image
+                .live_brokers()
+                .filter(|broker| broker.id == self.broker_id() || forwarding == ForwardingPolicy::Cluster);
+            for broker in asked {
+                by_coordinator.entry(broker.id).or_default();
+            }
+        }
         let calls = by_coordinator.iter().map(|(&coordinator, indexes)| {
             let some = DescribeManyGroupsRequest {
                 group_ids: indexes.iter().map(|&index| ids[index].clone()).collect(),

@@ -1,10 +1,11 @@
 //! A group's current lag and its history over the last hour, as measured by its coordinator.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use coordinator::group::GroupPositions;
 use futures::future::join_all;
+use metadata::configs::PausedTopics;
 use protocol::grpc::v1::{
     DescribeGroupLagRequest, DescribeGroupLagResponse, GroupLagSummary, LagDiagnosis, LagSample, LagTrend,
     ListGroupLagRequest, ListGroupLagResponse,
@@ -15,6 +16,8 @@ use tonic::{Response, Status};
 
 use super::administration::{GroupAdminCall, GroupAdminCallIdempotency, GroupAdminResponse as _};
 use super::group_error;
+use super::headline::{explain_intended_lag, headline};
+use crate::clients::caller::CallerIdentity;
 use crate::monitoring::group_lag::{PartialDiagnosis, diagnose};
 use crate::peers::admin::PeerAdminClient;
 use crate::service::access::AuthorizationGrant;
@@ -73,10 +76,26 @@ impl CallerScopedBrokerService {
         described
     }
 
-    /// Removes what the caller may not see from a coordinator's response.
+    /// Removes what the caller may not see from a coordinator's response, and adds the pause and the headline.
     pub(super) fn hide_lag_from_caller(&self, lag: &mut DescribeGroupLagResponse) {
         let view = self.view();
-        hide_topics(lag, |topic| view.may_with_topic(topic, Operation::Describe));
+        let visible = |topic: &str| view.may_with_topic(topic, Operation::Describe);
+        // A forwarding broker does the rest, because only it knows the client.
+        if lag.error.is_some() || matches!(self.caller().connection.identity, CallerIdentity::Broker(_)) {
+            return;
+        }
+        let is_complete = lag.partitions.iter().all(|partition| visible(&partition.topic));
+        hide_topics(lag, visible);
+        let pause = PausedTopics::of(&self.image(), &lag.group_id);
+        lag.diagnosis = explain_intended_lag(lag.diagnosis.take(), &lag.group_id, pause.as_ref(), visible);
+        let latest = lag
+            .samples
+            .last()
+            .filter(|_| is_complete && !lag.partitions.is_empty());
+        lag.headline = Some(headline(
+            lag.diagnosis.as_ref(),
+            latest.map(|latest| latest.seconds),
+        ));
     }
 
     /// Describes the lag of groups that this broker coordinates, in order. The caller must be authorized for them.
@@ -147,8 +166,32 @@ impl CallerScopedBrokerService {
                 Err(error) => listed.unavailable.push(fan_out::why_unavailable(id, &error)),
             }
         }
+        if forwarding == ForwardingPolicy::Cluster {
+            self.add_headlines(&mut listed.groups);
+        }
         self.select_groups(&mut listed);
         listed
+    }
+
+    /// Also adds the paused groups that have no lag to measure.
+    fn add_headlines(&self, groups: &mut Vec<GroupLagSummary>) {
+        let (view, image) = (self.view(), self.image());
+        let paused: BTreeMap<_, _> = PausedTopics::by_group(&image).collect();
+        for &id in paused.keys() {
+            if !groups.iter().any(|group| group.group_id == id) {
+                groups.push(GroupLagSummary {
+                    group_id: id.to_owned(),
+                    ..GroupLagSummary::default()
+                });
+            }
+        }
+        for group in groups {
+            let (id, visible) = (group.group_id.as_str(), |topic: &str| {
+                view.may_with_topic(topic, Operation::Describe)
+            });
+            group.diagnosis = explain_intended_lag(group.diagnosis.take(), id, paused.get(id), visible);
+            group.headline = Some(headline(group.diagnosis.as_ref(), Some(group.seconds)));
+        }
     }
 
     /// Removes the groups that the caller may not see, sorts the others and limits their number.

@@ -139,6 +139,7 @@ impl CallerScopedBrokerService {
             state: group.group_state.to_string(),
             protocol_type: group.protocol_type.to_string(),
             coordinator: me.get(),
+            note: self.group_note(&group.group_id).to_owned(),
             group_type: group.group_type.to_string(),
         };
         let mut unavailable: Vec<String> = here

@@ -3,6 +3,7 @@
 
 mod administration;
 mod assignment;
+mod conditional_commit;
 mod consumer;
 mod coordinator_lookup;
 mod delete;
@@ -10,12 +11,16 @@ mod delete_offsets;
 mod describe;
 mod describe_many;
 mod grpc_offsets;
+mod headline;
 mod lag;
 mod list;
 mod offset_fetch_proxy;
 mod offsets;
+mod pause;
 mod redrive;
+mod redrive_lock;
 mod reset;
+mod reset_commit;
 mod retry;
 mod share_admin;
 mod share_offsets;
@@ -32,6 +37,7 @@ use kafka_protocol::messages::ListGroupsRequest;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 use protocol::ErrorCode;
+use protocol::grpc::v1::reset_group_offsets_request::To;
 use protocol::grpc::v1::{
     AdminDeleteGroupsRequest, AdminDeleteGroupsResponse, AdminGroupResult, AssignedTopic,
     DescribeGroupRequest, DescribeGroupResponse, KafkaError, ResetGroupOffsetsRequest,
@@ -42,6 +48,7 @@ use security::acl::Operation;
 use self::delete::DeleteGroupCall;
 use self::describe::DescribeGroupCall;
 pub(super) use self::offsets::exists;
+pub use self::redrive_lock::{RedriveLeases, RedriveLock};
 use self::reset::ResetOffsetsCall;
 use super::access::AuthorizationGrant;
 use super::{AuthorizedMetadataView, CallerScopedBrokerService, ForwardingPolicy};
@@ -158,6 +165,7 @@ impl CallerScopedBrokerService {
         let view = self.view();
         let visible = |topic: &str| view.may_with_topic(topic, Operation::Describe);
         described.offsets.retain(|offset| visible(&offset.topic));
+        self.hide_paused_topics(&mut described.pause);
         for subtopology in &mut described.subtopologies {
             subtopology.source_topics.retain(|topic| visible(topic));
             subtopology
@@ -198,7 +206,13 @@ impl CallerScopedBrokerService {
             ..ResetGroupOffsetsResponse::default()
         };
         let view = self.view();
-        // A request without topics covers all committed partitions, which only the coordinator knows. List them
+        if let Some(To::Plan(plan)) = &request.to {
+            if let Err(error) = may_commit(&view, plan.offsets.iter().map(|offset| offset.topic.as_str())) {
+                return refused(error);
+            }
+            return self.administer(ResetOffsetsCall(request), forwarding).await;
+        }
+        // A request without topics covers the group's topics, which only the coordinator knows. List them
         // explicitly, so that the coordinator resets only partitions that were authorized.
         if self.has_authorizer() && request.topics.is_empty() && forwarding == ForwardingPolicy::Cluster {
             let preview = ResetGroupOffsetsRequest {
@@ -283,6 +297,7 @@ fn required_operation(requested: &GroupRequest) -> Operation {
         | GroupRequest::Leave(_)
         | GroupRequest::ConsumerHeartbeat { .. }
         | GroupRequest::CommitOffsets(_)
+        | GroupRequest::ResetOffsets(_)
         | GroupRequest::ShareHeartbeat(_)
         | GroupRequest::StreamsHeartbeat(_)
         | GroupRequest::AlterShareOffsets(_)
@@ -294,6 +309,7 @@ fn required_operation(requested: &GroupRequest) -> Operation {
         | GroupRequest::DescribeShare(_)
         | GroupRequest::DescribeStreams(_)
         | GroupRequest::DescribeShareOffsets(_)
+        | GroupRequest::InspectMembers { .. }
         | GroupRequest::List(_) => Operation::Describe,
         GroupRequest::Delete(_)
         | GroupRequest::DeleteOffsets(_)

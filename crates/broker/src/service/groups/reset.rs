@@ -1,19 +1,13 @@
 //! Resets a group's committed offsets, or previews the reset.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::peers::admin::PeerAdminClient;
-use coordinator::group::GroupKind;
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use kafka_protocol::messages::{GroupId as WireGroupId, OffsetCommitRequest, TopicName as WireTopicName};
-use kafka_protocol::protocol::StrBytes;
+use coordinator::group::{GroupKind, MemberActivity, SpecialMembers};
 use protocol::grpc::v1::offset_query::At;
 use protocol::grpc::v1::reset_group_offsets_request::To;
 use protocol::grpc::v1::{
-    EarliestOffset, KafkaError, LatestOffset, OffsetAnswer, OffsetQuery, ResetGroupOffsetsRequest,
-    ResetGroupOffsetsResponse, ResetOffset,
+    DescribeGroupResponse, EarliestOffset, KafkaError, LatestOffset, OffsetAnswer, OffsetQuery,
+    ResetGroupOffsetsRequest, ResetGroupOffsetsResponse, ResetOffset, ResetPlan,
 };
 use protocol::{ErrorCode, wall_ms};
 use security::acl::Operation;
@@ -24,7 +18,10 @@ use super::administration::{
     unknown_outcome_reason,
 };
 use super::describe::CommittedOffsets;
-use super::{error_code, group_error};
+use super::group_error;
+use super::pause::about_workers;
+use super::reset_commit::{ResetOptions, committed_as, plan_is_outdated};
+use crate::peers::admin::PeerAdminClient;
 use crate::relay::kafka_error;
 use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy};
 
@@ -43,10 +40,10 @@ impl GroupAdminCall for ResetOffsetsCall {
     }
 
     fn effect(&self) -> GroupAdminCallIdempotency {
-        match (self.0.execute, self.0.to) {
+        match (self.0.execute, &self.0.to) {
             (false, _) | (_, None) => GroupAdminCallIdempotency::None,
-            // A retry would shift the already shifted offset.
-            (true, Some(To::ShiftBy(_))) => GroupAdminCallIdempotency::Once,
+            // A retry would shift the already shifted offset, or find that its own first attempt has outdated the plan.
+            (true, Some(To::ShiftBy(_) | To::Plan(_))) => GroupAdminCallIdempotency::Once,
             (true, Some(_)) => GroupAdminCallIdempotency::Repeatable,
         }
     }
@@ -66,14 +63,41 @@ impl GroupAdminCall for ResetOffsetsCall {
     }
 }
 
-/// A commit's error codes, by topic and partition.
-pub(super) type CommitErrorCodes = BTreeMap<(String, i32), ErrorCode>;
-
 /// A partition's start and end offsets, and the offset at the requested time.
 struct PartitionOffsetBounds {
     earliest: OffsetAnswer,
     latest: OffsetAnswer,
     at_time: Option<OffsetAnswer>,
+}
+
+/// Why the members that a reset would remove must be stopped instead.
+fn running_refusal(group: &str, is_share_group: bool, members: &MemberActivity) -> Option<String> {
+    match &members.special {
+        _ if members.removed_by_reset == 0 => None,
+        Some(SpecialMembers::Streams) => Some(format!(
+            "group {group} has members that run Kafka Streams, whose state would no longer match its offsets. Stop the \
+             application first, and reset its state too"
+        )),
+        Some(SpecialMembers::Workers(protocol_type)) => Some(about_workers(group, protocol_type)),
+        None => is_share_group.then(|| {
+            format!(
+                "share group {group} has members, whose acknowledgements would undo a reset. Stop them first"
+            )
+        }),
+    }
+}
+
+fn warnings(group: &str, members: &MemberActivity) -> Vec<String> {
+    let removal = (members.removed_by_reset > 0).then(|| {
+        "the members lose their partitions and join again. In all the group's topics, they get the records again that they \
+         have not committed"
+            .to_owned()
+    });
+    let pause = members
+        .pause
+        .as_ref()
+        .map(|_| format!("group {group} stays paused until it is resumed"));
+    removal.into_iter().chain(pause).collect()
 }
 
 impl CallerScopedBrokerService {
@@ -83,14 +107,20 @@ impl CallerScopedBrokerService {
     ) -> Result<ResetGroupOffsetsResponse, KafkaError> {
         let group = request.group_id.as_str();
         let failed = |code| group_error(code, group);
-        let Some(to) = request.to else {
+        let Some(to) = &request.to else {
             return Err(kafka_error(
                 ErrorCode::InvalidRequest,
                 "give a reset target: earliest, latest, an offset, a time, a duration or a shift",
             ));
         };
-        let group_type = self.check_resettable(group, request.topics.is_empty()).await;
-        let is_share_group = group_type.map_err(failed)? == GroupKind::Share.name();
+        let is_planned = matches!(to, To::Plan(_));
+        let described = match self.describe_by_protocol(group).await {
+            Err(ErrorCode::GroupIdNotFound) if is_planned || !request.topics.is_empty() => {
+                DescribeGroupResponse::default()
+            }
+            described => described.map_err(failed)?,
+        };
+        let is_share_group = described.group_type == GroupKind::Share.name();
         let committed = if is_share_group {
             self.share_start_offsets(group).await
         } else {
@@ -98,25 +128,126 @@ impl CallerScopedBrokerService {
         };
         let committed = committed.map_err(failed)?;
         // A lagging image would leave out partitions that were just added.
-        if !request.topics.is_empty()
-            && self
-                .broker(AuthorizationGrant::FREE)
-                .controller
-                .current_image()
-                .await
-                .is_err()
+        if self
+            .broker(AuthorizationGrant::FREE)
+            .controller
+            .current_image()
+            .await
+            .is_err()
         {
             return Err(failed(ErrorCode::CoordinatorLoadInProgress));
         }
-        let partitions = self.selected(request, &committed);
+        let mut offsets = match to {
+            To::Plan(plan) => self.planned_offsets(plan, to).await?,
+            _ => {
+                self.new_offsets(
+                    self.selected(request, &described, &committed),
+                    to,
+                    request,
+                    &committed,
+                )
+                .await
+            }
+        };
+        let topics = BTreeSet::from_iter(offsets.iter().map(|offset| offset.topic.clone()));
+        let members = self
+            .members_for_reset(group, topics.iter().cloned().collect())
+            .await?;
+        let refusal = running_refusal(group, is_share_group, &members);
+        if let Some(why) = refusal.clone().filter(|_| request.execute || offsets.is_empty()) {
+            return Err(kafka_error(ErrorCode::NonEmptyGroup, why));
+        }
+        if offsets.is_empty() {
+            let why = format!("group {group} has no offset to reset; name a topic");
+            return Err(kafka_error(ErrorCode::InvalidRequest, why));
+        }
+        let mut response = ResetGroupOffsetsResponse {
+            members: members.removed_by_reset as u32,
+            warnings: if refusal.is_none() {
+                warnings(group, &members)
+            } else {
+                Vec::new()
+            },
+            ..ResetGroupOffsetsResponse::default()
+        };
+        if !request.execute {
+            let problem = offsets.iter().find_map(|offset| {
+                Some(format!(
+                    "{}-{} cannot be reset: {}",
+                    offset.topic,
+                    offset.partition,
+                    offset.error.as_ref()?.message
+                ))
+            });
+            response.refusal = refusal.or(problem).unwrap_or_default();
+            response.plan = response.refusal.is_empty().then(|| ResetPlan {
+                offsets: offsets.clone(),
+                topic_ids: topics
+                    .into_iter()
+                    .map(|topic| (topic.clone(), self.topic_id_text(&topic)))
+                    .collect(),
+            });
+        } else if is_share_group {
+            self.reset_share_group(group, &mut offsets, is_planned.then_some(&committed))
+                .await?;
+        } else {
+            let options = ResetOptions {
+                is_planned,
+                remove_members: request.remove_members,
+            };
+            self.commit_reset(group, &mut offsets, options).await?;
+        }
+        if request.execute {
+            self.broker(AuthorizationGrant::FREE).lag_history.invalidate();
+        }
+        Ok(ResetGroupOffsetsResponse { offsets, ..response })
+    }
+
+    /// `current` has the start offsets if the reset follows a plan.
+    async fn reset_share_group(
+        &self,
+        group: &str,
+        offsets: &mut [ResetOffset],
+        current: Option<&CommittedOffsets>,
+    ) -> Result<(), KafkaError> {
+        if current.is_some_and(|current| {
+            offsets
+                .iter()
+                .any(|offset| offset.before != position(current, &offset.topic, offset.partition))
+        }) {
+            return Err(plan_is_outdated(&format!(
+                "the offsets of group {group} have changed"
+            )));
+        }
+        match self.reset_share_offsets(group, offsets).await {
+            Ok(codes) => committed_as(group, offsets, &codes),
+            Err(code) => Err(match unknown_outcome_reason(code) {
+                Some(why) => unknown_outcome(group, why),
+                None => group_error(code, group),
+            }),
+        }
+    }
+
+    /// Empty if the topic does not exist.
+    fn topic_id_text(&self, topic: &str) -> String {
+        self.image()
+            .topic(topic)
+            .map_or_default(|topic| topic.id.to_string())
+    }
+
+    async fn new_offsets(
+        &self,
+        partitions: Vec<(String, i32)>,
+        to: &To,
+        request: &ResetGroupOffsetsRequest,
+        committed: &CommittedOffsets,
+    ) -> Vec<ResetOffset> {
         let bounds = self.bounds(&partitions, to, request.read_committed).await;
-        let mut offsets: Vec<ResetOffset> = partitions
+        let offsets = partitions
             .into_iter()
             .zip(bounds)
             .map(|((topic, partition), bounds)| {
-                let before = committed
-                    .get(&(topic.clone(), partition))
-                    .map(|found| found.offset);
+                let before = position(committed, &topic, partition);
                 let target = target(to, before, &bounds);
                 ResetOffset {
                     topic,
@@ -125,54 +256,92 @@ impl CallerScopedBrokerService {
                     after: target.as_ref().ok().copied(),
                     error: target.err(),
                 }
-            })
-            .collect();
-        let stored = match (request.execute, is_share_group) {
-            (false, _) => Ok(()),
-            (true, false) => self.commit_reset(group, &mut offsets).await,
-            (true, true) => match self.reset_share_offsets(group, &offsets).await {
-                Ok(codes) => committed_as(group, &mut offsets, &codes),
-                Err(code) => Err(match unknown_outcome_reason(code) {
-                    Some(why) => unknown_outcome(group, why),
-                    None => group_error(code, group),
-                }),
-            },
-        };
-        stored.map(|()| ResetGroupOffsetsResponse { error: None, offsets })
+            });
+        offsets.collect()
     }
 
-    /// Checks that the group has no members, because they would overwrite the reset offsets with their next commit.
-    /// Unless `must_exist` is set, the group need not exist. Returns the group's type.
-    async fn check_resettable(&self, group: &str, must_exist: bool) -> Result<String, ErrorCode> {
-        match self.describe_by_protocol(group).await {
-            Ok(described) if described.members.is_empty() => Ok(described.group_type),
-            Ok(_) => Err(ErrorCode::NonEmptyGroup),
-            Err(ErrorCode::GroupIdNotFound) if !must_exist => Ok(GroupKind::Classic.name().to_owned()),
-            Err(code) => Err(code),
-        }
+    /// The offsets of a plan, if they still exist in the same topics.
+    async fn planned_offsets(&self, plan: &ResetPlan, to: &To) -> Result<Vec<ResetOffset>, KafkaError> {
+        let planned: BTreeMap<_, _> = plan
+            .offsets
+            .iter()
+            .map(|offset| ((offset.topic.clone(), offset.partition), offset))
+            .collect();
+        let bounds = self
+            .bounds(&Vec::from_iter(planned.keys().cloned()), to, false)
+            .await;
+        let offsets = planned.into_values().zip(bounds).map(|(offset, bounds)| {
+            let (topic, name) = (
+                &offset.topic,
+                format!("{:.255}-{}", offset.topic, offset.partition),
+            );
+            let Some(after) = offset.after else {
+                return Err(kafka_error(
+                    ErrorCode::InvalidRequest,
+                    format!("the plan has no new offset for {name}"),
+                ));
+            };
+            if plan.topic_ids.get(topic) != Some(&self.topic_id_text(topic)) {
+                return Err(plan_is_outdated(&format!(
+                    "topic {topic:.255} has been deleted or replaced"
+                )));
+            }
+            match target(&To::Offset(after), None, &bounds) {
+                Ok(nearest) if nearest == after => Ok(ResetOffset {
+                    error: None,
+                    ..offset.clone()
+                }),
+                Ok(_) => Err(plan_is_outdated(&format!(
+                    "offset {after} of {name} has been deleted"
+                ))),
+                Err(error) => Err(KafkaError {
+                    message: format!("nothing was changed, because of {name}: {}", error.message),
+                    ..error
+                }),
+            }
+        });
+        offsets.collect()
     }
 
     /// The partitions whose offsets the reset request selects.
     fn selected(
         &self,
         request: &ResetGroupOffsetsRequest,
+        group: &DescribeGroupResponse,
         committed: &CommittedOffsets,
     ) -> Vec<(String, i32)> {
-        if request.topics.is_empty() {
-            return committed.keys().cloned().collect();
-        }
-        let view = self.view();
-        let mut selected = std::collections::BTreeSet::new();
+        let (image, mut selected) = (self.image(), BTreeSet::new());
+        // An unknown topic is reported as an error for partition 0.
+        let all_of = |topic: &str| {
+            0..image
+                .topic(topic)
+                .map_or(1, |known| known.partitions.len() as i32)
+        };
+        let mut add = |topic: &str, partitions: Vec<i32>| {
+            selected.extend(partitions.into_iter().map(|index| (topic.to_owned(), index)));
+        };
         for topic in &request.topics {
-            if topic.partitions.is_empty() {
-                let known = view.topic_named(&topic.topic, Operation::Read);
-                let count = known.map_or(0, |known| known.partitions.len()) as i32;
-                // An unknown topic is reported as an error for partition 0.
-                selected.extend((0..count.max(1)).map(|partition| (topic.topic.clone(), partition)));
-            } else {
-                let named = topic.partitions.iter();
-                selected.extend(named.map(|&partition| (topic.topic.clone(), partition)));
+            let named = Some(topic.partitions.clone()).filter(|named| !named.is_empty());
+            add(
+                &topic.topic,
+                named.unwrap_or_else(|| all_of(&topic.topic).collect()),
+            );
+        }
+        if request.topics.is_empty() {
+            // A partition without a commit would start wherever `auto.offset.reset` says. It has nothing to shift, though.
+            let assigned = group
+                .members
+                .iter()
+                .flat_map(|member| &member.assignment)
+                .map(|assigned| &assigned.topic);
+            let topics = BTreeSet::from_iter(committed.keys().map(|(topic, _)| topic).chain(assigned));
+            for topic in topics
+                .into_iter()
+                .filter(|_| !matches!(request.to, Some(To::ShiftBy(_))))
+            {
+                add(topic, all_of(topic).collect());
             }
+            selected.extend(committed.keys().cloned());
         }
         selected.into_iter().collect()
     }
@@ -180,10 +349,10 @@ impl CallerScopedBrokerService {
     async fn bounds(
         &self,
         partitions: &[(String, i32)],
-        to: To,
+        to: &To,
         read_committed: bool,
     ) -> Vec<PartitionOffsetBounds> {
-        let time = match to {
+        let time = match *to {
             To::TimestampMs(time) => Some(time),
             To::DurationMs(duration) => Some(wall_ms().saturating_sub(duration)),
             _ => None,
@@ -227,76 +396,17 @@ impl CallerScopedBrokerService {
             })
             .collect()
     }
-
-    /// Commits the new offsets. An error applies to all of them.
-    pub(super) async fn commit_reset(
-        &self,
-        group: &str,
-        offsets: &mut [ResetOffset],
-    ) -> Result<(), KafkaError> {
-        let mut topics: BTreeMap<String, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-        for offset in offsets.iter() {
-            if let Some(after) = offset.after {
-                let partition = OffsetCommitRequestPartition::default()
-                    .with_partition_index(offset.partition)
-                    .with_committed_offset(after)
-                    .with_committed_leader_epoch(-1)
-                    .with_committed_metadata(Some(StrBytes::new()));
-                topics.entry(offset.topic.clone()).or_default().push(partition);
-            }
-        }
-        if topics.is_empty() {
-            return Ok(());
-        }
-        let topics = topics.into_iter().map(|(topic, partitions)| {
-            OffsetCommitRequestTopic::default()
-                .with_name(WireTopicName(StrBytes::from_string(topic)))
-                .with_partitions(partitions)
-        });
-        // Commit as a non-member, which the coordinator accepts only for an empty group.
-        let commit = OffsetCommitRequest::default()
-            .with_group_id(WireGroupId(StrBytes::from_string(group.to_owned())))
-            .with_generation_id_or_member_epoch(-1)
-            .with_topics(topics.collect());
-        let mut codes = CommitErrorCodes::new();
-        for topic in self.commit_offsets(9, commit).await.topics {
-            for partition in topic.partitions {
-                let place = (topic.name.to_string(), partition.partition_index);
-                codes.insert(place, error_code(partition.error_code));
-            }
-        }
-        committed_as(group, offsets, &codes)
-    }
 }
 
-/// Records the commit result of each offset. A returned error applies to all of them.
-fn committed_as(
-    group: &str,
-    offsets: &mut [ResetOffset],
-    codes: &CommitErrorCodes,
-) -> Result<(), KafkaError> {
-    if let Some(why) = codes.values().copied().find_map(unknown_outcome_reason) {
-        return Err(unknown_outcome(group, why));
-    }
-    if codes.values().any(|&code| code == ErrorCode::UnknownMemberId) {
-        // A member joined after the group was found to be empty.
-        return Err(group_error(ErrorCode::NonEmptyGroup, group));
-    }
-    for offset in offsets.iter_mut().filter(|offset| offset.after.is_some()) {
-        let code = codes
-            .get(&(offset.topic.clone(), offset.partition))
-            .copied()
-            .unwrap_or(ErrorCode::UnknownServerError);
-        if code != ErrorCode::None {
-            offset.after = None;
-            offset.error = Some(group_error(code, group));
-        }
-    }
-    Ok(())
+/// The group's offset in a partition.
+pub(super) fn position(offsets: &CommittedOffsets, topic: &str, partition: i32) -> Option<i64> {
+    offsets
+        .get(&(topic.to_owned(), partition))
+        .map(|found| found.offset)
 }
 
 /// The offset to commit, clamped to the partition's start and end offsets.
-fn target(to: To, before: Option<i64>, bounds: &PartitionOffsetBounds) -> Result<i64, KafkaError> {
+fn target(to: &To, before: Option<i64>, bounds: &PartitionOffsetBounds) -> Result<i64, KafkaError> {
     let known = |response: &OffsetAnswer| match (&response.error, response.offset) {
         (Some(error), _) if error.code != 0 => Err(error.clone()),
         (_, offset) => Ok(offset),
@@ -309,7 +419,13 @@ fn target(to: To, before: Option<i64>, bounds: &PartitionOffsetBounds) -> Result
     };
     let earliest = known(&bounds.earliest)?.ok_or_else(nothing)?;
     let latest = known(&bounds.latest)?.ok_or_else(nothing)?;
-    let wanted = match to {
+    let wanted = match *to {
+        To::Plan(_) => {
+            return Err(kafka_error(
+                ErrorCode::InvalidRequest,
+                "a plan has an offset for each partition",
+            ));
+        }
         To::Earliest(_) => earliest,
         To::Latest(_) => latest,
         To::Offset(offset) => offset,
@@ -360,67 +476,21 @@ mod tests {
             (To::ShiftBy(i64::MIN), Some(15), 10),
             (To::ShiftBy(100), Some(15), 20),
         ] {
-            assert_eq!(target(to, before, &bounds(None)), Ok(expected), "{to:?}");
+            assert_eq!(target(&to, before, &bounds(None)), Ok(expected), "{to:?}");
         }
-        assert!(target(To::ShiftBy(1), None, &bounds(None)).is_err());
+        assert!(target(&To::ShiftBy(1), None, &bounds(None)).is_err());
     }
 
     #[test]
     fn a_timestamp_after_the_last_record_resets_to_the_end() {
         assert_eq!(
-            target(To::TimestampMs(1), None, &bounds(Some(response(Some(17))))),
+            target(&To::TimestampMs(1), None, &bounds(Some(response(Some(17))))),
             Ok(17)
         );
         assert_eq!(
-            target(To::DurationMs(1), None, &bounds(Some(response(None)))),
+            target(&To::DurationMs(1), None, &bounds(Some(response(None)))),
             Ok(20)
         );
-    }
-
-    fn found(partition: i32, after: Option<i64>) -> ResetOffset {
-        ResetOffset {
-            topic: "t".to_owned(),
-            partition,
-            after,
-            ..ResetOffset::default()
-        }
-    }
-
-    fn codes(codes: &[(i32, ErrorCode)]) -> CommitErrorCodes {
-        let codes = codes.iter();
-        codes
-            .map(|&(partition, code)| (("t".to_owned(), partition), code))
-            .collect()
-    }
-
-    #[test]
-    fn each_partition_reports_its_commit_result() {
-        let mut offsets = [
-            found(0, Some(5)),
-            found(1, Some(6)),
-            found(2, None),
-            found(3, Some(7)),
-        ];
-        let codes = codes(&[(0, ErrorCode::None), (1, ErrorCode::UnknownTopicOrPartition)]);
-        assert_eq!(committed_as("g", &mut offsets, &codes), Ok(()));
-        let told = offsets.map(|offset| (offset.after, offset.error.map_or(0, |error| error.code)));
-        let unknown = ErrorCode::UnknownServerError.code().into();
-        assert_eq!(told, [(Some(5), 0), (None, 3), (None, 0), (None, unknown)]);
-    }
-
-    #[test]
-    fn an_unconfirmed_commit_has_an_unknown_outcome() {
-        for (code, told) in [
-            (ErrorCode::NotCoordinator, ErrorCode::RequestTimedOut),
-            (ErrorCode::CoordinatorNotAvailable, ErrorCode::RequestTimedOut),
-            (ErrorCode::UnknownMemberId, ErrorCode::NonEmptyGroup),
-        ] {
-            let mut offsets = [found(0, Some(5)), found(1, Some(6))];
-            let codes = codes(&[(0, ErrorCode::UnknownTopicOrPartition), (1, code)]);
-            let error = committed_as("g", &mut offsets, &codes).expect_err("all of it");
-            assert_eq!(error.code, i32::from(told.code()), "{code:?}");
-            assert!(!error.message.is_empty());
-        }
     }
 
     #[test]
@@ -452,7 +522,7 @@ mod tests {
     fn a_partition_whose_leader_is_unknown_is_rejected() {
         let mut bounds = bounds(None);
         bounds.latest.error = Some(kafka_error(ErrorCode::LeaderNotAvailable, "gone"));
-        let error = target(To::Latest(LatestOffset {}), None, &bounds).expect_err("no leader");
+        let error = target(&To::Latest(LatestOffset {}), None, &bounds).expect_err("no leader");
         assert_eq!(error.message, "gone");
     }
 }

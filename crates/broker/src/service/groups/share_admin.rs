@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use super::describe::{CommittedOffsets, CommittedPartitionOffset};
 use super::error_code;
-use super::reset::CommitErrorCodes;
+use super::reset_commit::CommitErrorCodes;
 use crate::relay::LeaderAndCoordinatorRouter;
 use crate::service::{AuthorizationGrant, CallerScopedBrokerService};
 

@@ -3,34 +3,25 @@
 //! A share group's leader decides what is delivered, so its members can stay. The members of other groups keep their positions
 //! in memory, and read the committed offsets again only after they have lost their membership.
 
-use coordinator::group::{GroupKind, GroupRequest};
-use kafka_protocol::messages::leave_group_request::MemberIdentity;
-use kafka_protocol::messages::{
-    ConsumerGroupHeartbeatRequest, LeaveGroupRequest, StreamsGroupHeartbeatRequest,
-};
-use kafka_protocol::protocol::StrBytes;
+use coordinator::group::{GroupKind, SpecialMembers};
 use protocol::ErrorCode;
 use protocol::grpc::v1::offset_query::At;
 use protocol::grpc::v1::{
-    DescribeGroupResponse, EarliestOffset, KafkaError, LatestOffset, OffsetQuery, ResetOffset,
-    SkipRecordRequest, SkipRecordResponse,
+    EarliestOffset, KafkaError, LatestOffset, OffsetQuery, ResetOffset, SkipRecordRequest, SkipRecordResponse,
 };
 use security::acl::Operation;
 use tonic::{Response, Status};
 
 use super::administration::{GroupAdminCall, GroupAdminCallIdempotency, GroupAdminResponse as _};
-use super::describe::CommittedOffsets;
 use super::group_error;
+use super::pause::about_workers;
+use super::reset::position;
+use super::reset_commit::ResetOptions;
 use crate::audit::AuditedOperation;
 use crate::peers::admin::PeerAdminClient;
+use crate::relay::kafka_error;
 use crate::relay::share::skip_at;
-use crate::relay::{code_of, kafka_error};
 use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPolicy};
-
-/// How often the members are removed, if one of them joins again before the offset is committed.
-const ATTEMPTS: usize = 5;
-/// The member epoch with which a heartbeat leaves its group.
-const LEAVE_EPOCH: i32 = -1;
 
 struct SkipRecordCall(SkipRecordRequest);
 
@@ -68,36 +59,61 @@ impl GroupAdminCall for SkipRecordCall {
     }
 }
 
-/// The group's offset in the request's partition.
-fn position(
-    request: &SkipRecordRequest,
-    offsets: Result<CommittedOffsets, ErrorCode>,
-) -> Result<Option<i64>, KafkaError> {
-    let offsets = offsets.map_err(|code| group_error(code, &request.group_id))?;
-    Ok(offsets
-        .get(&(request.topic.clone(), request.partition))
-        .map(|found| found.offset))
+/// Where a group continues in a partition. The coordinator does not know its consumers' isolation level.
+#[derive(Clone, Copy, Debug)]
+struct NextRecords {
+    /// The first record that a `read_uncommitted` consumer gets.
+    uncommitted: i64,
+    /// The first record that a `read_committed` consumer gets. It is later if the records before it are aborted.
+    committed: i64,
+    end: i64,
 }
 
-/// Checks that committing the offset after `next` skips exactly the record that the operator means.
-fn check_next(request: &SkipRecordRequest, named: Option<i64>, next: i64, end: i64) -> Result<i64, String> {
-    match named {
-        Some(named) if named < next => Err(format!(
-            "the group is already past offset {named}; it continues at {next}"
-        )),
-        _ if next >= end => Err(format!(
+/// Chooses the record to skip. Unless the operator names a later one, no consumer misses more than one.
+fn choose(request: &SkipRecordRequest, next: NextRecords) -> Result<SkipRecordResponse, String> {
+    let NextRecords {
+        uncommitted,
+        committed,
+        end,
+    } = next;
+    let offset = request.offset.unwrap_or(uncommitted);
+    if offset < uncommitted {
+        return Err(format!(
+            "the group is already past offset {offset}; it continues at {uncommitted}"
+        ));
+    }
+    if uncommitted >= end || (offset >= end && committed >= end) {
+        return Err(format!(
             "there is no record to skip; the group is at the end offset {end}"
-        )),
-        Some(named) if named > next => Err(format!(
-            "the group's next record is at offset {next}, so it would also skip the records before offset {named}. To \
-             skip them all, stop the consumers and run `ottla groups reset-offsets {} --topic {}:{} --to-offset {} --execute`",
+        ));
+    }
+    if offset > committed {
+        return Err(format!(
+            "the group's next record is at offset {committed}, so it would also skip the records before offset {offset}. To \
+             skip them all, reset the offset: `ottla groups reset-offsets {} --topic {}:{} --to-offset {}`",
             request.group_id,
             request.topic,
             request.partition,
-            named.saturating_add(1)
-        )),
-        _ => Ok(next),
+            offset.saturating_add(1)
+        ));
     }
+    let next_committed_offset = (offset < committed && committed < end).then_some(committed);
+    let aborted = (offset < committed).then(|| {
+        let later = next_committed_offset.map_or_default(|next| format!(". If such a consumer is stuck, skip offset {next} instead"));
+        format!("offset {offset} belongs to an aborted transaction, so a read_committed consumer never gets it{later}")
+    });
+    let passed = (offset > uncommitted).then(|| {
+        format!(
+            "a read_uncommitted consumer also misses the aborted records from offset {uncommitted} to {}",
+            offset - 1
+        )
+    });
+    Ok(SkipRecordResponse {
+        offset,
+        next_committed_offset,
+        warnings: aborted.into_iter().chain(passed).collect(),
+        ..SkipRecordResponse::default()
+    })
 }
 
 impl CallerScopedBrokerService {
@@ -126,47 +142,65 @@ impl CallerScopedBrokerService {
     }
 
     async fn skip_here(&self, request: &SkipRecordRequest) -> Result<SkipRecordResponse, KafkaError> {
-        let (group, mut named) = (request.group_id.as_str(), request.offset);
-        for _ in 0..ATTEMPTS {
-            let described = self.describe_by_protocol(group).await;
-            let described = described.map_err(|code| group_error(code, group))?;
-            if described.group_type == GroupKind::Share.name() {
-                return self.skip_share_record(request).await;
-            }
-            let offset = self.next_record(request, named).await?;
-            named = Some(offset);
-            let members = described.members.len() as u32;
-            let response = SkipRecordResponse {
-                offset,
-                members,
-                ..SkipRecordResponse::default()
-            };
-            if !request.execute {
-                return Ok(response);
-            }
-            if members > 0 && !request.remove_members {
-                let why = "the group's members would keep their positions. Stop them, or pass --remove-members to make \
-                           them join again";
-                return Err(kafka_error(ErrorCode::NonEmptyGroup, why));
-            }
-            self.remove_members(group, &described).await;
-            // A member may have committed before it was removed.
-            if position(request, self.committed_offsets(group).await)? > Some(offset) {
-                continue;
-            }
-            let mut commit = [ResetOffset {
-                topic: request.topic.clone(),
-                partition: request.partition,
-                after: Some(offset + 1),
-                ..ResetOffset::default()
-            }];
-            match self.commit_reset(group, &mut commit).await {
-                Ok(()) => return commit[0].error.take().map_or(Ok(response), Err),
-                Err(error) if code_of(&error) == ErrorCode::NonEmptyGroup => {}
-                Err(error) => return Err(error),
-            }
+        let described = self.describe_by_protocol(&request.group_id).await;
+        let described = described.map_err(|code| group_error(code, &request.group_id))?;
+        let response = if described.group_type == GroupKind::Share.name() {
+            self.skip_share_record(request).await?
+        } else {
+            self.skip_by_commit(request).await?
+        };
+        if request.execute {
+            self.broker(AuthorizationGrant::FREE).lag_history.invalidate();
         }
-        Err(group_error(ErrorCode::NonEmptyGroup, group))
+        Ok(response)
+    }
+
+    async fn skip_by_commit(&self, request: &SkipRecordRequest) -> Result<SkipRecordResponse, KafkaError> {
+        let (group, invalid) = (request.group_id.as_str(), |why| {
+            kafka_error(ErrorCode::InvalidRequest, why)
+        });
+        let members = self.members_for_reset(group, vec![request.topic.clone()]).await?;
+        if let Some(SpecialMembers::Workers(protocol_type)) = &members.special {
+            return Err(invalid(about_workers(group, protocol_type)));
+        }
+        let offsets = self
+            .committed_offsets(group)
+            .await
+            .map_err(|code| group_error(code, group))?;
+        let before = position(&offsets, &request.topic, request.partition);
+        let next = self
+            .next_records(request, before.or(request.offset).unwrap_or(0))
+            .await?;
+        let mut response = choose(request, next).map_err(invalid)?;
+        response.members = members.removed_by_reset as u32;
+        if before.is_none() {
+            let why = "the group has no committed offset in this partition, so its position is unknown";
+            if request.execute && request.offset.is_none() {
+                return Err(invalid(format!(
+                    "{why}. Name the record with its offset, and the group starts after it"
+                )));
+            }
+            response.warnings.push(format!(
+                "{why}. It starts after offset {}, and reads no earlier record",
+                response.offset
+            ));
+        }
+        if !request.execute {
+            return Ok(response);
+        }
+        let mut commit = [ResetOffset {
+            topic: request.topic.clone(),
+            partition: request.partition,
+            before,
+            after: Some(response.offset + 1),
+            error: None,
+        }];
+        let options = ResetOptions {
+            is_planned: true,
+            remove_members: request.remove_members,
+        };
+        self.commit_reset(group, &mut commit, options).await?;
+        commit[0].error.take().map_or(Ok(response), Err)
     }
 
     async fn skip_share_record(&self, request: &SkipRecordRequest) -> Result<SkipRecordResponse, KafkaError> {
@@ -176,10 +210,8 @@ impl CallerScopedBrokerService {
         Ok(skip_at(self.broker(AuthorizationGrant::FREE), leader, request).await)
     }
 
-    /// The first record from the committed offset on. That offset itself may be a transaction marker, or may be deleted.
-    async fn next_record(&self, request: &SkipRecordRequest, named: Option<i64>) -> Result<i64, KafkaError> {
-        let invalid = |why: String| kafka_error(ErrorCode::InvalidRequest, why);
-        let committed = position(request, self.committed_offsets(&request.group_id).await)?;
+    /// The first records from this offset on. That offset itself may be a transaction marker, or may be deleted.
+    async fn next_records(&self, request: &SkipRecordRequest, from: i64) -> Result<NextRecords, KafkaError> {
         let query = |at, first_record_from| OffsetQuery {
             topic: request.topic.clone(),
             partition: request.partition,
@@ -188,59 +220,24 @@ impl CallerScopedBrokerService {
             ..OffsetQuery::default()
         };
         let queries = vec![
-            query(At::Earliest(EarliestOffset {}), committed.or(named)),
+            query(At::FirstUncommittedFrom(from), None),
+            query(At::Earliest(EarliestOffset {}), Some(from)),
             query(At::Latest(LatestOffset {}), None),
         ];
-        let mut found = [0; 2];
+        let mut found = [0; 3];
         for (offset, answer) in found
             .iter_mut()
             .zip(self.find_offsets(queries, ForwardingPolicy::Cluster).await)
         {
             *offset = answer.offset.ok_or_else(|| answer.error.unwrap_or_default())?;
         }
-        if committed.or(named).is_none() {
-            return Err(invalid(
-                "the group has no committed offset in this partition. Name the record with --offset, and the group starts \
-                 after it".to_owned(),
-            ));
-        }
-        let [next, end] = found;
-        check_next(request, named, next, end).map_err(invalid)
-    }
-
-    /// Sends each member's request to leave. The following commit fails if a member remains.
-    async fn remove_members(&self, group: &str, described: &DescribeGroupResponse) {
-        let mut calls = Vec::new();
-        for member in &described.members {
-            let group_id = StrBytes::from_string(group.to_owned());
-            let member_id = StrBytes::from_string(member.member_id.clone());
-            let (version, request) = if described.group_type == GroupKind::Streams.name() {
-                let body = StreamsGroupHeartbeatRequest::default()
-                    .with_group_id(group_id.into())
-                    .with_member_id(member_id)
-                    .with_member_epoch(LEAVE_EPOCH);
-                (0, GroupRequest::StreamsHeartbeat(Box::new(body)))
-            } else if described.group_type == GroupKind::Consumer.name() {
-                let body = ConsumerGroupHeartbeatRequest::default()
-                    .with_group_id(group_id.into())
-                    .with_member_id(member_id)
-                    .with_member_epoch(LEAVE_EPOCH);
-                (
-                    1,
-                    GroupRequest::ConsumerHeartbeat {
-                        body,
-                        fresh_member_id: uuid::Uuid::nil(),
-                    },
-                )
-            } else {
-                let body = LeaveGroupRequest::default()
-                    .with_group_id(group_id.into())
-                    .with_members(vec![MemberIdentity::default().with_member_id(member_id)]);
-                (5, GroupRequest::Leave(body))
-            };
-            calls.push(self.call_group_coordinator(version, request));
-        }
-        futures::future::join_all(calls).await;
+        let [uncommitted, committed, end] = found;
+        // A leader of the previous release answers the first query with the end offset.
+        Ok(NextRecords {
+            uncommitted: uncommitted.min(committed),
+            committed,
+            end,
+        })
     }
 }
 
@@ -248,11 +245,38 @@ impl CallerScopedBrokerService {
 mod tests {
     use super::*;
 
+    /// The skipped offset and the number of warnings.
+    fn skipped(offset: Option<i64>, [uncommitted, committed, end]: [i64; 3]) -> Option<(i64, usize)> {
+        let request = SkipRecordRequest {
+            offset,
+            ..SkipRecordRequest::default()
+        };
+        let chosen = choose(
+            &request,
+            NextRecords {
+                uncommitted,
+                committed,
+                end,
+            },
+        )
+        .ok()?;
+        Some((chosen.offset, chosen.warnings.len()))
+    }
+
     #[test]
     fn only_the_next_record_can_be_skipped() {
-        let request = SkipRecordRequest::default();
-        let skipped = [None, Some(4), Some(5), Some(6)].map(|named| check_next(&request, named, 5, 9).ok());
-        assert_eq!(skipped, [Some(5), None, Some(5), None]);
-        assert!(check_next(&request, None, 9, 9).is_err());
+        let found = [None, Some(4), Some(5), Some(6)].map(|named| skipped(named, [5, 5, 9]));
+        assert_eq!(found, [Some((5, 0)), None, Some((5, 0)), None]);
+        assert_eq!(skipped(None, [9, 9, 9]), None);
+    }
+
+    #[test]
+    fn aborted_records_are_passed_only_for_a_named_offset_and_with_a_warning() {
+        let found = [None, Some(6), Some(7)].map(|named| skipped(named, [2, 6, 9]));
+        assert_eq!(found, [Some((2, 1)), Some((6, 1)), None]);
+        assert_eq!(
+            [None, Some(6)].map(|named| skipped(named, [2, 6, 6])),
+            [Some((2, 1)), None]
+        );
     }
 }

@@ -1,5 +1,6 @@
 //! Forwards appends and reads to partition leaders, for clients that do not route requests themselves.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use security::quota::QuotaKey;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::clients::topic_use::Direction;
 use crate::partitions::append::AppendError;
 use crate::partitions::read::FetchLimits;
 use crate::relay::{AppendedBatch, LeaderAndCoordinatorRouter, PartitionReadRequest};
@@ -30,7 +32,11 @@ impl CallerScopedBrokerService {
         deadline: Instant,
     ) -> Result<AppendedBatch, AppendError> {
         let relay = LeaderAndCoordinatorRouter::new(Arc::clone(self.broker(grant)));
-        relay.append(leader, tp, batch, acks, deadline).await
+        let bytes = batch.len();
+        let appended = relay.append(leader, tp, batch, acks, deadline).await?;
+        let clients = &self.broker(grant).connections;
+        clients.count_call(self.caller(), tp.topic_id, Direction::Write, bytes);
+        Ok(appended)
     }
 
     /// Reads from `leader` and returns one result per read, in order. The bytes count against the caller's quota.
@@ -45,6 +51,17 @@ impl CallerScopedBrokerService {
         let found = relay.read(leader, reads, limits).await;
         let bytes = found.iter().flatten().map(|found| found.records.len()).sum();
         self.charge_quota(QuotaKey::ConsumerByteRate, bytes);
+        let mut by_topic = BTreeMap::<_, usize>::new();
+        for (read, found) in reads.iter().zip(&found) {
+            if let Ok(found) = found {
+                *by_topic.entry(read.tp.topic_id).or_default() += found.records.len();
+            }
+        }
+        for (topic, bytes) in by_topic {
+            self.broker(grant)
+                .connections
+                .count_call(self.caller(), topic, Direction::Read, bytes);
+        }
         found
     }
 

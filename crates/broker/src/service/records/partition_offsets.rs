@@ -12,7 +12,7 @@ use security::acl::Operation;
 use tokio::time::Instant;
 
 use crate::context::BrokerContext;
-use crate::partitions::first_record::first_record;
+use crate::partitions::first_record::{first_record, first_record_for};
 use crate::relay::{code_of, kafka_error};
 use crate::service::access::AuthorizationGrant;
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy, ServiceError, fan_out};
@@ -119,7 +119,9 @@ impl LeaderOffsetLookup<'_> {
                 continue;
             }
             // Local queries rarely wait, so a long list would keep the worker from its other tasks.
-            let step = if query.first_record_from.is_some() { 8 } else { 512 };
+            let reads_log =
+                query.first_record_from.is_some() || matches!(query.at, Some(At::FirstUncommittedFrom(_)));
+            let step = if reads_log { 8 } else { 512 };
             if at % step == step - 1 {
                 tokio::task::yield_now().await;
             }
@@ -204,6 +206,10 @@ impl LeaderOffsetLookup<'_> {
                 }
                 None => replica.earliest(None).map(|(offset, _)| Some(offset)),
             },
+            Some(At::FirstUncommittedFrom(from)) => {
+                let found = first_record_for(&replica, Offset(from), FetchIsolation::ReadUncommitted).await;
+                found.map(|(offset, _)| Some(offset))
+            }
             Some(At::Latest(_)) | None => replica.latest(None, isolation).map(|(offset, _)| Some(offset)),
             Some(At::DeliverableEnd(_)) => replica
                 .deliverable_end(None, isolation)
