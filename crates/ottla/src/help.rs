@@ -9,11 +9,11 @@ const GROUPS: [(&str, &str); 7] = [
     ),
     (
         "Topics and records",
-        "topics produce consume groups transactions schemas tables configs apply",
+        "topics produce consume find groups transactions schemas tables configs apply",
     ),
     (
         "Monitor and diagnose",
-        "doctor top cluster client-metrics healthcheck dump-log",
+        "doctor top cluster clients client-metrics healthcheck dump-log",
     ),
     (
         "Operate a cluster",

@@ -169,7 +169,7 @@ def test_a_reset_of_a_group_without_offsets_says_so(cluster: Cluster) -> None:
     cluster.ottla("consume", "orders", "--group=idle", "--from-beginning", "--count=1")
     cluster.ottla("groups", "delete-offsets", "idle", "--topic=orders")
     done = run(cluster, "groups reset-offsets idle --to-earliest --execute")
-    assert done.returncode == 0 and "group idle has no offset to reset" in done.stderr, done
+    assert done.returncode == 1 and "group idle has no offset to reset" in done.stderr, done
 
 
 def test_a_failed_export_leaves_no_temporary_file(cluster: Cluster) -> None:

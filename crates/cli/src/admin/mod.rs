@@ -1,6 +1,5 @@
 //! Code shared by the gRPC admin commands, such as `ottla topics`, `groups`, `configs` and `acls`.
 
-mod acl_hints;
 mod acls;
 mod apply;
 mod balance;
@@ -8,9 +7,11 @@ mod bootstrap;
 mod brokers;
 mod client_config;
 mod client_metrics;
+mod clients;
 mod cluster;
 mod config_change;
 mod configs;
+mod copy;
 mod delay_change;
 mod delete_records;
 mod deleted_topics;
@@ -19,6 +20,7 @@ mod denial;
 mod destination;
 mod doctor;
 mod features;
+mod find;
 #[cfg(feature = "librdkafka")]
 mod full_disks;
 mod groups;
@@ -32,8 +34,10 @@ mod output;
 mod partitions;
 mod pinned_defaults;
 mod policies;
+mod progress_line;
 mod quorum;
 mod quotas;
+mod review;
 mod schemas;
 mod sign_in;
 mod tables;
@@ -73,6 +77,7 @@ pub(crate) use bootstrap::block_on;
 pub use brokers::BrokersArgs;
 pub(crate) use client_config::ClientConfig;
 pub use client_metrics::ClientMetricsArgs;
+pub use clients::ClientsArgs;
 pub use cluster::ClusterArgs;
 pub(crate) use config_change::{alter_configs, warn_of_new_topic};
 pub use configs::ConfigsArgs;
@@ -81,6 +86,7 @@ pub(crate) use denial::denial;
 pub(crate) use destination::describe_destination;
 pub use doctor::DoctorArgs;
 pub use features::FeaturesArgs;
+pub use find::FindArgs;
 #[cfg(feature = "librdkafka")]
 pub(crate) use full_disks::full_disks_of_leaders;
 pub use groups::GroupsArgs;
@@ -313,6 +319,11 @@ fn failure(error: Option<&KafkaError>) -> Option<String> {
 /// Fails with the error's message if there is an error.
 pub(crate) fn check(error: Option<&KafkaError>) -> anyhow::Result<()> {
     failure(error).map_or(Ok(()), |description| bail!("{description}"))
+}
+
+/// Asks only at a terminal, so that a script goes on after the warnings that the command has just printed.
+fn confirm_at_terminal(yes: bool) -> anyhow::Result<()> {
+    confirm_change(yes || !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal()))
 }
 
 /// Asks the user to confirm the data loss that the command has just printed, and fails without that confirmation.

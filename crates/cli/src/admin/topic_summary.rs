@@ -11,16 +11,16 @@ use futures::{StreamExt, stream};
 use human_units::setting;
 use protocol::grpc::v1::{
     AdminConfigScope, AdminListOffsetsRequest, ConfigDescription, DescribeActivityRequest,
-    DescribeConfigsRequest, DescribeTablesRequest, EarliestOffset, LatestOffset, ListTopicsRequest,
-    ListTopicsResponse, OffsetQuery, TopicDescription, offset_query::At,
+    DescribeConfigsRequest, DescribeTablesRequest, EarliestOffset, LatestOffset, ListClientsResponse,
+    ListTopicsRequest, ListTopicsResponse, OffsetQuery, TopicDescription, offset_query::At,
 };
 use schemas::payload::RecordPart;
 use schemas::{RegistryError, RegistryErrorCode};
 
 use super::login::AuthenticatedChannel;
 use super::schemas::client::{RegisteredSchema, RegistryClient, encoded};
-use super::{AuthenticatedAdminClient, admin_client, check, response_of, tables, units};
-use crate::printable::print_line;
+use super::{AuthenticatedAdminClient, admin_client, check, clients, response_of, tables, units};
+use crate::printable::{eprint_line, print_line};
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(4);
 const CONCURRENT_TOPICS: usize = 8;
@@ -35,6 +35,7 @@ struct TopicDetails {
     retention: anyhow::Result<String>,
     schemas: anyhow::Result<String>,
     groups: anyhow::Result<String>,
+    clients: anyhow::Result<ListClientsResponse>,
     /// Absent if the topic has no table, or if the broker does not say.
     table: Option<String>,
 }
@@ -61,6 +62,10 @@ pub(super) async fn print(channel: &AuthenticatedChannel, topics: &[TopicDescrip
             .map(|(key, value)| format!("{key}={}", short(key, value)));
         // The broker omits the settings for a user who may not read them.
         let settings = details.retention.is_ok().then(|| list(settings, "all defaults"));
+        let [writers, readers] = match details.clients {
+            Ok(listed) => [listed.writers, listed.readers],
+            Err(error) => [(); 2].map(|()| format!("unknown ({error})")),
+        };
         for (label, text) in [
             ("Topic", Ok(topic.name.clone())),
             (
@@ -72,6 +77,8 @@ pub(super) async fn print(channel: &AuthenticatedChannel, topics: &[TopicDescrip
             ("Settings", Ok(settings.unwrap_or_else(|| "unknown".to_owned()))),
             ("Schema", details.schemas),
             ("Groups", details.groups),
+            ("Writers", Ok(writers)),
+            ("Readers", Ok(readers)),
         ] {
             print_line!(
                 " {label:<10} {}",
@@ -85,6 +92,27 @@ pub(super) async fn print(channel: &AuthenticatedChannel, topics: &[TopicDescrip
         offsets.extend(details.offsets);
     }
     offsets
+}
+
+/// Names the writers and readers of topics that are about to be deleted. If there are any, a person at a terminal must confirm.
+pub(super) async fn confirm_deletion(
+    admin: &AuthenticatedAdminClient,
+    topics: &[String],
+    yes: bool,
+) -> anyhow::Result<()> {
+    let lookups = stream::iter(topics).map(|topic| in_time(clients::of_topic(admin.clone(), topic)));
+    // The deletion itself reports a missing topic or permission.
+    let found: Vec<_> = lookups.buffered(CONCURRENT_TOPICS).collect().await;
+    let mut is_used = false;
+    for (topic, listed) in topics.iter().zip(found) {
+        if let Some(listed) = listed.ok().filter(|listed| !listed.clients.is_empty()) {
+            eprint_line!("warning: topic {topic} has been in use");
+            eprint_line!("  Writers: {}", listed.writers);
+            eprint_line!("  Readers: {}", listed.readers);
+            is_used = true;
+        }
+    }
+    super::confirm_at_terminal(yes || !is_used)
 }
 
 /// The offsets of all partitions, in order.
@@ -119,11 +147,12 @@ async fn in_time<T>(lookup: impl Future<Output = anyhow::Result<T>>) -> anyhow::
 
 async fn details(channel: &AuthenticatedChannel, topic: &TopicDescription) -> TopicDetails {
     let admin = || admin_client(channel.clone());
-    let (offsets, retention, schemas, groups, table) = tokio::join!(
+    let (offsets, retention, schemas, groups, clients, table) = tokio::join!(
         offset_ranges(channel, topic),
         in_time(async { Ok(retention(&configs(admin(), &topic.name).await?)) }),
         in_time(schemas_of(RegistryClient(channel.clone()), topic)),
         in_time(groups(admin(), &topic.name)),
+        in_time(clients::of_topic(admin(), &topic.name)),
         in_time(table(admin(), &topic.name)),
     );
     TopicDetails {
@@ -131,6 +160,7 @@ async fn details(channel: &AuthenticatedChannel, topic: &TopicDescription) -> To
         retention,
         schemas,
         groups,
+        clients,
         table: table.ok().flatten(),
     }
 }

@@ -9,6 +9,7 @@ use protocol::grpc::v1::{
     AdminTopicResult, DescribeTopicsRequest, ListTopicsRequest, PartitionDescription, PartitionTarget,
 };
 
+use super::copy::{self, CopyArgs};
 use super::delete_records::DeleteRecordsArgs;
 use super::deleted_topics::{self, DeletedTopicArgs, UndeleteArgs};
 use super::offline::partitions_without_leader;
@@ -82,6 +83,9 @@ enum TopicsCommand {
         /// Free the space at once. The topics cannot be restored.
         #[arg(long)]
         purge: bool,
+        /// Do not ask for confirmation at a terminal if a topic has had writers or readers in the last day.
+        #[arg(long)]
+        yes: bool,
     },
     /// Restore a deleted topic with its records, settings and group offsets.
     #[command(after_help = "Example:\n  ottla topics undelete orders")]
@@ -92,7 +96,12 @@ enum TopicsCommand {
     /// Delete a topic's records up to an offset or a time. The topic and its offsets remain.
     #[command(after_help = "Example:\n  ottla topics delete-records orders --older-than 7d --dry-run")]
     DeleteRecords(DeleteRecordsArgs),
-    /// Increase a topic's partition count. This changes which partition a key maps to.
+    /// Copy a topic or some of its records, in this cluster or to another. Repeating the command copies only what is new.
+    #[command(
+        after_help = "Examples:\n  ottla topics copy orders orders-v2 --partitions 24 --groups\n  ottla topics copy orders --to-profile test --since 1h --filter 'header.app = v2'"
+    )]
+    Copy(Box<CopyArgs>),
+    /// Increase a topic's partition count. This changes which partition a key maps to; `copy` keeps a key's records together.
     #[command(after_help = "Example:\n  ottla topics add-partitions orders --total 12")]
     AddPartitions {
         /// The topic's name.
@@ -271,10 +280,11 @@ impl TopicsArgs {
                 rows.print(format);
                 Ok(code)
             })?,
-            TopicsCommand::Delete { names, purge } => self.target.run(async |mut client| {
+            TopicsCommand::Delete { names, purge, yes } => self.target.run(async |mut client| {
+                topic_summary::confirm_deletion(&client, &names, yes).await?;
                 let request = AdminDeleteTopicsRequest {
                     names,
-                    timeout_ms: None,
+                    ..AdminDeleteTopicsRequest::default()
                 };
                 let reply = response_of(client.admin_delete_topics(request).await)?;
                 let heading = match format {
@@ -290,6 +300,7 @@ impl TopicsArgs {
                 Ok(code)
             }),
             TopicsCommand::DeleteRecords(command) => command.run(&self.target),
+            TopicsCommand::Copy(command) => command.run(&self.target),
             TopicsCommand::SetReplicationFactor { name, factor } => self.target.run(async |mut client| {
                 let names = vec![name.clone()];
                 let reply = response_of(client.describe_topics(DescribeTopicsRequest { names }).await)?;
@@ -317,6 +328,7 @@ impl TopicsArgs {
                     timeout_ms: None,
                 };
                 check(response_of(client.add_partitions(request).await)?.error.as_ref())?;
+                copy::warn_of_moved_keys(&self.target, &name, total).await;
                 let mut rows = OutputTable::new(["topic", "partitions"]);
                 rows.push([name.into(), total.into()]);
                 rows.print(format);

@@ -119,6 +119,9 @@ pub(crate) enum Command {
     /// List, set and delete the subscriptions to clients' own metrics.
     #[command(after_help = "Example:\n  ottla client-metrics list")]
     ClientMetrics(admin::ClientMetricsArgs),
+    /// Show who is connected and who writes and reads each topic, or disconnect clients.
+    #[command(after_help = "Example:\n  ottla clients --topic orders\n  ottla clients --by user")]
+    Clients(admin::ClientsArgs),
     /// List, set and remove quotas for users, clients and IP addresses.
     #[command(after_help = "Example:\n  ottla quotas set --user alice producer_byte_rate=1MiB")]
     #[command(alias = "quota")]
@@ -181,6 +184,11 @@ pub(crate) enum Command {
     )]
     #[cfg(feature = "librdkafka")]
     Consume(data::ConsumeArgs),
+    /// Search topics in the brokers, and print the matches as one timeline, or count them.
+    #[command(
+        after_help = "Examples:\n  ottla find 'orders*,payments' 'json.order = 4711' --since 2d\n  ottla find orders --since 10m --count-by key"
+    )]
+    Find(admin::FindArgs),
     /// Register, list, check and delete Avro, Protobuf and JSON schemas.
     #[command(after_help = "Example:\n  ottla schemas register orders-value order.avsc")]
     #[command(alias = "schema")]
@@ -233,6 +241,7 @@ impl Command {
             Self::Config(command) => command.run(),
             Self::Dev(command) => command.run(),
             Self::Topics(command) => command.run(),
+            Self::Find(command) => command.run(),
             Self::Groups(command) => command.run(),
             Self::Transactions(command) => command.run(),
             Self::Configs(command) => command.run(),
@@ -240,6 +249,7 @@ impl Command {
             Self::Users(command) => command.run(),
             Self::Tokens(command) => command.run(),
             Self::ClientMetrics(command) => command.run(),
+            Self::Clients(command) => command.run(),
             Self::Quotas(command) => command.run(),
             Self::Policies(command) => command.run(),
             Self::Apply(command) => command.run(),

@@ -22,8 +22,8 @@ use super::document::AclEntry;
 use super::plan::{Action, Change, CurrentState, CurrentTopic, KeyChanges, ResourceKind};
 use super::prefix::Prefixes;
 use crate::admin::{
-    AuthenticatedAdminClient, acl_hints, acls::exact_filter, check, config_change, delay_change,
-    deleted_topics, password_request, response_of,
+    AuthenticatedAdminClient, acls::exact_filter, check, config_change, delay_change, deleted_topics,
+    password_request, response_of,
 };
 use crate::passwords;
 
@@ -129,7 +129,7 @@ pub(super) async fn describe(
             check(response.error.as_ref()).context("cannot list the ACLs")?;
         }
         if !response.group_acls_apply && desired.acls.keys().any(|acl| acl.principal.is_group()) {
-            acl_hints::warn_of_ignored_groups();
+            crate::admin::review::print([metadata::access::GROUP_ACLS_IGNORED]);
         }
         for acl in response.acls {
             state.acls.extend(bindings(AclEntry {
@@ -297,7 +297,9 @@ async fn own_configs(
         ..OwnConfigs::default()
     };
     for config in &response.configs {
-        let is_override = matches!(config.source.as_str(), "DYNAMIC_TOPIC_CONFIG" | "GROUP_CONFIG");
+        // A pause belongs to an incident. A deployment must neither end it nor export it.
+        let is_override = matches!(config.source.as_str(), "DYNAMIC_TOPIC_CONFIG" | "GROUP_CONFIG")
+            && config.name != metadata::configs::PAUSED_TOPICS_KEY;
         if is_override || own.pinned_keys.contains(&config.name) {
             own.configs.insert(config.name.clone(), config.value.clone());
         } else if is_bookkeeping_key(&config.name) {
@@ -406,6 +408,7 @@ async fn send(
                 set,
                 delete,
                 validate_only,
+                planned_on: String::new(),
             };
             let delayed_topic = delay_change::topic_of(&request).filter(|_| !validate_only);
             check(
@@ -472,7 +475,7 @@ async fn send(
                 client
                     .admin_delete_topics(AdminDeleteTopicsRequest {
                         names: vec![name],
-                        timeout_ms: None,
+                        ..AdminDeleteTopicsRequest::default()
                     })
                     .await,
             )?;

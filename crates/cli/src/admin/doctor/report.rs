@@ -42,6 +42,7 @@ pub(super) enum CheckKind {
     ShareGroup,
     GroupLag,
     IdleGroup,
+    PausedGroup,
     UnprocessedRecords,
 }
 
@@ -79,6 +80,7 @@ impl CheckKind {
             Self::ShareGroup => "share-group",
             Self::GroupLag => "group-lag",
             Self::IdleGroup => "idle-group",
+            Self::PausedGroup => "paused-group",
             Self::UnprocessedRecords => "unprocessed-records",
             Self::Balance => "balance",
         }

@@ -33,6 +33,7 @@ pub(super) async fn groups(
                 include_lag,
                 // A coordinator measures all its groups at once.
                 refresh: number == 0,
+                refresh_all_coordinators: include_lag && number == 0 && ids.len() > GROUPS_PER_REQUEST,
             };
             match client.clone().describe_many_groups(request.clone()).await {
                 // The broker runs the previous release, or the groups have too many partitions for one response.

@@ -20,41 +20,27 @@ pub(super) fn print(
 ) {
     let is_table = format == OutputFormat::Table;
     let offset = offset_heading(groups, format);
-    // A table leaves out what the lines below it or `ottla groups describe` show.
-    let mut rows = if is_table {
-        OutputTable::new([
-            "group",
-            "topic",
-            "partition",
-            offset,
-            "end offset",
-            "lag",
-            "age",
-            "client",
-            "host",
-        ])
-    } else {
-        OutputTable::new([
-            "group",
-            "topic",
-            "partition",
-            offset,
-            "end offset",
-            "lag",
-            "member",
-            "lag seconds",
-            "client",
-            "host",
-            "trend",
-            "cause",
-            "explanation",
-            "next step",
-            "expired",
-            "given up",
-            "awaiting redrive",
-            "left over",
-        ])
-    };
+    let age_heading = if is_table { "age" } else { "lag seconds" };
+    let mut rows = OutputTable::new([
+        "group",
+        "topic",
+        "partition",
+        offset,
+        "end offset",
+        "lag",
+        "member",
+        age_heading,
+        "client",
+        "host",
+        "trend",
+        "cause",
+        "explanation",
+        "next step",
+        "expired",
+        "given up",
+        "awaiting redrive",
+        "left over",
+    ]);
     for (group, lag) in groups.iter().zip(measured) {
         let partitions = lag
             .partitions
@@ -87,34 +73,19 @@ pub(super) fn print(
             let reader = group.members.iter().find(|member| member.member_id == *reader);
             let is_only_sharer = group.group_type == "share" && group.members.len() == 1;
             let reader = reader.or_else(|| group.members.first().filter(|_| is_only_sharer));
-            let [id, topic, index, committed, end, records, age, client, host] = [
+            rows.push([
                 group.group_id.clone().into(),
                 offset.topic.clone().into(),
                 offset.partition.into(),
                 offset.committed_offset.into(),
                 offset.end_offset.into(),
                 offset.lag.into(),
+                or_none(offset.member_id.clone()),
                 age(offset, partition.map(|found| found.seconds), format),
                 reader.map(|member| member.client_id.as_str()).into(),
                 reader
                     .map(|member| member.client_host.trim_start_matches('/'))
                     .into(),
-            ];
-            if is_table {
-                rows.push([id, topic, index, committed, end, records, age, client, host]);
-                continue;
-            }
-            rows.push([
-                id,
-                topic,
-                index,
-                committed,
-                end,
-                records,
-                or_none(offset.member_id.clone()),
-                age,
-                client,
-                host,
                 trend(lag.trend()).into(),
                 or_none(diagnosis.title.clone()),
                 or_none(diagnosis.explanation.clone()),
@@ -128,10 +99,23 @@ pub(super) fn print(
             ]);
         }
     }
+    // A table leaves out what the lines below it or `ottla groups describe` show.
+    let shown = [
+        "group",
+        "topic",
+        "partition",
+        offset,
+        "end offset",
+        "lag",
+        age_heading,
+        "client",
+        "host",
+    ];
+    rows.hide_in_table(format, |heading, _| !shown.contains(&heading));
     rows.print(format);
     let mut lines = Vec::new();
     for (group, lag) in groups.iter().zip(measured) {
-        if is_table && (!group.offsets.is_empty() || group.members.is_empty()) {
+        if is_table && (!group.offsets.is_empty() || group.members.is_empty() || group.pause.is_some()) {
             lines.push(String::new());
             lines.extend(
                 summary(group, lag)
@@ -209,7 +193,8 @@ fn trend(trend: LagTrend) -> Option<&'static str> {
 
 fn summary(group: &DescribeGroupResponse, lag: &DescribeGroupLagResponse) -> Vec<String> {
     let id = &group.group_id;
-    if group.offsets.is_empty() {
+    let is_paused = group.pause.is_some();
+    if group.offsets.is_empty() && !is_paused {
         return vec![
             format!("{id}: no member and no visible offset, so the lag is unknown"),
             "  If a consumer should be running, read its log. One that hangs leaves its group after max.poll.interval.ms.".to_owned(),
@@ -218,7 +203,7 @@ fn summary(group: &DescribeGroupResponse, lag: &DescribeGroupLagResponse) -> Vec
     let lags = group.offsets.iter().map(|offset| offset.lag);
     let records = units::count(lags.clone().flatten().map(i64::unsigned_abs).sum());
     let mut facts = vec![match lags.sum::<Option<i64>>() {
-        Some(0) => return vec![format!("{id}: no lag")],
+        Some(0) if !is_paused => return vec![format!("{id}: no lag")],
         Some(_) => format!("total lag {records}"),
         None => format!("total lag at least {records} (an end offset is unknown)"),
     }];
@@ -231,11 +216,18 @@ fn summary(group: &DescribeGroupResponse, lag: &DescribeGroupLagResponse) -> Vec
     if lag.usual_wait_seconds > 0.0 {
         facts.push(format!("usual wait {}", units::duration(lag.usual_wait_seconds)));
     }
-    facts.extend(trend(lag.trend()).map(str::to_owned));
+    facts.extend(
+        if is_paused {
+            Some("paused")
+        } else {
+            trend(lag.trend())
+        }
+        .map(str::to_owned),
+    );
     let mut lines = vec![format!("{id}: {}", facts.join(", "))];
     if let Some(found) = &lag.diagnosis {
         lines.push(match found.title.as_str() {
-            "" => format!("  {}", found.explanation),
+            "" | "paused" => format!("  {}", found.explanation),
             title => format!("  Likely cause: {title}. {}", found.explanation),
         });
         lines.extend((!found.next_step.is_empty()).then(|| format!("  {}", found.next_step)));

@@ -1,8 +1,9 @@
-//! `ottla groups`: list, describe, lag, records in flight, tasks, reset offsets, delete.
+//! `ottla groups`: list, describe, lag, records in flight, tasks, pause, reset offsets, delete.
 
 mod fetch;
 mod given_up;
 mod lag;
+mod pause;
 mod redrive;
 mod reset;
 mod skip;
@@ -13,7 +14,7 @@ use std::process::ExitCode;
 
 use protocol::grpc::v1::{
     AdminDeleteGroupsRequest, DeleteGroupOffsetsRequest, DescribeGroupLagResponse, DescribeGroupResponse,
-    GroupMember, KafkaError, ListGroupsRequest,
+    GroupMember, GroupSummary, KafkaError, ListGroupsRequest,
 };
 use protocol::{CONSUMER_OFFSETS, ErrorCode};
 use serde_json::Value;
@@ -74,6 +75,12 @@ enum GroupsCommand {
         #[arg(required = true)]
         groups: Vec<String>,
     },
+    /// Take the partitions away from a group's members until it is resumed. The consumers keep running.
+    #[command(after_help = "Example:\n  ottla groups pause billing --topic orders")]
+    Pause(pause::PauseArgs),
+    /// Give a paused group's members their partitions back.
+    #[command(after_help = "Example:\n  ottla groups resume billing")]
+    Resume(pause::PauseSelection),
     /// Reset a group's committed offsets. Without --execute, this is a dry run.
     #[command(
         after_help = "Example:\n  ottla groups reset-offsets billing --topic orders --to-earliest --execute"
@@ -105,6 +112,9 @@ enum GroupsCommand {
         /// The group ids.
         #[arg(required = true)]
         groups: Vec<String>,
+        /// Do not ask for confirmation at a terminal if a group is paused, or stores the progress of redrives.
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -114,21 +124,22 @@ impl GroupsArgs {
         let format = self.target.output;
         match self.action {
             GroupsCommand::List { states, types } => self.target.run(async |mut client| {
-                let reply = response_of(client.list_groups(ListGroupsRequest { states, types }).await)?;
-                let mut rows = OutputTable::new(["group", "type", "state", "protocol type", "coordinator"]);
-                for group in reply.groups {
+                let (groups, missing) = list(&mut client, ListGroupsRequest { states, types }).await?;
+                let mut rows =
+                    OutputTable::new(["group", "type", "state", "protocol type", "coordinator", "note"]);
+                for group in groups {
                     rows.push([
                         group.group_id.into(),
                         group.group_type.into(),
                         group.state.into(),
                         or_none(group.protocol_type),
                         group.coordinator.into(),
+                        or_none(group.note),
                     ]);
                 }
+                rows.hide_in_table(format, |heading, is_empty| heading == "note" && is_empty);
                 rows.print(format);
-                let reasons =
-                    offline::with_coordinator_partitions(&mut client, CONSUMER_OFFSETS, reply.unavailable);
-                Ok(incomplete(&reasons.await))
+                Ok(incomplete(&missing))
             }),
             GroupsCommand::Describe { groups } => self.target.run(async |client| {
                 let (found, code) = describe(&client, groups, MissingGroupPolicy::Fail).await?;
@@ -138,14 +149,9 @@ impl GroupsArgs {
             GroupsCommand::Lag { groups } => self.target.run(async |mut client| {
                 let mut code = ExitCode::SUCCESS;
                 let (names, missing) = if groups.is_empty() {
-                    let listed = response_of(client.list_groups(ListGroupsRequest::default()).await)?;
-                    let reasons = offline::with_coordinator_partitions(
-                        &mut client,
-                        CONSUMER_OFFSETS,
-                        listed.unavailable,
-                    );
-                    code = incomplete(&reasons.await);
-                    let names = listed.groups.into_iter().map(|group| group.group_id);
+                    let (listed, missing) = list(&mut client, ListGroupsRequest::default()).await?;
+                    code = incomplete(&missing);
+                    let names = listed.into_iter().map(|group| group.group_id);
                     (names.collect(), MissingGroupPolicy::Skip)
                 } else {
                     (groups, MissingGroupPolicy::Fail)
@@ -172,6 +178,11 @@ impl GroupsArgs {
                 work::tasks(&found).print(format);
                 Ok(code)
             }),
+            GroupsCommand::Pause(arguments) => self.target.run(|client| arguments.run(client, format)),
+            GroupsCommand::Resume(selection) => self.target.run(async |mut client| {
+                selection.change(&mut client, true, format).await?;
+                Ok(ExitCode::SUCCESS)
+            }),
             GroupsCommand::ResetOffsets(reset) => {
                 let request = reset.request()?;
                 self.target
@@ -193,7 +204,8 @@ impl GroupsArgs {
                 rows.print(format);
                 Ok(ExitCode::SUCCESS)
             }),
-            GroupsCommand::Delete { groups } => self.target.run(async |mut client| {
+            GroupsCommand::Delete { groups, yes } => self.target.run(async |mut client| {
+                confirm_deletion(&client, groups.clone(), yes).await?;
                 let request = AdminDeleteGroupsRequest { group_ids: groups };
                 let reply = response_of(client.admin_delete_groups(request).await)?;
                 let mut rows = OutputTable::new(["group"]);
@@ -211,6 +223,34 @@ impl GroupsArgs {
             }),
         }
     }
+}
+
+/// The groups, and the reasons why others are missing.
+async fn list(
+    client: &mut AuthenticatedAdminClient,
+    request: ListGroupsRequest,
+) -> anyhow::Result<(Vec<GroupSummary>, Vec<String>)> {
+    let reply = response_of(client.list_groups(request).await)?;
+    let missing = offline::with_coordinator_partitions(client, CONSUMER_OFFSETS, reply.unavailable).await;
+    Ok((reply.groups, missing))
+}
+
+/// Prints the brokers' warnings about deleting these groups. If there are any, a person at a terminal must confirm.
+async fn confirm_deletion(
+    client: &AuthenticatedAdminClient,
+    mut groups: Vec<String>,
+    yes: bool,
+) -> anyhow::Result<()> {
+    groups.sort();
+    groups.dedup();
+    // The deletion itself reports a missing group or permission.
+    let described = fetch::groups(client, &groups, false).await.unwrap_or_default();
+    let warnings = described
+        .into_iter()
+        .filter_map(|found| Some(found.group?.deletion_warning));
+    let warnings: Vec<_> = warnings.filter(|warning| !warning.is_empty()).collect();
+    super::review::print(&warnings);
+    super::confirm_at_terminal(yes || warnings.is_empty())
 }
 
 /// How to handle a group that does not exist.
@@ -307,6 +347,7 @@ fn print_members(groups: Vec<DescribeGroupResponse>, format: OutputFormat) {
         "assignment",
         "target",
         "partitions",
+        "paused topics",
     ]);
     let mut members = groups.iter().flat_map(|group| &group.members);
     let is_reconciling = members.any(|member| member.assignment != member.target_assignment);
@@ -343,12 +384,13 @@ fn print_members(groups: Vec<DescribeGroupResponse>, format: OutputFormat) {
                 assignment,
                 target,
                 partitions,
+                pause::paused_topics(group.pause.as_ref()),
             ]);
         }
     }
     rows.hide_in_table(format, |heading, is_empty| match heading {
         "protocol" | "epoch" | "assigned epoch" | "member epoch" | "coordinator" | "partitions" => true,
-        "instance" => is_empty,
+        "instance" | "paused topics" => is_empty,
         "target" => is_empty || !is_reconciling,
         _ => false,
     });

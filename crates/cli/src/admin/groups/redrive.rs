@@ -11,7 +11,7 @@ use protocol::grpc::v1::{
 };
 use record_filter::RecordFilter;
 
-use crate::admin::{ConnectionArgs, OutputFormat, OutputTable, response_of};
+use crate::admin::{ConnectionArgs, OutputFormat, OutputTable, response_of, review};
 use crate::printable::eprint_line;
 
 /// Arguments of `ottla groups redrive`.
@@ -21,7 +21,7 @@ pub(super) struct RedriveArgs {
     topic: String,
     /// Deliver the records that this share group has given up without a dead letter again, and only to it. --all,
     /// --partition and --offset then select among those records.
-    #[arg(long, short, value_name = "ID", conflicts_with_all = ["filter", "to", "overwrite"])]
+    #[arg(long, short, value_name = "ID", conflicts_with_all = ["filter", "to", "overwrite", "discard"])]
     group: Option<String>,
     /// All dead letters that no earlier redrive has handled.
     #[arg(long, required_unless_present_any = ["offset", "filter"], conflicts_with = "offset")]
@@ -45,6 +45,9 @@ pub(super) struct RedriveArgs {
     /// Send a record to a compacted topic even if its key has another value there, or was deleted.
     #[arg(long)]
     overwrite: bool,
+    /// Mark the dead letters as handled without sending them, for example because their originals are gone.
+    #[arg(long, conflicts_with_all = ["to", "overwrite", "again"])]
+    discard: bool,
     /// Send the records.
     #[arg(long)]
     execute: bool,
@@ -65,6 +68,7 @@ struct Summary {
     handled_before: u64,
     unmatched: u64,
     filtered_without_content: u64,
+    warnings: Vec<String>,
 }
 
 impl Summary {
@@ -72,6 +76,7 @@ impl Summary {
     fn add(&mut self, topic: &str, response: &RedriveResponse) {
         self.handled_before += response.handled_before;
         self.unmatched += response.unmatched;
+        self.warnings.clone_from(&response.warnings);
         self.filtered_without_content += response.filtered_without_content;
         for record in &response.records {
             if record.problem.is_empty() {
@@ -136,7 +141,11 @@ impl RedriveArgs {
                 to_topic: self.to.clone().unwrap_or_default(),
                 overwrite: self.overwrite,
             };
-            let response = response_of(client.redrive_with_options(options).await)?;
+            let response = response_of(if self.discard {
+                client.discard_dead_letters(options).await
+            } else {
+                client.redrive_with_options(options).await
+            })?;
             summary.add(&self.topic, &response);
             ensure!(
                 response.error.is_empty(),
@@ -163,17 +172,29 @@ impl RedriveArgs {
             return super::given_up::redrive(target, request, self.partition).await;
         }
         let filter = RecordFilter::parse(self.filter.as_deref().unwrap_or_default(), protocol::wall_ms())?;
-        for hint in filter.hints() {
-            eprint_line!("ottla: hint: {hint}");
-        }
-        // Unlike a search, a redrive cannot be undone.
+        // The broker refuses this too, unless it runs the previous release.
         ensure!(
             !self.execute || filter.hints().is_empty(),
-            "nothing was sent, because the filter is ambiguous. Follow the hint, or put literal text in double quotes"
+            "nothing was sent, because the filter is ambiguous: {}. Follow the hint, or put literal text in double quotes",
+            filter.hints().join("; ")
         );
         let mut summary = Summary::default();
         let outcome = self.send(target, &mut summary).await;
-        summary.print(target.output);
+        if self.discard {
+            let mut rows = OutputTable::new(["topic", "discarded"]);
+            rows.push([
+                self.topic.as_str().into(),
+                summary
+                    .destinations
+                    .values()
+                    .map(|sent| sent.records)
+                    .sum::<u64>()
+                    .into(),
+            ]);
+            rows.print(target.output);
+        } else {
+            summary.print(target.output);
+        }
         outcome?;
         let is_empty = summary.destinations.is_empty() && summary.problems == 0;
         if summary.handled_before > 0 {
@@ -197,14 +218,19 @@ impl RedriveArgs {
         if summary.unmatched > 0 {
             eprint_line!("ottla: the filter left {} for a later redrive", summary.unmatched);
         }
+        review::print(&summary.warnings);
+        let action = if self.discard {
+            "discard the letters"
+        } else {
+            "send the records back"
+        };
         if is_empty {
             eprint_line!("ottla: there is nothing to send back");
         } else if !self.execute {
-            eprint_line!("warning: every group that reads these topics gets the records again");
-            if self.overwrite {
-                eprint_line!("warning: in a compacted topic, they replace newer values of their keys");
-            }
-            eprint_line!("ottla: nothing was changed; add --execute to send the records back");
+            eprint_line!("ottla: nothing was changed; add --execute to {action}");
+        }
+        if summary.problems > 0 && !self.discard {
+            eprint_line!("ottla: --discard marks letters as handled without sending them");
         }
         Ok(if summary.problems == 0 {
             ExitCode::SUCCESS

@@ -8,15 +8,16 @@ use protocol::grpc::v1::{AssignedTopic, EarliestOffset, LatestOffset, ResetGroup
 
 use super::{OutputFormat, failure, response_of};
 use crate::admin::output::OutputTable;
-use crate::admin::{AuthenticatedAdminClient, check, timestamp};
+use crate::admin::{AuthenticatedAdminClient, check, review, timestamp};
 use crate::printable::eprint_line;
 
 /// Arguments of `ottla groups reset-offsets`.
 #[derive(Debug, clap::Args)]
 pub(super) struct ResetOffsetsArgs {
-    /// The group id. The group must have no members.
+    /// The group id.
     group: String,
-    /// Only this topic, as `topic` or `topic:0,1`. Default: all partitions with a committed offset.
+    /// Only this topic, as `topic` or `topic:0,1`. Default: all partitions of the group's topics, or with --shift-by those
+    /// that have a committed offset.
     #[arg(long = "topic", value_name = "TOPIC[:PARTITIONS]")]
     topics: Vec<String>,
     #[command(flatten)]
@@ -24,6 +25,9 @@ pub(super) struct ResetOffsetsArgs {
     /// Stop at the last stable offset, so that `read_committed` consumers skip no part of an open transaction.
     #[arg(long)]
     read_committed: bool,
+    /// Make running consumers join again and resume at the new offsets. A paused group does not need it.
+    #[arg(long)]
+    remove_members: bool,
     /// Apply the new offsets.
     #[arg(long, conflicts_with = "dry_run")]
     execute: bool,
@@ -80,6 +84,7 @@ impl ResetOffsetsArgs {
             to,
             execute: self.execute,
             read_committed: self.read_committed,
+            remove_members: self.remove_members,
         })
     }
 }
@@ -103,7 +108,7 @@ pub(super) async fn run(
     request: ResetGroupOffsetsRequest,
     format: OutputFormat,
 ) -> anyhow::Result<ExitCode> {
-    let (group, executed) = (request.group_id.clone(), request.execute);
+    let (group, executed, removes) = (request.group_id.clone(), request.execute, request.remove_members);
     let reply = response_of(client.reset_group_offsets(request).await);
     let reply = if executed {
         // Without a response, it is unknown whether the reset was applied.
@@ -114,9 +119,6 @@ pub(super) async fn run(
     check(reply.error.as_ref())?;
     let mut rows = OutputTable::new(["group", "topic", "partition", "before", "after"]);
     let mut code = ExitCode::SUCCESS;
-    if reply.offsets.is_empty() {
-        eprint_line!("ottla: group {group} has no offset to reset; name a topic with --topic");
-    }
     for offset in reply.offsets {
         if let Some(message) = failure(offset.error.as_ref()) {
             eprint_line!("ottla: {}-{}: {message}", offset.topic, offset.partition);
@@ -132,8 +134,22 @@ pub(super) async fn run(
         ]);
     }
     rows.print(format);
-    if !executed {
-        eprint_line!("ottla: nothing was changed; add --execute to apply the new offsets");
+    review::print(&reply.warnings);
+    if executed || code != ExitCode::SUCCESS {
+        return Ok(code);
+    }
+    if reply.refusal.is_empty() {
+        let removal = if reply.members > 0 && !removes {
+            "--remove-members "
+        } else {
+            ""
+        };
+        eprint_line!("ottla: nothing was changed; add {removal}--execute to apply the new offsets");
+    } else {
+        eprint_line!(
+            "ottla: nothing was changed, and --execute would be refused: {}",
+            reply.refusal
+        );
     }
     Ok(code)
 }

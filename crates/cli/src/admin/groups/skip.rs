@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use protocol::grpc::v1::SkipRecordRequest;
 
-use crate::admin::{AuthenticatedAdminClient, OutputFormat, OutputTable, check, response_of};
+use crate::admin::{AuthenticatedAdminClient, OutputFormat, OutputTable, check, response_of, review};
 use crate::printable::eprint_line;
 
 /// Arguments of `ottla groups skip`.
@@ -21,7 +21,8 @@ pub(super) struct SkipArgs {
     /// The record's offset. With it, repeating the command skips no second record. [default: the first unfinished record]
     #[arg(long, value_parser = clap::value_parser!(i64).range(0..))]
     offset: Option<i64>,
-    /// Make running consumers join again and resume at the committed offsets. A share group's members always stay.
+    /// Make running consumers join again and resume at the committed offsets. A paused group does not need it, and a share
+    /// group's members always stay.
     #[arg(long)]
     remove_members: bool,
     /// Skip the record.
@@ -55,6 +56,7 @@ impl SkipArgs {
             self.execute.into(),
         ]);
         rows.print(format);
+        review::print(&response.warnings);
         if !self.execute {
             if self.offset.is_none() {
                 eprint_line!(

@@ -1,4 +1,4 @@
-//! `ottla top`: the console's health, nodes, topics and groups, live in a terminal.
+//! `ottla top`: the console's health, nodes, topics, groups and clients, live in a terminal.
 //!
 //! `poll` publishes a `Snapshot`, keys change the `ViewState`, and `screen` draws the two.
 

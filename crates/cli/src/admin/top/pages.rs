@@ -1,4 +1,4 @@
-//! The columns and rows of the tables of topics, groups and nodes.
+//! The columns and rows of the tables of topics, groups, nodes and clients.
 
 use protocol::BrokerId;
 use protocol::grpc::v1::{BrokerLogDirectory, BrokerNode, LagTrend, QuorumReplica};
@@ -92,7 +92,10 @@ pub(super) fn groups(known: &ClusterSnapshot) -> Table {
             TableCell::statistic(newest.map(|lag| lag.seconds), units::duration),
             count(newest.map(|lag| lag.records as f64)),
             trend,
-            TableCell::text(&group.state),
+            match group.note.as_str() {
+                "paused" => TableCell::text("paused").colored(Color::Yellow),
+                _ => TableCell::text(&group.state),
+            },
         ]
     });
     Table {
@@ -110,6 +113,46 @@ pub(super) fn groups(known: &ClusterSnapshot) -> Table {
             .last
             .as_ref()
             .map_or("", |_| "No groups: `ottla consume TOPIC --group NAME` makes one."),
+    }
+}
+
+pub(super) fn clients(known: &ClusterSnapshot) -> Table {
+    let clients = known.clients.last.iter().flat_map(|listed| &listed.clients);
+    let rows = clients.map(|client| {
+        let total = client.total.clone().unwrap_or_default();
+        let id = TableCell::text(&client.client_id);
+        vec![
+            if client.throttled {
+                id.colored(Color::Yellow)
+            } else {
+                id
+            },
+            TableCell::text(
+                client
+                    .principal
+                    .strip_prefix("User:")
+                    .unwrap_or(&client.principal),
+            ),
+            bytes(total.written_seconds_ago.map(|_| total.bytes_in_per_second)),
+            bytes(total.read_seconds_ago.map(|_| total.bytes_out_per_second)),
+            TableCell::text(&client.host),
+            TableCell::text(client.topics.first().map_or("-", |used| used.topic.as_str())),
+            count(Some(client.connections.into())),
+        ]
+    });
+    Table {
+        columns: &[
+            Name("CLIENT"),
+            Text("USER", 10),
+            Statistic("IN/S", 8),
+            Statistic("OUT/S", 8),
+            Text("HOST", 15),
+            Text("BUSIEST TOPIC", 14),
+            Statistic("CONNS", 6),
+        ],
+        sorted_by: 2,
+        rows: rows.collect(),
+        if_empty: known.clients.last.as_ref().map_or("", |_| "No clients."),
     }
 }
 

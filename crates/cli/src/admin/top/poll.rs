@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use futures::{StreamExt, future::join_all, stream};
 use protocol::BrokerId;
 use protocol::grpc::v1::{
-    AdminDescribeQuorumRequest, DescribeBrokerRequest, DescribeGroupLagRequest, ListBrokersRequest,
-    ListGroupsRequest, ListTopicsRequest,
+    AdminDescribeQuorumRequest, ClientGrouping, DescribeBrokerRequest, DescribeGroupLagRequest,
+    ListBrokersRequest, ListClientsRequest, ListGroupsRequest, ListTopicsRequest,
 };
 use tokio::sync::watch::Sender;
 
@@ -25,12 +25,15 @@ const LAGS_PER_ROUND: usize = 100;
 const MAX_CONCURRENT_LAG_REQUESTS: usize = 8;
 /// The time budget for lag requests in one refresh, so that a hanging coordinator does not delay other updates.
 const LAG_TIME_BUDGET: Duration = Duration::from_secs(1);
+/// How often the clients are polled. Their list can be long, and its rates change slowly.
+const CLIENTS_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(
     mut brokers: BrokerAddressesToTry,
     interval: Duration,
     snapshot: Sender<ClusterSnapshot>,
 ) -> Infallible {
+    let mut clients_due = Instant::now();
     loop {
         match brokers.connection().await {
             Ok(BrokerConnection { address, client }) => {
@@ -44,6 +47,7 @@ pub(super) async fn run(
                     topics(client.clone(), &snapshot),
                     brokers_and_disks(&client, &snapshot),
                     groups_and_lags(&client, &snapshot),
+                    clients(client.clone(), &mut clients_due, &snapshot),
                 );
             }
             Err(why) => snapshot.send_modify(|known| known.disconnected = Some(why)),
@@ -69,6 +73,24 @@ async fn topics(mut client: AuthenticatedAdminClient, snapshot: &Sender<ClusterS
     };
     let response = call(client.list_topics(request)).await;
     snapshot.send_modify(|known| known.topics.update(response));
+}
+
+async fn clients(
+    mut client: AuthenticatedAdminClient,
+    due: &mut Instant,
+    snapshot: &Sender<ClusterSnapshot>,
+) {
+    if Instant::now() < *due {
+        return;
+    }
+    let request = ListClientsRequest {
+        include_recent: true,
+        grouping: ClientGrouping::ByClient.into(),
+        ..ListClientsRequest::default()
+    };
+    let response = call(client.list_clients(request)).await;
+    *due = Instant::now() + CLIENTS_INTERVAL;
+    snapshot.send_modify(|known| known.clients.update(response));
 }
 
 async fn brokers_and_disks(client: &AuthenticatedAdminClient, snapshot: &Sender<ClusterSnapshot>) {

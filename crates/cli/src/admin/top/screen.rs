@@ -19,6 +19,7 @@ use crate::printable::printable;
 
 const HELP: &str = "\
 g o, g t, g g, g n    overview, topics, groups, nodes
+g c                   clients; those that a quota delays are yellow
 Tab, Left, Right      the next or the previous page
 /                     search on this page; Enter keeps it, Esc ends it
 s                     sort by the next column (marked *)
@@ -37,7 +38,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, known: &ClusterSnapshot, view: &mut Vi
         Length(1),
     ];
     let [top, health, totals, body, notices, bottom] = Layout::vertical(heights).areas(frame.area());
-    let [tabs, source] = Layout::horizontal([Length(37), Fill(1)]).areas(top);
+    let [tabs, source] = Layout::horizontal([Length(47), Fill(1)]).areas(top);
     frame.render_widget(
         Tabs::new(PAGES.map(|(_, title, _)| title)).select(view.page as usize),
         tabs,
@@ -59,6 +60,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, known: &ClusterSnapshot, view: &mut Vi
         Page::Topics => pages::topics(known),
         Page::Groups => pages::groups(known),
         Page::Nodes => pages::nodes(known),
+        Page::Clients => pages::clients(known),
     };
     let table = table.filtered_and_sorted(view);
     let first = view.scroll(table.rows.len(), body.height.saturating_sub(2).into());
@@ -108,7 +110,12 @@ fn figures(health: &DescribeHealthResponse) -> Line<'static> {
 
 /// A notice that explains why the page is stale or incomplete.
 fn notice(known: &ClusterSnapshot, page: Page) -> Option<String> {
-    let ClusterSnapshot { topics, groups, .. } = known;
+    let ClusterSnapshot {
+        topics,
+        groups,
+        clients,
+        ..
+    } = known;
     let parts = [
         (
             Page::Topics,
@@ -124,10 +131,16 @@ fn notice(known: &ClusterSnapshot, page: Page) -> Option<String> {
         ),
         (Page::Nodes, "Brokers", &known.brokers.error, None),
         (Page::Nodes, "Controllers", &known.quorum.error, None),
+        (
+            Page::Clients,
+            "Clients",
+            &clients.error,
+            clients.last.as_ref().and_then(|last| last.unavailable.first()),
+        ),
     ];
     let mut shown = parts
         .into_iter()
-        .filter(|(of, ..)| page == Page::Overview || page == *of);
+        .filter(|(of, ..)| page == *of || (page == Page::Overview && *of != Page::Clients));
     known.disconnected.clone().or_else(|| {
         shown.find_map(|(_, name, error, missing)| match error {
             Some(error) => Some(format!("{name} are not up to date: {error}")),
@@ -139,7 +152,7 @@ fn notice(known: &ClusterSnapshot, page: Page) -> Option<String> {
 fn footer(view: &ViewState) -> Line<'static> {
     match view.mode {
         InputMode::Search => line(&format!("/{}_", view.search)),
-        InputMode::GoTo => line("go to: o overview  t topics  g groups  n nodes"),
+        InputMode::GoTo => line("go to: o overview  t topics  g groups  n nodes  c clients"),
         InputMode::Help => line("any key goes back").dim(),
         InputMode::Browse if view.search.is_empty() => {
             line("Tab next page  / search  s sort  ? help  q quit").dim()

@@ -6,7 +6,7 @@ use std::time::Instant;
 use protocol::BrokerId;
 use protocol::grpc::v1::{
     AdminDescribeQuorumResponse, BrokerLogDirectory, DescribeHealthResponse, LagSample, LagTrend,
-    ListBrokersResponse, ListGroupsResponse, ListTopicsResponse,
+    ListBrokersResponse, ListClientsResponse, ListGroupsResponse, ListTopicsResponse,
 };
 
 use crate::admin::bootstrap::CallError;
@@ -22,6 +22,7 @@ pub(super) struct ClusterSnapshot {
     pub(super) quorum: LastPollResult<AdminDescribeQuorumResponse>,
     pub(super) topics: LastPollResult<ListTopicsResponse>,
     pub(super) groups: LastPollResult<ListGroupsResponse>,
+    pub(super) clients: LastPollResult<ListClientsResponse>,
     /// The log directories of the brokers that reported them.
     pub(super) disks: HashMap<BrokerId, Vec<BrokerLogDirectory>>,
     /// The lag of each group, by group id.

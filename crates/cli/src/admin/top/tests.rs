@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use protocol::BrokerId;
 use protocol::grpc::v1::{
-    BrokerLogDirectory, BrokerNode, DescribeHealthResponse, GroupSummary, HealthProblem, LagSample, LagTrend,
-    ListBrokersResponse, TopicFigures, TopicSummary,
+    BrokerLogDirectory, BrokerNode, ClientTopicUse, ConnectedClient, DescribeHealthResponse, GroupSummary,
+    HealthProblem, LagSample, LagTrend, ListBrokersResponse, TopicFigures, TopicSummary,
 };
 use ratatui::{Terminal, backend::TestBackend, buffer::Cell, termion::input::TermRead};
 
@@ -120,7 +120,7 @@ fn the_overview_fits_an_80_by_24_terminal() {
     assert_eq!(
         screen(&cluster(), ""),
         [
-            "Overview │ Topics │ Groups │ Nodes b1:9092, 7 s ago",
+            "Overview │ Topics │ Groups │ Nodes │ Clients b1:9092, 7 s ago",
             "All is well.",
             "in - out - stored 0 B offline 0 under-replicated 0",
             "NODE* STATE LEADS SIZE FREE USED DIRECTORY",
@@ -148,7 +148,7 @@ fn keys_switch_pages_sort_and_search() {
         ("gg", "billing"),
         ("\t\t", "billing"),
         ("gn/fenced", "broker 10"),
-        ("?", "Tab, Left"),
+        ("?", "g c"),
         ("gt?q", "orders"),
     ] {
         let lines = screen(&cluster(), keys);
@@ -157,6 +157,38 @@ fn keys_switch_pages_sort_and_search() {
     for key in b"q\x03".keys() {
         assert!(ViewState::default().press(key.unwrap()).is_break());
     }
+}
+
+#[test]
+fn the_busiest_writer_is_the_first_client() {
+    let mut known = cluster();
+    for (id, rate) in [("batch", 10.0), ("web", 2048.0)] {
+        let used = ClientTopicUse {
+            topic: "orders".to_owned(),
+            bytes_in_per_second: rate,
+            written_seconds_ago: Some(0.0),
+            ..Default::default()
+        };
+        known
+            .clients
+            .last
+            .get_or_insert_default()
+            .clients
+            .push(ConnectedClient {
+                client_id: id.to_owned(),
+                principal: "User:shop".to_owned(),
+                host: "10.0.0.1".to_owned(),
+                connections: 3,
+                total: Some(used.clone()),
+                topics: vec![used],
+                ..Default::default()
+            });
+    }
+    let lines = screen(&known, "gc");
+    assert!(
+        lines[4].starts_with("web shop 2.0 KiB - 10.0.0.1 orders"),
+        "{lines:#?}"
+    );
 }
 
 #[test]
@@ -209,7 +241,7 @@ fn control_characters_in_names_are_escaped() {
 fn small_terminals_drop_columns_without_truncating_numbers() {
     assert_eq!(screen_of_size(&cluster(), "gt", (40, 10))[4], "orders ok 3.0 GiB");
     for size in [(1, 1), (3, 50), (200, 2), (20, 6)] {
-        let after_every_page = screen_of_size(&cluster(), "\tj\tj\tj\t??", size);
+        let after_every_page = screen_of_size(&cluster(), "\tj\tj\tj\tj\t??", size);
         assert_eq!(after_every_page, screen_of_size(&cluster(), "", size));
     }
 }

@@ -11,15 +11,17 @@ pub(super) enum Page {
     Topics,
     Groups,
     Nodes,
+    Clients,
 }
 
 /// The pages in display order, each with its title and its shortcut key, which is pressed after `g` as in the web
 /// console.
-pub(super) const PAGES: [(Page, &str, char); 4] = [
+pub(super) const PAGES: [(Page, &str, char); 5] = [
     (Page::Overview, "Overview", 'o'),
     (Page::Topics, "Topics", 't'),
     (Page::Groups, "Groups", 'g'),
     (Page::Nodes, "Nodes", 'n'),
+    (Page::Clients, "Clients", 'c'),
 ];
 
 /// How the next key press is interpreted.

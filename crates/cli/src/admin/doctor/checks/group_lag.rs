@@ -46,8 +46,21 @@ pub(super) fn check(cluster: &CollectedClusterDiagnostics, report: &mut DoctorRe
             group.diagnosis.as_ref().filter(|found| !found.title.is_empty())?,
         ))
     });
-    let (mut unread, mut lagging): (Vec<_>, Vec<_>) =
-        named.partition(|(_, found)| found.cause() == LagCause::NoMember);
+    let (paused, named): (Vec<_>, Vec<_>) = named.partition(|(_, found)| found.cause() == LagCause::Paused);
+    // A forgotten pause stops an application for good, so each one is named.
+    for (group, found) in paused {
+        let (id, records) = (&group.group_id, units::count(group.records));
+        let problem = format!("Group {id} has a lag of {records}. {}", found.explanation);
+        note(
+            CheckKind::PausedGroup,
+            format!("group {id}"),
+            problem,
+            &found.next_step,
+        );
+    }
+    let (mut unread, mut lagging): (Vec<_>, Vec<_>) = named
+        .into_iter()
+        .partition(|(_, found)| found.cause() == LagCause::NoMember);
     // Within one rank, the groups with the oldest records stay first.
     lagging.sort_by_key(|(_, found)| rank(found.cause()));
     for (group, found) in lagging.iter().take(MAX_GROUPS) {
@@ -91,7 +104,7 @@ fn rank(cause: LagCause) -> u8 {
         LagCause::Rebalances => 0,
         LagCause::StuckPartition | LagCause::OpenTransaction => 1,
         LagCause::Quota | LagCause::HotPartition | LagCause::TooSlow => 2,
-        LagCause::NoMember | LagCause::CauseUnknown => 3,
+        LagCause::NoMember | LagCause::Paused | LagCause::CauseUnknown => 3,
     }
 }
 
