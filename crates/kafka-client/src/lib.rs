@@ -28,6 +28,7 @@ mod groups;
 mod mock;
 mod offsets;
 mod pool;
+mod produce;
 mod redirect;
 mod response;
 mod routing;

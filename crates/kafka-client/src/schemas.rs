@@ -168,6 +168,30 @@ pub(super) const SCHEMAS: &[ResponseSchema] = &[
         ],
     ),
     ResponseSchema::new(
+        ApiKey::InitProducerId,
+        4..=4,
+        &[THROTTLE_TIME, ERROR_CODE, all(I64), all(I16)],
+    ),
+    ResponseSchema::new(
+        ApiKey::Produce,
+        9..=9,
+        &[
+            all(array(&Struct(&[
+                all(STR),
+                all(array(&Struct(&[
+                    all(I32), // index
+                    ERROR_CODE,
+                    all(I64),                                        // base offset
+                    all(I64),                                        // append time
+                    all(I64),                                        // log start offset
+                    all(array(&Struct(&[all(I32), all(NULL_STR)]))), // errors of records
+                    ERROR_MESSAGE,
+                ]))),
+            ]))),
+            THROTTLE_TIME,
+        ],
+    ),
+    ResponseSchema::new(
         ApiKey::DeleteRecords,
         2..=2,
         &[

@@ -129,6 +129,8 @@ fn every_schema_agrees_with_the_decoder_and_rejects_damage() {
         check_schema::<kafka::DescribeUserScramCredentialsRequest>,
         check_schema::<kafka::DescribeLogDirsRequest>,
         check_schema::<kafka::DeleteRecordsRequest>,
+        check_schema::<kafka::InitProducerIdRequest>,
+        check_schema::<kafka::ProduceRequest>,
         check_schema::<kafka::IncrementalAlterConfigsRequest>,
         check_schema::<kafka::ShareGroupHeartbeatRequest>,
         check_schema::<kafka::CreateDelegationTokenRequest>,

@@ -1,5 +1,6 @@
 //! Tests the fields of a JSON value without building the whole document, and compares integers without rounding.
 
+use std::cell::Cell;
 use std::cmp::Ordering;
 use std::fmt;
 
@@ -160,6 +161,25 @@ impl JsonPath {
             PathStep::Name(name) => Some(name),
             PathStep::AnyElement => None,
         }
+    }
+
+    /// Whether the path leads to at most one field.
+    pub(super) fn is_single(&self) -> bool {
+        !self.0.contains(&PathStep::AnyElement)
+    }
+
+    /// The text of the field at this path, if the whole is JSON and has one.
+    pub(super) fn find<'a>(&self, json: &'a [u8]) -> Option<&'a [u8]> {
+        let place = Cell::new((0, 0));
+        let note = |found: &RawValue| {
+            place.set((
+                found.get().as_ptr().addr() - json.as_ptr().addr(),
+                found.get().len(),
+            ));
+            true
+        };
+        self.satisfies(json, &note)
+            .then(|| &json[place.get().0..][..place.get().1])
     }
 
     /// Whether the text is JSON, and has a field at this path that passes the test.

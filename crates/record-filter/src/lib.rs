@@ -13,13 +13,18 @@
 //! Any client with read access can send a filter. Recursion is therefore limited to [`MAX_DEPTH`], and matching never
 //! backtracks, so its time is linear in the record's size.
 
+pub mod export;
+mod field;
 mod foreign_syntax;
 mod json;
 mod parse;
+mod partition_list;
 mod payload;
 mod term;
 
+pub use field::RecordField;
 pub use parse::{FilterError, MAX_CHARS, MAX_DEPTH, MAX_TERMS};
+pub use partition_list::parse_partition_list;
 pub use payload::{Payload, PayloadFormat};
 use term::{BytesField, FilterCondition};
 
@@ -74,6 +79,25 @@ impl RecordFilter {
                 .has_term(|term| matches!(term, FilterCondition::Json(BytesField::Key, ..))),
             self.expression
                 .has_term(|term| matches!(term, FilterCondition::Json(BytesField::Value, ..))),
+        ]
+    }
+
+    /// Whether the filter reads the key, and whether it reads the value.
+    pub fn reads_payloads(&self) -> [bool; 2] {
+        use FilterCondition::{Bytes, Json, Text};
+        [
+            self.expression.has_term(|term| {
+                matches!(
+                    term,
+                    Text(_) | Bytes(BytesField::Key, _) | Json(BytesField::Key, ..)
+                )
+            }),
+            self.expression.has_term(|term| {
+                matches!(
+                    term,
+                    Text(_) | Bytes(BytesField::Value, _) | Json(BytesField::Value, ..)
+                )
+            }),
         ]
     }
 

@@ -107,14 +107,7 @@ struct FilterParser<'a> {
 }
 
 pub(super) fn parse(text: &str, now_ms: i64) -> Result<RecordFilter, FilterError> {
-    let mut parser = FilterParser {
-        text,
-        at: 0,
-        depth: 0,
-        terms: 0,
-        now_ms,
-        guesses: Vec::new(),
-    };
+    let mut parser = FilterParser::new(text, now_ms);
     let parsed = parser.whole();
     let mut guesses = parser.guesses;
     // In `status = paid`, the guess about `status` explains the error at `=`.
@@ -133,7 +126,34 @@ pub(super) fn parse(text: &str, now_ms: i64) -> Result<RecordFilter, FilterError
     })
 }
 
+/// Parses the left-hand side of a comparison by itself, unless it is a number of the record, such as its offset.
+pub(super) fn payload_field(name: &str) -> Option<(BytesField, Option<JsonPath>)> {
+    const REST: &str = "= 0";
+    let comparison = format!("{name:.MAX_CHARS$} {REST}");
+    let mut parser = FilterParser::new(&comparison, 0);
+    match parser
+        .field()
+        .ok()?
+        .filter(|_| parser.rest() == REST && name.len() <= MAX_CHARS)?
+    {
+        FilterField::Bytes(part) => Some((part, None)),
+        FilterField::Json(part, path) => Some((part, Some(path))),
+        FilterField::Number(_) => None,
+    }
+}
+
 impl<'a> FilterParser<'a> {
+    fn new(text: &'a str, now_ms: i64) -> Self {
+        Self {
+            text,
+            at: 0,
+            depth: 0,
+            terms: 0,
+            now_ms,
+            guesses: Vec::new(),
+        }
+    }
+
     fn whole(&mut self) -> Result<FilterExpression, FilterError> {
         if self.text.chars().count() > MAX_CHARS {
             return Err(self.error(format!("it has more than {MAX_CHARS} characters")));

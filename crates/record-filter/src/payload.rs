@@ -36,6 +36,18 @@ impl PayloadFormat {
         }
         binary_integer(bytes).map_or(Self::Bytes, Self::Integer)
     }
+
+    /// The bytes as text, in their most likely format.
+    pub fn shown(bytes: &[u8]) -> String {
+        match Self::of(bytes) {
+            Self::Text | Self::Json => String::from_utf8_lossy(bytes).into(),
+            Self::Integer(number) => number.to_string(),
+            Self::Bytes => {
+                let pairs: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+                pairs.join(" ")
+            }
+        }
+    }
 }
 
 /// A key or a value, after any decoding with a schema.

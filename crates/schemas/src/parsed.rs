@@ -24,6 +24,18 @@ pub enum JsonStyle {
     /// A form that is easier to filter and to type. Avro wraps a union only if it has several branches other than null. A
     /// decimal is a number, or a string if it has more than 15 digits. Protobuf keeps the schema's names, and quotes no integer.
     Readable,
+    /// For decoding in a worker: the readable form, or an error if that would lack some of the data.
+    Lossless,
+}
+
+impl JsonStyle {
+    /// The form of the JSON, and whether it must have all the data.
+    pub(crate) fn form(self) -> (Self, bool) {
+        match self {
+            Self::Lossless => (Self::Readable, true),
+            other => (other, false),
+        }
+    }
 }
 
 #[derive(Debug)]

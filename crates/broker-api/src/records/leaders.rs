@@ -62,3 +62,27 @@ pub(super) async fn read(
         }
     }
 }
+
+/// Like [`read`], and also returns the isolation level that was used. Only a read of committed records names the aborted
+/// transactions, so the other level is used only beyond the last stable offset.
+pub(super) async fn read_with_outcomes(
+    service: &CallerScopedBrokerService,
+    grant: AuthorizationGrant,
+    tp: TopicPartition,
+    from: Offset,
+    max_bytes: usize,
+    includes_uncommitted: bool,
+) -> Result<(FetchedRecords, FetchIsolation), ErrorCode> {
+    let mut wanted = ReadFromLeaderParams {
+        tp,
+        from,
+        isolation: FetchIsolation::ReadCommitted,
+        max_bytes,
+    };
+    let mut found = read(service, grant, wanted).await?;
+    if includes_uncommitted && found.records.is_empty() {
+        wanted.isolation = FetchIsolation::ReadUncommitted;
+        found = read(service, grant, wanted).await?;
+    }
+    Ok((found, wanted.isolation))
+}

@@ -18,6 +18,7 @@ mod resend;
 mod search;
 mod selection;
 pub(crate) mod status;
+mod tally;
 mod write;
 
 use std::sync::Arc;
@@ -31,9 +32,9 @@ use protocol::grpc::v1::records_server::{Records, RecordsServer};
 use protocol::grpc::v1::{
     Acks as WireAcks, CommitRequest, CommitResponse, CommittedRequest, CommittedResponse,
     Compression as WireCompression, DescribeDestinationRequest, DescribeDestinationResponse, FetchRequest,
-    FetchResponse, IsolationLevel, ProduceManyResponse, ProduceRequest, ProduceResponse, ProducedRecord,
-    RedriveRequest, RedriveResponse, RedriveWithOptionsRequest, ResendRequest, ResendResponse, SearchRequest,
-    SearchResponse,
+    FetchResponse, FindRequest, FindResponse, IsolationLevel, ProduceManyResponse, ProduceRequest,
+    ProduceResponse, ProducedRecord, RedriveRequest, RedriveResponse, RedriveWithOptionsRequest,
+    ResendRequest, ResendResponse, SearchRequest, SearchResponse,
 };
 use replication::Acks;
 use security::quota::QuotaKey;
@@ -314,28 +315,33 @@ fn compression(value: i32) -> Result<Compression, Status> {
 
 /// Rejects unknown enum values, which a newer client may send.
 fn known<E>(value: Result<E, UnknownEnumValue>, what: &str) -> Result<E, Status> {
-    value.map_err(|unknown| {
-        let why = format!("unknown {what} {}", unknown.0);
-        status::refused(ErrorCode::InvalidRequest, why)
-    })
+    value.map_err(|unknown| invalid(format!("unknown {what} {}", unknown.0)))
+}
+
+fn invalid(why: impl Into<String>) -> Status {
+    status::refused(ErrorCode::InvalidRequest, why)
 }
 
 type FetchStream = ReceiverStream<Result<FetchResponse, Status>>;
 type SearchStream = ReceiverStream<Result<SearchResponse, Status>>;
+type FindStream = ReceiverStream<Result<FindResponse, Status>>;
 
 protocol::grpc::implement_service! {
     impl Records for RecordsService {
         type FetchStream = FetchStream;
         type SearchStream = SearchStream;
+        type FindStream = FindStream;
 
         fn produce(ProduceRequest) -> ProduceResponse;
         fn produce_many(Streaming<ProduceRequest>) -> ProduceManyResponse;
         fn fetch(FetchRequest) -> FetchStream;
         fn search(SearchRequest) -> SearchStream;
+        fn find(FindRequest) -> FindStream;
         fn resend(ResendRequest) -> ResendResponse;
         fn describe_destination(DescribeDestinationRequest) -> DescribeDestinationResponse;
         fn redrive(RedriveRequest) -> RedriveResponse;
         fn redrive_with_options(RedriveWithOptionsRequest) -> RedriveResponse;
+        fn discard_dead_letters(RedriveWithOptionsRequest) -> RedriveResponse;
         fn commit(CommitRequest) -> CommitResponse;
         fn committed(CommittedRequest) -> CommittedResponse;
     }
@@ -382,6 +388,13 @@ impl RecordsService {
         result
     }
 
+    async fn find(&self, mut request: Request<FindRequest>) -> Result<Response<FindStream>, Status> {
+        let audit = self.auditor().begin("Find", &mut request);
+        let result = self.measured("Records.Find", self.begin_find(request)).await;
+        audit.finish_stream(result.as_ref().err());
+        result
+    }
+
     async fn resend(&self, mut request: Request<ResendRequest>) -> Result<Response<ResendResponse>, Status> {
         let audit = self.auditor().begin("Resend", &mut request);
         let result = self.measured("Records.Resend", self.copy_record(request)).await;
@@ -410,7 +423,21 @@ impl RecordsService {
         mut request: Request<RedriveWithOptionsRequest>,
     ) -> Result<Response<RedriveResponse>, Status> {
         let audit = self.auditor().begin("RedriveWithOptions", &mut request);
-        let result = self.measured("Records.Redrive", self.redrive_part(request)).await;
+        let result = self
+            .measured("Records.Redrive", self.redrive_part(request, false))
+            .await;
+        audit.finish(&result);
+        result
+    }
+
+    async fn discard_dead_letters(
+        &self,
+        mut request: Request<RedriveWithOptionsRequest>,
+    ) -> Result<Response<RedriveResponse>, Status> {
+        let audit = self.auditor().begin("DiscardDeadLetters", &mut request);
+        let result = self
+            .measured("Records.Redrive", self.redrive_part(request, true))
+            .await;
         audit.finish(&result);
         result
     }

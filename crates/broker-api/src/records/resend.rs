@@ -4,15 +4,16 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use metadata::Topic;
-use protocol::batch::{BatchBuilder, BatchIterator, put_record};
+use protocol::batch::{BatchBuilder, BatchHeader, BatchIterator, put_record};
 use protocol::grpc::v1::{ResendRequest, ResendResponse};
 use protocol::{ErrorCode, Offset, PartitionIndex, TopicPartition, key_hash};
 use replication::{AbortedTransaction, FetchIsolation, FetchedRecords};
+use security::acl::Operation;
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
 use super::batches::IdempotentSequence;
-use super::fetch::{BatchDecodeError, confirmed_view, open_walk, timestamp, topic_to_read};
+use super::fetch::{BatchDecodeError, check_topic_id, confirmed_view, open_walk, timestamp, topic_to_read};
 use super::partitioner::Partitioner;
 use super::write::{append_once, topic_to_write};
 use super::{RecordsService, deadline, destination, leaders, status, within_quota};
@@ -58,6 +59,12 @@ impl RecordsService {
             &request.to_topic
         };
         let mut partition = request.to_partition;
+        // A mistyped name must not create a topic.
+        let view = confirmed_view(&service, to, partition).await?;
+        if view.topic_named(to, Operation::Write).err() == Some(ErrorCode::UnknownTopicOrPartition) {
+            let why = format!("topic {to:?} does not exist");
+            return Err(status::refused(ErrorCode::UnknownTopicOrPartition, why));
+        }
         if let (None, Some(key)) = (partition, &record.key) {
             let (topic, grant) = topic_to_write(&service, to, None).await?;
             let hash = destination::key_hash(&service, grant, &topic).await?;
@@ -106,15 +113,32 @@ impl RecordsService {
     }
 }
 
+/// Reads the record to resend. Its copy is committed, so it has to be committed too.
 async fn find(service: &CallerScopedBrokerService, request: &ResendRequest) -> Result<StoredRecord, Status> {
     let (topic, partition, offset) = (&request.topic, request.partition, request.offset);
+    let place = format!("{topic}-{partition} at offset {offset}");
     let found = read_record(service, topic, partition, offset).await?;
-    let missing = || {
-        Status::not_found(format!(
-            "there is no record at {topic}-{partition} at offset {offset}"
-        ))
+    let view = service.known_view()?;
+    let source = topic_to_read(&view, topic)?;
+    check_topic_id(&source, &request.topic_id)?;
+    let found = found.ok_or_else(|| Status::not_found(format!("there is no record at {place}")))?;
+    let tp = TopicPartition::new(source.id, PartitionIndex(partition));
+    let read = leaders::read_with_outcomes(service, source.grant, tp, Offset(offset), 1, true).await;
+    let (read, isolation) =
+        read.map_err(|error| status::refused(error, format!("the record of {place} cannot be read")))?;
+    let problem = match BatchHeader::parse(&read.records) {
+        Ok(header) if !header.is_transactional() => return Ok(found.record),
+        Ok(header) if isolation == FetchIsolation::ReadCommitted => {
+            if !AbortedTransactionFilter::new(read.aborted).hides(&header) {
+                return Ok(found.record);
+            }
+            "was aborted, so consumers must never get it"
+        }
+        _ => "is not known to be committed yet; retry when it has ended",
     };
-    Ok(found.ok_or_else(missing)?.record)
+    Err(Status::failed_precondition(format!(
+        "the transaction of the record of {place} {problem}"
+    )))
 }
 
 pub(super) async fn read_record(

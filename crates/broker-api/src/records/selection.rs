@@ -1,12 +1,13 @@
-//! Filters stored records, and decodes them with the schema registry, for Search and Fetch.
+//! Filters stored records, and decodes them with the schema registry, for Search, Find and Fetch.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use protocol::batch::BatchHeader;
 use protocol::grpc::v1::{DecodedPayload, DisplayFormat, FetchedRecord, RecordDisplay};
 use protocol::records::RecordView;
-use protocol::{ErrorCode, PartitionIndex, wall_ms};
+use protocol::{PartitionIndex, wall_ms};
 use record_filter::{FilterInput, Payload, PayloadFormat, RecordFilter};
 use schemas::RegistryError;
 use schemas::payload::{FramedPayload, RecordPart};
@@ -14,7 +15,8 @@ use tokio_util::sync::DropGuard;
 use tonic::Status;
 
 use super::fetch::{BatchDecodeError, BatchRecordIterator, fetched, timestamp};
-use super::status;
+use super::invalid;
+use super::tally::RecordCounter;
 use broker::service::schemas::{DecodedPart, RecordDecoder};
 
 /// Records are decoded in groups, because each call to a schema worker costs two context switches. These limits keep the JSON
@@ -26,6 +28,8 @@ const GROUPS_WITHOUT_EXCERPTS: u8 = 16;
 
 /// A record's fields, and its bytes.
 type Record<'a> = (&'a RecordView, &'a [u8]);
+/// A record's key and value, if they have schemas.
+type DecodedRecord = (Option<DecodedPart>, Option<DecodedPart>);
 
 /// The batch from which records are selected.
 #[derive(Clone, Copy)]
@@ -36,12 +40,28 @@ pub(super) struct SelectedBatch<'a> {
     pub(super) cut_to: Option<usize>,
 }
 
+/// What becomes of a match.
+#[derive(Debug)]
+pub(super) enum SelectionOutput {
+    /// It is returned with what the decoder has made of it, if there is one.
+    Shown,
+    /// It is returned as it is stored.
+    Stored,
+    /// It is returned with the JSON of this decoder, which refuses to lose data.
+    Exported(Box<RecordDecoder>),
+    /// It is only counted, for the topic with this index.
+    Count(Arc<RecordCounter>, u32),
+}
+
 /// The records that a client wants, and whether it wants them decoded.
 #[derive(Debug)]
 pub(super) struct RecordSelection {
-    filter: RecordFilter,
+    filter: Arc<RecordFilter>,
     is_unfiltered: bool,
     decoder: Option<RecordDecoder>,
+    /// Whether the decoder is applied to keys, and whether it is applied to values.
+    decoded_parts: [bool; 2],
+    output: SelectionOutput,
     includes_undecoded: bool,
     /// See [`RecordFilter::sufficient_fields`].
     sufficient_fields: Option<Vec<String>>,
@@ -114,6 +134,33 @@ fn decode_parts(
     Ok(parts)
 }
 
+/// Decodes the keys and the values of some records, as far as `parts` asks for them.
+fn decode_records(
+    decoder: &RecordDecoder,
+    parts: [bool; 2],
+    records: &[Record<'_>],
+) -> Result<impl Iterator<Item = DecodedRecord> + use<>, BatchDecodeError> {
+    let decode = |part, is_wanted: bool| {
+        if !is_wanted || records.is_empty() {
+            return Ok(vec![None; records.len()]);
+        }
+        decode_parts(decoder, part, records).map_err(|error| BatchDecodeError::Unfinished(error.message))
+    };
+    Ok(decode(RecordPart::Key, parts[0])?
+        .into_iter()
+        .zip(decode(RecordPart::Value, parts[1])?))
+}
+
+/// A record's key and value as filters see them.
+fn payloads<'a>(
+    (view, bytes): Record<'a>,
+    key: Option<&'a DecodedPart>,
+    value: Option<&'a DecodedPart>,
+) -> [Option<Payload<'a>>; 2] {
+    [(view.key, key), (view.value, value)]
+        .map(|(range, decoded)| payload(range.map(|range| range.of(bytes)), decoded))
+}
+
 fn truncated(mut decoded: DecodedPayload, limit: usize) -> Box<DecodedPayload> {
     if decoded.json.len() > limit {
         decoded.json_bytes = Some(decoded.json.len() as u32);
@@ -127,16 +174,37 @@ fn truncated(mut decoded: DecodedPayload, limit: usize) -> Box<DecodedPayload> {
 impl RecordSelection {
     pub(super) fn new(filter: &str, decoder: Option<RecordDecoder>) -> Result<Self, Status> {
         let is_unfiltered = filter.trim().is_empty();
-        let filter = RecordFilter::parse(filter, wall_ms())
-            .map_err(|error| status::refused(ErrorCode::InvalidRequest, error.to_string()))?;
+        let filter = RecordFilter::parse(filter, wall_ms()).map_err(|error| invalid(error.to_string()))?;
         Ok(Self {
             sufficient_fields: filter.sufficient_fields(),
             groups_without_excerpts: AtomicU8::new(0),
-            filter,
+            filter: Arc::new(filter),
             is_unfiltered,
+            decoded_parts: [decoder.is_some(); 2],
             decoder,
+            output: SelectionOutput::Shown,
             includes_undecoded: false,
         })
+    }
+
+    /// The same filter for one of several topics. It decodes only the parts that the filter or the output needs.
+    pub(super) fn for_topic(&self, decoder: RecordDecoder, output: SelectionOutput) -> Self {
+        let of_output = match &output {
+            SelectionOutput::Shown => [true; 2],
+            SelectionOutput::Stored | SelectionOutput::Exported(_) => [false; 2],
+            SelectionOutput::Count(counter, _) => counter.reads_payloads(),
+        };
+        let of_filter = self.filter.reads_payloads();
+        Self {
+            filter: Arc::clone(&self.filter),
+            is_unfiltered: self.is_unfiltered,
+            decoder: Some(decoder),
+            decoded_parts: [0, 1].map(|part| of_filter[part] || of_output[part]),
+            output,
+            includes_undecoded: false,
+            sufficient_fields: self.sufficient_fields.clone(),
+            groups_without_excerpts: AtomicU8::new(0),
+        }
     }
 
     /// Also selects the records that have a [`Self::decoding_problem`].
@@ -193,12 +261,16 @@ impl RecordSelection {
     }
 
     pub(super) fn decodes(&self) -> bool {
-        self.decoder.is_some()
+        self.decoded_parts.contains(&true) || matches!(self.output, SelectionOutput::Exported(_))
     }
 
-    /// A guard that stops the decoding when it is dropped.
-    pub(super) fn cancel_on_drop(&self) -> Option<DropGuard> {
-        self.decoder.as_ref().map(RecordDecoder::cancel_on_drop)
+    /// Guards that stop the decoding when they are dropped.
+    pub(super) fn cancel_on_drop(&self) -> [Option<DropGuard>; 2] {
+        let of_export = match &self.output {
+            SelectionOutput::Exported(decoder) => Some(&**decoder),
+            _ => None,
+        };
+        [self.decoder.as_ref(), of_export].map(|decoder| decoder.map(RecordDecoder::cancel_on_drop))
     }
 
     /// Reads the next records of a batch that `is_wanted` accepts, and appends those that match the filter to `matches`. Returns
@@ -229,21 +301,28 @@ impl RecordSelection {
         let last = read();
         let records = copies.iter().map(|(view, range)| (view, &copied[range.clone()]));
         let records = records.chain(last.iter().flatten().map(|view| (view, walk.record())));
-        let Some(decoder) = &self.decoder else {
+        let Some(decoder) = self.decoder.as_ref().filter(|_| self.decodes()) else {
             matches.extend(records.filter_map(|(view, bytes)| self.select(batch, view, bytes, None, None)));
             return Ok(last?.is_some());
         };
         let mut records: Vec<_> = records.collect();
         self.rule_out_by_excerpts(decoder, batch, &mut records);
-        let decode = |part| {
-            let decoded = decode_parts(decoder, part, &records);
-            decoded.map_err(|error| BatchDecodeError::Unfinished(error.message))
-        };
-        let decoded = decode(RecordPart::Key)?
-            .into_iter()
-            .zip(decode(RecordPart::Value)?);
-        for (&(view, bytes), (key, value)) in records.iter().zip(decoded) {
-            matches.extend(self.select(batch, view, bytes, key, value));
+        let decoded = decode_records(decoder, self.decoded_parts, &records)?;
+        let selected = records.into_iter().zip(decoded);
+        if let SelectionOutput::Exported(lossless) = &self.output {
+            let is_match = |(record, (key, value)): &(Record<'_>, DecodedRecord)| {
+                self.is_match(batch, *record, payloads(*record, key.as_ref(), value.as_ref()))
+            };
+            let records: Vec<_> = selected.filter(is_match).map(|(record, _)| record).collect();
+            for (&record, (key, value)) in records.iter().zip(decode_records(lossless, [true; 2], &records)?)
+            {
+                matches.push_back(self.returned(batch, record, key, value));
+            }
+        } else {
+            matches.extend(
+                selected
+                    .filter_map(|((view, bytes), (key, value))| self.select(batch, view, bytes, key, value)),
+            );
         }
         Ok(last?.is_some())
     }
@@ -282,7 +361,7 @@ impl RecordSelection {
                 .map(|body| excerpts.get(body.as_ref().and_then(|_| indexes.next())?));
             records.retain(|&(view, bytes)| {
                 excerpts.next().flatten().is_none_or(|(json, times)| {
-                    self.is_match(batch, (view, bytes), None, Some(Payload::decoded(json, times)))
+                    self.is_match(batch, (view, bytes), [None, Some(Payload::decoded(json, times))])
                 })
             });
         }
@@ -294,60 +373,85 @@ impl RecordSelection {
     fn is_match(
         &self,
         batch: SelectedBatch<'_>,
-        (view, bytes): Record<'_>,
-        key: Option<Payload<'_>>,
-        value: Option<Payload<'_>>,
+        record: Record<'_>,
+        payloads: [Option<Payload<'_>>; 2],
     ) -> bool {
-        self.filter.matches(&FilterInput {
-            partition: batch.partition.get(),
-            offset: batch.header.base_offset.get() + i64::from(view.offset_delta),
-            timestamp_ms: timestamp(batch.header, view),
-            key,
-            value,
-            headers: &view.headers(bytes),
-        })
+        self.is_unfiltered || with_input(batch, record, payloads, |input| self.filter.matches(input))
     }
 
-    /// The record that `view` describes in `bytes`, if it matches the filter.
+    /// The record that `view` describes in `bytes`, if it matches the filter and is to be returned.
     fn select(
         &self,
         batch: SelectedBatch<'_>,
         view: &RecordView,
         bytes: &[u8],
-        decoded_key: Option<DecodedPart>,
-        decoded_value: Option<DecodedPart>,
+        key: Option<DecodedPart>,
+        value: Option<DecodedPart>,
     ) -> Option<FetchedRecord> {
-        let SelectedBatch { header, cut_to, .. } = batch;
-        let [key, value] = [view.key, view.value].map(|range| range.map(|range| range.of(bytes)));
-        let is_match = self.is_match(
-            batch,
-            (view, bytes),
-            payload(key, decoded_key.as_ref()),
-            payload(value, decoded_value.as_ref()),
-        );
-        let limit = cut_to.unwrap_or(usize::MAX);
+        let payloads = payloads((view, bytes), key.as_ref(), value.as_ref());
+        if let SelectionOutput::Count(counter, topic) = &self.output {
+            with_input(batch, (view, bytes), payloads, |input| {
+                if self.filter.matches(input) {
+                    counter.add(*topic, input);
+                }
+            });
+            return None;
+        }
+        let is_match = self.is_match(batch, (view, bytes), payloads);
         if !is_match && !self.includes_undecoded {
             return None;
         }
-        let mut record = fetched(header, view, bytes, cut_to);
-        if self.decodes() {
-            let (key, key_times) = display(key, decoded_key.as_ref(), limit);
-            let (value, value_times) = display(value, decoded_value.as_ref(), limit);
-            let headers = record
-                .headers
-                .iter()
-                .map(|header| format_of(header.value.as_deref()).into())
-                .collect();
-            record.display = Some(Box::new(RecordDisplay {
-                key,
-                value,
-                headers,
-                key_times,
-                value_times,
-            }));
+        let record = self.returned(batch, (view, bytes), key, value);
+        (is_match || self.decoding_problem(&record).is_some()).then_some(record)
+    }
+
+    fn returned(
+        &self,
+        SelectedBatch { header, cut_to, .. }: SelectedBatch<'_>,
+        (view, bytes): Record<'_>,
+        decoded_key: Option<DecodedPart>,
+        decoded_value: Option<DecodedPart>,
+    ) -> FetchedRecord {
+        let (mut record, limit) = (fetched(header, view, bytes, cut_to), cut_to.unwrap_or(usize::MAX));
+        match self.output {
+            SelectionOutput::Stored => return record,
+            SelectionOutput::Shown if self.decodes() => {
+                let [key, value] = [view.key, view.value].map(|range| range.map(|range| range.of(bytes)));
+                let (key, key_times) = display(key, decoded_key.as_ref(), limit);
+                let (value, value_times) = display(value, decoded_value.as_ref(), limit);
+                let headers = record
+                    .headers
+                    .iter()
+                    .map(|header| format_of(header.value.as_deref()).into())
+                    .collect();
+                record.display = Some(Box::new(RecordDisplay {
+                    key,
+                    value,
+                    headers,
+                    key_times,
+                    value_times,
+                }));
+            }
+            _ => {}
         }
         record.decoded_key = decoded_key.map(|decoded| truncated(decoded.payload, limit));
         record.decoded_value = decoded_value.map(|decoded| truncated(decoded.payload, limit));
-        (is_match || self.decoding_problem(&record).is_some()).then_some(record)
+        record
     }
+}
+
+fn with_input<T>(
+    batch: SelectedBatch<'_>,
+    (view, bytes): Record<'_>,
+    [key, value]: [Option<Payload<'_>>; 2],
+    read: impl FnOnce(&FilterInput<'_>) -> T,
+) -> T {
+    read(&FilterInput {
+        partition: batch.partition.get(),
+        offset: batch.header.base_offset.get() + i64::from(view.offset_delta),
+        timestamp_ms: timestamp(batch.header, view),
+        key,
+        value,
+        headers: &view.headers(bytes),
+    })
 }

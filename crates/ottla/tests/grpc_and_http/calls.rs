@@ -227,6 +227,7 @@ fn offsets_can_be_committed_and_fetched_through_every_broker() {
         for broker in 1..=3 {
             let request = CommitRequest {
                 group_id: "by-hand".to_owned(),
+                expected_metadata: None,
                 offsets: vec![offset(broker - 1, i64::from(broker) * 10), offset(99, 1)],
             };
             let response = cluster

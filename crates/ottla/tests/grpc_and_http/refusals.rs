@@ -142,6 +142,7 @@ fn invalid_offset_commits_are_rejected() {
         };
         let commit = |offsets| CommitRequest {
             group_id: "refused".to_owned(),
+            expected_metadata: None,
             offsets,
         };
         for broker in 1..=3 {
@@ -189,6 +190,7 @@ fn oversized_offset_requests_are_rejected() {
             };
             let commit = CommitRequest {
                 group_id: "bounded".to_owned(),
+                expected_metadata: None,
                 offsets: vec![offset],
             };
             let commit = client.commit(commit).await;

@@ -56,16 +56,22 @@ impl LoadedSchema {
             )),
             TaskKind::Decode { sizes, style } => {
                 let bodies = sizes.iter().map_while(|&size| data.split_off(..size));
-                let decoded = bodies.map(|body| parsed.decode_body(body, *style, false));
+                let (style, is_lossless) = style.form();
+                let decoded = bodies.map(|body| parsed.decode_body(body, style, is_lossless));
                 return Ok(ConvertedPayloads::serialize(decoded));
             }
             TaskKind::Excerpts { sizes, names } => {
                 let bodies = sizes.iter().map_while(|&size| data.split_off(..size));
                 return Ok(parsed.excerpts(bodies, names).serialize());
             }
-            TaskKind::DecodeUnframed { sizes, message } => {
+            TaskKind::DecodeUnframed {
+                sizes,
+                message,
+                is_lossless,
+            } => {
                 let bodies = sizes.iter().map_while(|&size| data.split_off(..size));
-                let decoded = bodies.map(|body| parsed.decode_unframed(message.as_deref(), body, false));
+                let decoded =
+                    bodies.map(|body| parsed.decode_unframed(message.as_deref(), body, *is_lossless));
                 return Ok(ConvertedPayloads::serialize(decoded));
             }
             TaskKind::Rows(request) if self.source.origin == SchemaOrigin::Embedded => {

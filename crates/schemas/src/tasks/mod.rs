@@ -53,6 +53,7 @@ pub(crate) enum TaskKind {
     DecodeUnframed {
         sizes: Vec<usize>,
         message: Option<String>,
+        is_lossless: bool,
     },
     /// A [`RowBatch`] for the payloads that the data consists of. It has a binary format of its own.
     Rows(RowRequest),
@@ -189,11 +190,16 @@ impl SchemaSource {
         runner: &dyn TaskRunner,
         bodies: &[&[u8]],
         message: Option<&str>,
+        is_lossless: bool,
     ) -> Result<Vec<DecodedBody>, RegistryError> {
         let (sizes, message) = (checked_sizes(bodies)?, message.map(str::to_owned));
         self.convert(
             runner,
-            TaskKind::DecodeUnframed { sizes, message },
+            TaskKind::DecodeUnframed {
+                sizes,
+                message,
+                is_lossless,
+            },
             bodies,
             ConvertedPayload::into_body,
         )

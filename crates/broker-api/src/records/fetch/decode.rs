@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 use protocol::batch::{self, BatchHeader, Compression, TimestampType};
-use protocol::grpc::v1::{FetchedRecord, RecordHeader};
+use protocol::grpc::v1::{FetchedRecord, RecordHeader, RecordOutcome};
 use protocol::records::{
     DecompressionLimits, RecordByteRange, RecordIterator, RecordIteratorError, RecordView,
     RequiredOffsetDeltaOrder, open,
@@ -275,6 +275,9 @@ pub(in crate::records) fn fetched(
     let fits = fits.count();
     let headers_left_out = (headers.len() - fits) as u32;
     headers.truncate(fits);
+    let has_binary_key = headers.iter().any(|(key, _)| str::from_utf8(key).is_err());
+    let binary_keys = headers.iter().filter(|_| has_binary_key);
+    let binary_header_keys = binary_keys.map(|(key, _)| Bytes::copy_from_slice(key)).collect();
     FetchedRecord {
         offset: header.base_offset.get() + i64::from(view.offset_delta),
         timestamp_ms: timestamp(header, view),
@@ -293,6 +296,8 @@ pub(in crate::records) fn fetched(
         decoded_key: None,
         decoded_value: None,
         display: None,
+        outcome: RecordOutcome::Committed.into(),
+        binary_header_keys,
     }
 }
 

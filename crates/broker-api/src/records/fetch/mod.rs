@@ -12,8 +12,8 @@ use memory_budget::Share;
 use metadata::Topic;
 use protocol::grpc::v1::offset_query::At;
 use protocol::grpc::v1::{
-    EarliestOffset, FetchRequest, FetchResponse, KafkaError, LatestOffset, OffsetAnswer, OffsetQuery,
-    fetch_partition, fetch_request,
+    EarliestOffset, FetchPartition, FetchRequest, FetchResponse, KafkaError, LatestOffset, OffsetAnswer,
+    OffsetQuery, fetch_partition, fetch_request,
 };
 use protocol::{ErrorCode, Offset, PartitionIndex};
 use replication::FetchIsolation;
@@ -24,7 +24,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status};
 
 use super::selection::RecordSelection;
-use super::{RecordsService, deadline, isolation, status};
+use super::{RecordsService, deadline, invalid, isolation, status};
 use broker::relay::code_of;
 use broker::service::{AuthorizedMetadataView, AuthorizedTopic, CallerScopedBrokerService, ForwardingPolicy};
 pub use decode::{BatchDecodeError, PartiallyReadBatch, RecordChunk};
@@ -54,10 +54,18 @@ impl RecordsService {
     ) -> Result<ReceiverStream<Result<FetchResponse, Status>>, Status> {
         let of_client = deadline::of_client(request.metadata());
         let service = self.service(&request);
-        let request = request.into_inner();
+        let mut request = request.into_inner();
         let last = request.partitions.iter().map(|wanted| wanted.partition).max();
         let view = confirmed_view(&service, &request.topic, last).await?;
         let topic = topic_to_read(&view, &request.topic)?;
+        if !request.partition_list.trim().is_empty() {
+            let listed = record_filter::parse_partition_list(&request.partition_list, topic.partitions.len());
+            let listed = listed.map_err(invalid)?.into_iter();
+            request.partitions.extend(listed.map(|partition| FetchPartition {
+                partition,
+                start: None,
+            }));
+        }
         let starts = starts(&request, &topic)?;
         let decoder = request
             .decode
@@ -80,6 +88,7 @@ impl RecordsService {
             max_bytes: (max_bytes as usize).min(Share::GrpcFetches.bytes() / 64),
             cut_to: request.cut_to_bytes.map(|bytes| bytes as usize),
             selection,
+            newest_records: request.newest_records,
             ahead: self.ahead.clone(),
             deadline: of_client,
         };
@@ -119,6 +128,15 @@ pub(super) fn topic_to_read<'a>(
             ErrorCode::TopicAuthorizationFailed => status::refused(error, view.denial()),
             _ => status::refused(error, format!("topic {name:?} does not exist")),
         })
+}
+
+/// Fails if the client names the id of a topic that has been deleted and created again.
+pub(super) fn check_topic_id(topic: &Topic, expected: &str) -> Result<(), Status> {
+    if expected.is_empty() || expected == topic.id.to_string() {
+        return Ok(());
+    }
+    let why = format!("topic {} was deleted and created again", topic.name);
+    Err(status::refused(ErrorCode::UnknownTopicId, why))
 }
 
 /// Resolves start positions to offsets at the partitions' leaders.

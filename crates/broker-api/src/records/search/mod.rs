@@ -4,9 +4,15 @@
 //! records therefore arrive immediately, however large it is, and a client can resume where the last round ended. There
 //! is no read-ahead: a round starts when the client has accepted the previous response.
 
+mod bounds;
+mod export;
+mod find;
 mod merge;
 mod ranges;
 mod scan;
+mod scanner;
+mod timeline;
+mod topics;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,14 +22,10 @@ use std::time::Duration;
 use futures::{StreamExt, TryStreamExt, stream};
 use metadata::Topic;
 use prost::Message;
-use protocol::grpc::v1::offset_query::At;
 use protocol::grpc::v1::{
-    EarliestOffset, FoundRecord, LatestOffset, OffsetAnswer, OffsetQuery, SearchEnd, SearchOrder,
-    SearchProgress, SearchRequest, SearchResponse,
+    FoundRecord, SearchEnd, SearchOrder, SearchProgress, SearchRequest, SearchResponse,
 };
-use protocol::{ErrorCode, Offset, PartitionIndex, TopicId, TopicPartition};
 use replication::FetchIsolation;
-use security::acl::Operation;
 use security::quota::QuotaKey;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
@@ -31,12 +33,14 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
 
-use super::{RecordsService, deadline, fetch, isolation, known, leaders, status};
+use super::{RecordsService, deadline, fetch, isolation, known};
 use crate::records::selection::RecordSelection;
-use broker::service::{CallerScopedBrokerService, TopicRef};
+use bounds::{BoundsQuery, PartitionBounds};
+use broker::service::CallerScopedBrokerService;
 use merge::{PartitionMatches, merge, outranked};
 use ranges::{AdaptiveOffsetsPerScan, OffsetRange, ResultOrder};
 use scan::{RangeMatches, SearchCriteria, SearchScanCounters};
+use scanner::TopicScanner;
 
 /// The default and maximum number of matching records that a search returns.
 const RECORDS: (u32, u32) = (50, 1000);
@@ -79,11 +83,7 @@ impl RecordSearchLimits {
 
 /// The state of one search.
 struct RecordSearch {
-    service: CallerScopedBrokerService,
-    searches: RecordSearchLimits,
-    topic: TopicId,
-    wanted: Arc<SearchCriteria>,
-    isolation: FetchIsolation,
+    scanner: TopicScanner,
     left: Vec<OffsetRange>,
     pace: AdaptiveOffsetsPerScan,
     limit: usize,
@@ -130,13 +130,16 @@ impl RecordsService {
             until_ms: request.until_timestamp_ms.unwrap_or(i64::MAX),
             // Each partition buffers at least one record, so this bounds the total.
             cut_to: cut_to.min(MAX_BUFFERED_MATCH_BYTES / left.len().max(1)),
+            includes_uncommitted: isolation(request.isolation)? == FetchIsolation::ReadUncommitted,
         };
         let search = RecordSearch {
-            service,
-            searches: self.searches.clone(),
-            topic: topic.id,
-            wanted: Arc::new(wanted),
-            isolation: isolation(request.isolation)?,
+            scanner: TopicScanner {
+                service,
+                limits: self.searches.clone(),
+                topic: topic.id,
+                name: topic.name.clone(),
+                wanted: Arc::new(wanted),
+            },
             progress: SearchProgress {
                 total: left.iter().map(|range| range.offsets()).sum(),
                 ..SearchProgress::default()
@@ -152,22 +155,30 @@ impl RecordsService {
     }
 }
 
+/// Runs a search until it ends, the client disconnects or the broker stops, and sends its error if it has one.
+async fn stream_until_stopped<T>(
+    out: &mpsc::Sender<Result<T, Status>>,
+    stop: &CancellationToken,
+    search: impl Future<Output = Result<(), Status>>,
+) {
+    let failure = tokio::select! {
+        () = out.closed() => return,
+        () = stop.cancelled() => Status::unavailable("this broker is shutting down; continue the search on another \
+         broker, with the offset ranges in the last response's \
+         `remaining` field"),
+        outcome = search => match outcome {
+            Ok(()) => return,
+            Err(failure) => failure,
+        },
+    };
+    // The client may already have disconnected.
+    let _ = out.send(Err(failure)).await;
+}
+
 impl RecordSearch {
-    /// Runs until the search ends, the client disconnects or the broker stops.
     async fn run(mut self, out: mpsc::Sender<Result<SearchResponse, Status>>, stop: CancellationToken) {
-        let _decoding = self.wanted.selection.cancel_on_drop();
-        let failure = tokio::select! {
-            () = out.closed() => return,
-            () = stop.cancelled() => Status::unavailable("this broker is shutting down; continue the search on another \
-             broker, with the offset ranges in the last response's \
-             `remaining` field"),
-            outcome = self.search(&out) => match outcome {
-                Ok(()) => return,
-                Err(failure) => failure,
-            },
-        };
-        // The client may already have disconnected.
-        let _ = out.send(Err(failure)).await;
+        let _decoding = self.scanner.wanted.selection.cancel_on_drop();
+        stream_until_stopped(&out, &stop, self.search(&out)).await;
     }
 
     async fn search(&mut self, out: &mpsc::Sender<Result<SearchResponse, Status>>) -> Result<(), Status> {
@@ -179,8 +190,9 @@ impl RecordSearch {
                 .last_mut()
                 .expect("a response always exists, at least to report progress");
             last.progress = Some(self.progress.clone());
-            last.filter_hints = self.wanted.selection.hints().to_vec();
-            for response in responses {
+            last.filter_hints = self.scanner.wanted.selection.hints().to_vec();
+            for mut response in responses {
+                response.topic_id = self.scanner.topic.to_string();
                 if out.send(Ok(response)).await.is_err() {
                     return Ok(());
                 }
@@ -194,14 +206,17 @@ impl RecordSearch {
     /// Runs one scan pass of the search: reads the next offset range of each partition, and returns the matching
     /// records.
     async fn round(&mut self) -> Result<(Vec<FoundRecord>, SearchEnd), Status> {
-        self.service.wait_for_quota(QuotaKey::ConsumerByteRate).await;
+        self.scanner
+            .service
+            .wait_for_quota(QuotaKey::ConsumerByteRate)
+            .await;
         // The semaphore is never closed.
-        let _turn = self.searches.rounds.acquire().await;
-        let order = self.wanted.order;
+        let _turn = self.scanner.limits.rounds.acquire().await;
+        let order = self.scanner.wanted.order;
         let missing = self.limit - self.progress.found as usize;
         let room = MAX_BUFFERED_MATCH_BYTES / self.left.len().max(1);
         // The first round of a search without a filter takes exactly the records that it needs.
-        let is_exact = self.progress.scanned == 0 && self.wanted.selection.is_unfiltered();
+        let is_exact = self.progress.scanned == 0 && self.scanner.wanted.selection.is_unfiltered();
         let mut skipped = BTreeSet::new();
         if is_exact && self.left.len() > 2 * missing {
             let firsts = self.scan_each(|left| {
@@ -250,6 +265,7 @@ impl RecordSearch {
         let records = records.into_iter().map(|(part, record)| FoundRecord {
             partition: part.partition.get(),
             record: Some(record),
+            topic: String::new(),
         });
         Ok((records.collect(), end))
     }
@@ -260,100 +276,8 @@ impl RecordSearch {
         part_of: impl Fn(OffsetRange) -> RangeMatches,
     ) -> Result<Vec<(PartitionMatches, SearchScanCounters)>, Status> {
         let parts: Vec<_> = self.left.iter().map(|&left| (left, part_of(left))).collect();
-        let scans = stream::iter(parts).map(|(left, part)| self.scan_range(left, part));
+        let scans = stream::iter(parts).map(|(left, part)| self.scanner.scan(left, part));
         scans.buffered(MAX_CONCURRENT_PARTITIONS).try_collect().await
-    }
-
-    async fn scan_range(
-        &self,
-        left: OffsetRange,
-        mut gathered: RangeMatches,
-    ) -> Result<(PartitionMatches, SearchScanCounters), Status> {
-        let tp = TopicPartition::new(self.topic, left.partition);
-        let mut reached = i64::MIN;
-        while let Some(next) = gathered.next(reached) {
-            // ACLs can change and the topic can be deleted while a search runs.
-            let view = self.service.known_view()?;
-            let topic = view.topic(&TopicRef::Id(self.topic), Operation::Read);
-            let grant = topic
-                .map_err(|error| {
-                    status::refused(
-                        error,
-                        "the topic is no longer readable: it was deleted, or the caller lost READ permission",
-                    )
-                })?
-                .grant;
-            let read = leaders::ReadFromLeaderParams {
-                tp,
-                from: Offset(next),
-                isolation: self.isolation,
-                max_bytes: gathered.read_size(next),
-            };
-            let read = match leaders::read(&self.service, grant, read).await {
-                Ok(read) => read,
-                // Retention has deleted these offsets in the meantime.
-                Err(ErrorCode::OffsetOutOfRange) => match self.first_offset(&view, tp).await? {
-                    first if first > next => {
-                        reached = first;
-                        continue;
-                    }
-                    _ => break,
-                },
-                Err(error) => {
-                    let why = format!("partition {} cannot be read at offset {next}", tp.partition);
-                    return Err(status::refused(error, why));
-                }
-            };
-            if read.records.is_empty() {
-                break;
-            }
-            let wanted = Arc::clone(&self.wanted);
-            let place = Arc::clone(&self.searches.scan_permits).acquire_owned().await;
-            let scan_permits = tokio::task::spawn_blocking(move || {
-                let reached = gathered.scan_batches(next, read, &wanted);
-                drop(place);
-                (gathered, reached)
-            });
-            let scans = scan_permits
-                .await
-                .map_err(|panic| Status::internal(panic.to_string()))?;
-            gathered = scans.0;
-            let at = scans.1.map_err(|error| {
-                let why = format!("partition {} after offset {next}: {error}", tp.partition);
-                status::refused(error.code(), why)
-            })?;
-            reached = at.max(next + 1);
-        }
-        let cost = gathered.cost;
-        let (part, records) = gathered.into_found();
-        Ok((PartitionMatches { left, part, records }, cost))
-    }
-
-    async fn first_offset(
-        &self,
-        view: &broker::service::AuthorizedMetadataView,
-        tp: TopicPartition,
-    ) -> Result<i64, Status> {
-        let topic = view.topic(&TopicRef::Id(tp.topic_id), Operation::Read);
-        let topic = topic.map_err(|error| {
-            status::refused(
-                error,
-                "the topic is no longer readable: it was deleted, or the caller lost READ permission",
-            )
-        })?;
-        let query = OffsetQuery {
-            topic: topic.name.to_string(),
-            partition: tp.partition.get(),
-            at: Some(At::Earliest(EarliestOffset {})),
-            read_committed: false,
-            first_record_from: None,
-        };
-        let deadline = Instant::now() + deadline::DEFAULT;
-        let responses = fetch::find(&self.service, vec![query], deadline).await?;
-        Ok(responses
-            .first()
-            .and_then(|response| response.offset)
-            .unwrap_or_default())
     }
 }
 
@@ -364,62 +288,26 @@ async fn find_ranges(
     topic: &Topic,
     deadline: Instant,
 ) -> Result<Vec<OffsetRange>, Status> {
-    let all = |partition: PartitionIndex| (partition, 0, i64::MAX);
-    let mut requested = Vec::new();
-    let mut seen = BTreeSet::new();
-    for range in &request.ranges {
-        let partition = PartitionIndex(range.partition);
-        if !topic.partitions.contains_key(&partition) {
-            let why = format!("topic {} has no partition {partition}", topic.name);
-            return Err(status::refused(ErrorCode::UnknownTopicOrPartition, why));
-        }
-        if !seen.insert(partition) {
-            let why = format!("partition {partition} is requested twice");
-            return Err(status::refused(ErrorCode::InvalidRequest, why));
-        }
-        let (_, from, until) = all(partition);
-        requested.push((
-            partition,
-            range.from_offset.unwrap_or(from),
-            range.until_offset.unwrap_or(until),
-        ));
-    }
-    if requested.is_empty() {
-        requested.extend(topic.partitions.keys().map(|&partition| all(partition)));
-    }
-    // No record precedes the first one at or after a time. But older ones can follow it, so the end time sets no end offset.
-    let ats = [
-        Some(At::Earliest(EarliestOffset {})),
-        Some(At::Latest(LatestOffset {})),
-        request.from_timestamp_ms.map(At::TimestampMs),
-    ];
-    let ats: Vec<At> = ats.into_iter().flatten().collect();
+    bounds::check(topic, &request.ranges)?;
+    let requested = match &request.ranges[..] {
+        [] => bounds::typed_ranges(
+            &request.partition_list,
+            &request.from_offset,
+            topic.partitions.len(),
+        )?,
+        ranges => ranges.to_vec(),
+    };
     let read_committed = isolation(request.isolation)? == FetchIsolation::ReadCommitted;
-    let queries = requested.iter().flat_map(|(partition, ..)| {
-        ats.iter().map(|&at| OffsetQuery {
-            topic: request.topic.clone(),
-            partition: partition.get(),
-            at: Some(at),
-            read_committed,
-            first_record_from: None,
-        })
-    });
-    let responses = fetch::find(service, queries.collect(), deadline).await?;
-    let ranges = requested.into_iter().zip(responses.chunks(ats.len()));
-    let ranges = ranges.map(|((partition, from, until), known)| {
-        let offset = |response: Option<&OffsetAnswer>| response.and_then(|response| response.offset);
-        let (first, end) = (
-            offset(known.first()).unwrap_or(0),
-            offset(known.get(1)).unwrap_or(0),
-        );
-        // If no record is at or after the timestamp, use the end offset.
-        let earliest = known.get(2).map_or(first, |found| found.offset.unwrap_or(end));
-        OffsetRange {
-            partition,
-            from: from.max(first).max(earliest),
-            until: until.min(end),
-        }
-    });
+    let query = BoundsQuery::new(request.from_timestamp_ms, read_committed);
+    let mut queries = Vec::new();
+    for range in &requested {
+        queries.extend(query.queries(&request.topic, range.partition));
+    }
+    let answers = fetch::find(service, queries, deadline).await?;
+    let ranges = requested
+        .into_iter()
+        .zip(answers.chunks(query.answers_per_partition()));
+    let ranges = ranges.map(|(requested, answers)| PartitionBounds::of(requested, answers).range);
     Ok(ranges.filter(|range| range.offsets() > 0).collect())
 }
 

@@ -96,6 +96,10 @@ impl AdaptiveOffsetsPerScan {
         self.0
     }
 
+    pub(super) fn at_most(self, offsets: i64) -> Self {
+        Self::new(self.0.min(offsets))
+    }
+
     /// The scan size for the next pass, after a pass that read `bytes` bytes for `offsets` offsets, with `partitions`
     /// partitions remaining.
     pub(super) fn after(self, bytes: u64, offsets: u64, partitions: usize) -> Self {

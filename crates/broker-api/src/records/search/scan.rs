@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use protocol::batch::{BatchHeader, BatchIterator};
-use protocol::grpc::v1::FetchedRecord;
+use protocol::grpc::v1::{FetchedRecord, RecordOutcome};
 use protocol::records::RecordView;
 use replication::FetchedRecords;
 
@@ -28,6 +28,8 @@ pub(super) struct SearchCriteria {
     pub(super) until_ms: i64,
     /// The maximum number of bytes returned for each key and value of a matching record.
     pub(super) cut_to: usize,
+    /// Whether the records of aborted and open transactions are marked instead of hidden.
+    pub(super) includes_uncommitted: bool,
 }
 
 /// The matches collected from one offset range.
@@ -45,6 +47,8 @@ pub(super) struct RangeMatches {
     records: VecDeque<FetchedRecord>,
     bytes: usize,
     pub(super) cost: SearchScanCounters,
+    /// Whether the next read names its aborted transactions, and has no open one.
+    pub(super) knows_outcomes: bool,
 }
 
 /// The amount of data that a search has read while scanning for matches.
@@ -55,6 +59,8 @@ pub(super) struct SearchScanCounters {
     pub(super) offsets: u64,
     /// The number of batches that are corrupt or have an oversized record.
     pub(super) unreadable: u64,
+    /// The number of offsets that were deleted before they were read.
+    pub(super) deleted: u64,
 }
 
 impl RangeMatches {
@@ -73,6 +79,7 @@ impl RangeMatches {
             records: VecDeque::new(),
             bytes: 0,
             cost: SearchScanCounters::default(),
+            knows_outcomes: true,
         }
     }
 
@@ -95,6 +102,16 @@ impl RangeMatches {
         bytes.clamp(1, READ_BYTES) as usize
     }
 
+    /// Notes that the read at `next` has found the log to start at `first`. The range takes in all that is deleted.
+    pub(super) fn skip_deleted(&mut self, mut next: i64, first: i64) {
+        if self.cost.bytes + self.cost.deleted == 0 {
+            (self.part.from, next) = (self.bounds.from, self.bounds.from);
+        }
+        let until = first.min(self.bounds.until);
+        self.part.until = self.part.until.max(until);
+        self.cost.deleted += until.abs_diff(next);
+    }
+
     /// The scanned range and its matches, in the requested order.
     pub(super) fn into_found(self) -> (OffsetRange, VecDeque<FetchedRecord>) {
         let records = match self.order {
@@ -106,22 +123,8 @@ impl RangeMatches {
 
     /// Adds a matching record. If that exceeds the record or byte limit, the matches that come last in the requested
     /// order are dropped, and the scanned offset range shrinks to exclude them.
-    fn keep(&mut self, record: FetchedRecord) {
-        let size = |record: &FetchedRecord| {
-            let headers = record.headers.iter();
-            let headers: usize = headers
-                .map(|header| 64 + header.key.len() + of(header.value.as_ref()))
-                .sum();
-            let decoded = [&record.decoded_key, &record.decoded_value].into_iter().flatten();
-            let decoded: usize = decoded.map(prost::Message::encoded_len).sum();
-            size_of::<FetchedRecord>()
-                + of(record.key.as_ref())
-                + of(record.value.as_ref())
-                + headers
-                + decoded
-                + record.display.as_ref().map_or(0, prost::Message::encoded_len)
-        };
-        self.bytes += size(&record);
+    pub(super) fn keep(&mut self, record: FetchedRecord) {
+        self.bytes += size_in_memory(&record);
         let offset = record.offset;
         self.records.push_back(record);
         let is_full = |this: &Self| this.records.len() >= this.limit.0 || this.bytes >= this.limit.1;
@@ -135,7 +138,7 @@ impl RangeMatches {
                     && (self.records.len() > self.limit.0 || self.bytes > self.limit.1)
                 {
                     let dropped = self.records.pop_front();
-                    self.bytes -= dropped.as_ref().map_or(0, size);
+                    self.bytes -= dropped.as_ref().map_or(0, size_in_memory);
                     self.part.from = self.records.front().map_or(self.part.from, |first| first.offset);
                 }
             }
@@ -164,10 +167,13 @@ impl RangeMatches {
             self.part.until = self.part.until.max(next.min(self.bounds.until));
             self.cost.bytes += batch.len() as u64;
             self.cost.offsets += next.abs_diff(start);
-            if aborted.hides(&header) {
-                continue;
-            }
-            match self.scan_batch(&header, &batch, wanted, began) {
+            let outcome = match aborted.hides(&header) {
+                true if !wanted.includes_uncommitted => continue,
+                true => RecordOutcome::Aborted,
+                false if header.is_transactional() && !self.knows_outcomes => RecordOutcome::Unknown,
+                false => RecordOutcome::Committed,
+            };
+            match self.scan_batch(&header, &batch, outcome, wanted, began) {
                 Err(error @ BatchDecodeError::Unfinished(_)) => return Err(error),
                 scanned => self.cost.unreadable += u64::from(scanned.is_err()),
             }
@@ -179,6 +185,7 @@ impl RangeMatches {
         &mut self,
         header: &BatchHeader,
         batch: &Bytes,
+        outcome: RecordOutcome,
         wanted: &SearchCriteria,
         began: Instant,
     ) -> Result<(), BatchDecodeError> {
@@ -201,10 +208,11 @@ impl RangeMatches {
             let has_more = wanted
                 .selection
                 .select_next(batch, &mut walk, is_wanted, &mut matches);
-            while let Some(record) = matches
+            while let Some(mut record) = matches
                 .pop_front()
                 .filter(|record| record.offset < self.part.until)
             {
+                record.set_outcome(outcome);
                 self.keep(record);
             }
             if wanted.selection.decodes() && began.elapsed() > BUDGET.1 {
@@ -221,8 +229,22 @@ impl RangeMatches {
     }
 }
 
-fn of(bytes: Option<&Bytes>) -> usize {
-    bytes.map_or(0, Bytes::len)
+/// The approximate size of a match in memory, which exceeds its size in a response.
+pub(super) fn size_in_memory(record: &FetchedRecord) -> usize {
+    let of = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+    let headers = record
+        .headers
+        .iter()
+        .map(|header| 64 + header.key.len() + of(&header.value));
+    let decoded = [&record.decoded_key, &record.decoded_value].into_iter().flatten();
+    size_of::<FetchedRecord>()
+        + of(&record.key)
+        + of(&record.value)
+        + headers
+            .chain(record.binary_header_keys.iter().map(Bytes::len))
+            .sum::<usize>()
+        + decoded.map(prost::Message::encoded_len).sum::<usize>()
+        + record.display.as_ref().map_or(0, prost::Message::encoded_len)
 }
 
 #[cfg(test)]
@@ -277,6 +299,7 @@ mod tests {
             from_ms: i64::MIN,
             until_ms: i64::MAX,
             cut_to: 2,
+            includes_uncommitted: false,
         }
     }
 

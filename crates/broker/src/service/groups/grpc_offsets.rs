@@ -246,6 +246,7 @@ impl CallerScopedBrokerService {
             let why = format!("broker {} is not the group's coordinator", self.broker_id());
             return Err(kafka_error(ErrorCode::NotCoordinator, why));
         }
+        let _turn = self.check_expected_metadata(request).await?;
         // As in the Kafka API, reject unknown partitions before calling the coordinator.
         let rejected: Vec<Option<KafkaError>> = request
             .offsets
@@ -599,6 +600,7 @@ mod tests {
     fn commit_requests_are_validated_and_limited() {
         let commit = |topic: &str, offsets| CommitRequest {
             group_id: "g".to_owned(),
+            expected_metadata: None,
             offsets: vec![
                 OffsetToCommit {
                     topic: topic.to_owned(),

@@ -212,7 +212,12 @@ impl RecordDecoder {
             return Ok(vec![DecodedPart::failed(0, error); bodies.len()]);
         };
         let mut decoded = self.decode_with(&snapshot, version, bodies, &|source, runner, bodies| {
-            source.decode_unframed(runner, bodies, schema.message_name.as_deref())
+            source.decode_unframed(
+                runner,
+                bodies,
+                schema.message_name.as_deref(),
+                self.style == JsonStyle::Lossless,
+            )
         })?;
         for part in &mut decoded {
             part.payload.unframed = Some(true);

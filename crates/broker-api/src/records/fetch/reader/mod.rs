@@ -58,6 +58,8 @@ pub(super) struct FetchStreamOptions {
     pub(super) cut_to: Option<usize>,
     /// The client's filter and decoder, if it has either.
     pub(super) selection: Option<Arc<RecordSelection>>,
+    /// The number of rows of a live display, for which the stream may skip ahead.
+    pub(super) newest_records: Option<u32>,
     pub(super) ahead: PrefetchBudget,
     /// The client's deadline.
     pub(super) deadline: Option<Instant>,

@@ -1,11 +1,12 @@
 //! Decodes a partition's polled records and sends them to the client, one message at a time. The partition's next
 //! offset advances with each message that the client accepts.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::batch::BatchIterator;
-use protocol::grpc::v1::FetchResponse;
+use protocol::grpc::v1::{FetchResponse, RecordOutcome};
 use protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 use replication::{FetchIsolation, FetchedRecords};
 use tokio::time::timeout;
@@ -54,7 +55,7 @@ impl FetchStreamReader {
         }
         let (mut message, mut bytes) = (FetchResponse::default(), 0);
         let mut last_sent = (cursor.next, cursor.epoch);
-        let mut fault = None;
+        let (mut fault, first, mut records) = (None, cursor.next, 0);
         let mut aborted = AbortedTransactionFilter::new(found.aborted);
         'batches: for batch in BatchIterator::new(found.records) {
             let (header, batch) = match batch {
@@ -79,7 +80,7 @@ impl FetchStreamReader {
                 let decoded = self
                     .decode(partition, &batch, open, cursor.next, room, is_first_in_message)
                     .await;
-                let (opened, part) = match decoded {
+                let (opened, mut part) = match decoded {
                     Ok(decoded) => decoded,
                     Err(error) => {
                         fault = Some(error);
@@ -90,6 +91,12 @@ impl FetchStreamReader {
                 if part.ends_batch || !part.records.is_empty() {
                     cursor.epoch = Some(part.epoch);
                 }
+                if header.is_transactional() && self.reading.isolation == FetchIsolation::ReadUncommitted {
+                    for record in &mut part.records {
+                        record.set_outcome(RecordOutcome::Unknown);
+                    }
+                }
+                records += part.records.len();
                 message.records.extend(part.records);
                 bytes += part.bytes;
                 if part.ends_batch {
@@ -102,6 +109,14 @@ impl FetchStreamReader {
                     return Ok(false);
                 }
                 (bytes, last_sent) = (0, (cursor.next, cursor.epoch));
+            }
+        }
+        if let (Some(rows), Some(end), None) = (self.reading.newest_records, cursor.end.or(end), &fault) {
+            message.skipped_offsets =
+                offsets_to_skip(rows, records, first.get()..cursor.next.get(), end.get());
+            if message.skipped_offsets > 0 {
+                (cursor.next, cursor.epoch) =
+                    (Offset(cursor.next.get() + message.skipped_offsets as i64), None);
             }
         }
         // Report the new offset even if compaction left no records.
@@ -178,6 +193,19 @@ impl FetchStreamReader {
             Ok(Err(_)) => Err(Status::cancelled("the client disconnected")),
             Err(_) => Ok(false),
         }
+    }
+}
+
+/// The offsets that a live display with this many `rows` does without, after a read of some offsets has returned `records`.
+/// The rarer the matches are, the more offsets remain, so a burst does not hide a rare one.
+fn offsets_to_skip(rows: u32, records: usize, read: Range<i64>, end: i64) -> u64 {
+    let wanted = read
+        .end
+        .abs_diff(read.start)
+        .saturating_mul(2 * u64::from(rows.max(1)));
+    match wanted.checked_div(records as u64) {
+        Some(kept) => u64::try_from(end - read.end).unwrap_or(0).saturating_sub(kept),
+        None => 0,
     }
 }
 
