@@ -1,14 +1,10 @@
 //! Makes untrusted text safe to print in a terminal or a log.
 
-use std::borrow::Cow;
 use std::io::Write;
-use std::sync::LazyLock;
 
-use regex::{Captures, Regex};
-
-/// Control characters, format characters (direction marks, zero width) and line separators.
-static INVISIBLE: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]").expect("a valid pattern"));
+use record_filter::export::INVISIBLE;
+pub use record_filter::export::escape_json;
+use regex::Captures;
 
 /// Whether the text has only spaces and visible ASCII characters, which is much quicker to check than [`INVISIBLE`].
 pub(crate) fn is_visible_ascii(text: &str) -> bool {
@@ -40,21 +36,6 @@ pub fn printable_record(bytes: &[u8]) -> String {
 /// only those below U+0020.
 pub fn printable_json(value: &serde_json::Value) -> String {
     escape_json(&format!("{value:#}")).into_owned()
-}
-
-/// Replaces the invisible characters of serialized JSON with `\u` escapes, and keeps its line breaks.
-pub fn escape_json(json: &str) -> Cow<'_, str> {
-    let escape = |found: &Captures<'_>| match &found[0] {
-        "\n" => "\n".to_owned(),
-        other => {
-            let units: Vec<_> = other
-                .encode_utf16()
-                .map(|unit| format!("\\u{unit:04x}"))
-                .collect();
-            units.concat()
-        }
-    };
-    INVISIBLE.replace_all(json, escape)
 }
 
 /// Writes one escaped line to standard error. A failure is ignored, because there is nowhere to report it.

@@ -3,6 +3,7 @@
 mod offset_lookup;
 
 use std::{
+    cell::OnceCell,
     ops::Range,
     process::ExitCode,
     sync::{
@@ -93,7 +94,8 @@ pub struct ConsumeArgs {
     /// Exit after printing this many records.
     #[arg(long, short)]
     pub(crate) count: Option<u64>,
-    /// Exit at the end of all partitions. With --group, only the assigned partitions count.
+    /// Exit at the end that each partition has now. Several topics are read one after the other. With --group, only the
+    /// assigned partitions count.
     #[arg(long, short)]
     pub(crate) exit: bool,
     /// Exit if no record arrives for this long.
@@ -155,8 +157,8 @@ impl ConsumeArgs {
             "--partition needs a single topic"
         );
         ensure!(
-            !self.exit || (self.topics.len() == 1 && !self.topics[0].starts_with('^')),
-            "--exit and --until need a single topic: end-of-partition events do not identify the topic"
+            !self.exit || !self.topics.iter().any(|topic| topic.starts_with('^')),
+            "--exit and --until need the topics' names; `ottla find` searches the topics that match a pattern"
         );
         let (format, config) = (self.record_format()?, self.config()?);
         let has_contact = Arc::new(AtomicBool::new(false));
@@ -168,14 +170,32 @@ impl ConsumeArgs {
             .enable_all()
             .build()
             .context("cannot start the tokio runtime")?;
+        let stop = OnceCell::new();
         let watch_signals = || {
             let _inside = signals.enter();
-            signals::watch()
+            let token = stop.get().cloned().map_or_else(signals::watch, Ok)?;
+            Ok(stop.get_or_init(|| token).clone())
         };
-        let consumed = match &self.group {
-            Some(group) => self.as_member(config, format, group, &has_contact, watch_signals),
-            None => self.assigned(config, format, &has_contact, watch_signals),
-        };
+        // librdkafka does not say in which topic a partition has ended, so the topics are read to their ends one by one.
+        let (topics, count) = (std::mem::take(&mut self.topics), self.count);
+        let topics_per_turn = if self.exit { 1 } else { topics.len().max(1) };
+        let consumed = topics
+            .chunks(topics_per_turn)
+            .enumerate()
+            .try_fold(0, |printed, (turn, topics)| {
+                if turn > 0
+                    && (count == Some(printed) || stop.get().is_some_and(CancellationToken::is_cancelled))
+                {
+                    return Ok(printed);
+                }
+                (self.topics, self.count) = (topics.to_vec(), count.map(|count| count - printed));
+                let (config, format) = (config.clone(), format.clone());
+                let consumed = match &self.group {
+                    Some(group) => self.as_member(config, format, group, &has_contact, watch_signals),
+                    None => self.assigned(config, format, &has_contact, watch_signals),
+                };
+                consumed.map(|more| printed + more)
+            });
         signals.shutdown_background();
         match consumed {
             // The reader closed the pipe, as `head` does.
@@ -417,13 +437,9 @@ impl ConsumeArgs {
             })
     }
 
-    /// Whether to stop at the end offsets of this moment. A consumer never reaches the moving end of a busy topic with a
-    /// delivery delay. Every user can see that such a topic has append times, but not its settings.
-    fn needs_fixed_ends(&self, record: &impl Message) -> bool {
-        match self.until {
-            None => self.exit && matches!(record.timestamp(), Timestamp::LogAppendTime(_)),
-            Some(until) => !matches!(until, EndPosition::Time(_)),
-        }
+    /// Whether to stop at the end offsets of this moment. A consumer never reaches the moving end of a busy topic.
+    fn needs_fixed_ends(&self) -> bool {
+        self.exit && !matches!(self.until, Some(EndPosition::Time(_)))
     }
 
     /// The timestamps to print. Producers choose them, so such records can be anywhere up to the end of a partition. A group has
@@ -493,7 +509,10 @@ impl ConsumeArgs {
             } else {
                 ""
             };
-            eprint_line!("ottla: none of {skipped} records matched the filter{advice}");
+            eprint_line!(
+                "ottla: none of {skipped} records matched the filter in {}{advice}",
+                self.topics[0]
+            );
         }
     }
 
@@ -532,7 +551,12 @@ impl ConsumeArgs {
             if window.is_some() && fixed_ends.is_none() {
                 fixed_ends = self.window_ends(consumer)?;
             }
-            let event = consumer.poll(POLL_TIMEOUT);
+            // The reader of a pipe gets all lines before this waits for more.
+            let mut event = consumer.poll(Duration::ZERO);
+            if event.is_none() {
+                printing.flush()?;
+                event = consumer.poll(POLL_TIMEOUT);
+            }
             if printing.has_joined() {
                 has_contact.store(true, Ordering::Relaxed);
             }
@@ -544,7 +568,7 @@ impl ConsumeArgs {
             }
             let mut end = self.until;
             if let Some(Ok(message)) = &event {
-                if fixed_ends.is_none() && self.needs_fixed_ends(message) {
+                if fixed_ends.is_none() && self.needs_fixed_ends() {
                     fixed_ends = Some(self.end_offsets(consumer)?);
                 }
                 let fixed = fixed_ends
@@ -554,7 +578,6 @@ impl ConsumeArgs {
             }
             match event {
                 None => {
-                    printing.flush()?;
                     if owes_delay_hint && last_record.elapsed() >= DELAY_HINT_AFTER {
                         owes_delay_hint = false;
                         self.explain_wait(consumer, fixed_ends.as_ref())?;

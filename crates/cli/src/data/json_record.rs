@@ -1,12 +1,10 @@
-//! The JSON form of a record, which `ottla consume --output json` prints and `ottla produce --input json` reads.
-//!
-//! A key or a value is a string if it is UTF-8. Otherwise it is Base64 in a field whose name ends in `_base64`. `null` is a
-//! missing key, a tombstone or a header without a value. A part that is decoded with a schema is that JSON itself, next to a
-//! field whose name ends in `_schema_id`.
+//! The JSON form of a record, which `ottla consume --output json` prints and `ottla produce --input json` reads. It is
+//! described in [`record_filter::export`].
 
 use anyhow::{Context, bail, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use rdkafka::Message;
+use record_filter::export::{ExportedPart, ExportedRecord};
 use serde::{Deserialize, Deserializer, de::IgnoredAny};
 use serde_json::{Value, value::RawValue};
 
@@ -16,59 +14,31 @@ use super::lines::InputRecord;
 use super::record_headers::readable_headers;
 use super::schema_codec::DecodedPart;
 use crate::admin::timestamp;
-use crate::printable::escape_json;
 
 /// Writes a record as one line of JSON, without the line's end.
 pub(super) fn write(out: &mut Vec<u8>, record: &impl Message, decoded: &DecodedRecord) {
-    let headers: Vec<String> = readable_headers(record.headers())
-        .map(|header| {
-            let (key, value) = (Value::from(header.key), field("value", header.value));
-            format!(r#"{{"key":{key},{value}}}"#)
-        })
-        .collect();
-    let line = format!(
-        r#"{{"topic":{},"partition":{},"offset":{},"timestamp":{},{},"headers":[{}],{}}}"#,
-        Value::from(record.topic()),
-        record.partition(),
-        record.offset(),
-        Value::from(record.timestamp().to_millis()),
-        part("key", record.key(), decoded.key.as_ref()),
-        headers.join(","),
-        part("value", record.payload(), decoded.value.as_ref()),
-    );
-    out.extend_from_slice(escape_json(&line).as_bytes());
+    let exported = ExportedRecord {
+        topic: record.topic(),
+        partition: record.partition(),
+        offset: record.offset(),
+        timestamp_ms: record.timestamp().to_millis(),
+        key: part(record.key(), decoded.key.as_ref()),
+        value: part(record.payload(), decoded.value.as_ref()),
+        headers: readable_headers(record.headers())
+            .map(|header| (header.key, header.value))
+            .collect(),
+        outcome: None,
+    };
+    exported.write_json(out);
 }
 
-fn part(name: &str, bytes: Option<&[u8]>, decoded: Option<&DecodedPart>) -> String {
-    let Some(DecodedPart {
-        schema_id,
-        message,
-        json,
-        unframed,
-        ..
-    }) = decoded
-    else {
-        return field(name, bytes);
-    };
-    let message = message
-        .as_deref()
-        .map(|message| format!(r#""{name}_message":{},"#, Value::from(message)));
-    let unframed = unframed.then(|| format!(r#""{name}_unframed":true,"#));
-    format!(
-        r#""{name}_schema_id":{schema_id},{}{}"{name}":{json}"#,
-        message.unwrap_or_default(),
-        unframed.unwrap_or_default()
-    )
-}
-
-fn field(name: &str, bytes: Option<&[u8]>) -> String {
-    let Some(bytes) = bytes else {
-        return format!(r#""{name}":null"#);
-    };
-    match str::from_utf8(bytes) {
-        Ok(text) => format!(r#""{name}":{}"#, Value::from(text)),
-        Err(_) => format!(r#""{name}_base64":"{}""#, STANDARD.encode(bytes)),
-    }
+fn part<'a>(bytes: Option<&'a [u8]>, decoded: Option<&'a DecodedPart>) -> ExportedPart<'a> {
+    decoded.map_or(ExportedPart::Stored(bytes), |decoded| ExportedPart::Decoded {
+        json: &decoded.json,
+        schema_id: decoded.schema_id,
+        message: decoded.message.as_deref(),
+        unframed: decoded.unframed,
+    })
 }
 
 /// An input line. Unknown fields are rejected, because a misspelt `key` would silently write a record without one.
@@ -78,6 +48,7 @@ struct JsonRecord<'a> {
     #[serde(rename = "topic")]
     _topic: Option<IgnoredAny>,
     offset: Option<IgnoredAny>,
+    outcome: Option<String>,
     partition: Option<i32>,
     timestamp: Option<Value>,
     #[serde(borrow, default, deserialize_with = "present")]
@@ -123,6 +94,11 @@ pub(super) fn parse_with_schemas(line: &str) -> anyhow::Result<(InputRecord, [In
         let text = error.to_string().replace(" at line 1 column ", " at column ");
         anyhow::anyhow!("not a record in JSON: {text}")
     })?;
+    if let Some(outcome) = &record.outcome {
+        bail!(
+            r#"the outcome of this record's transaction is {outcome:.20?}: remove the line, or remove "outcome" to commit it"#
+        );
+    }
     ensure!(
         record.value.is_some() || record.value_base64.is_some(),
         r#"the record has no "value": write "value":null for a tombstone"#

@@ -115,6 +115,15 @@ impl ProfilesArgs {
     }
 }
 
+/// The brokers and the client properties file of a profile.
+pub(crate) fn connection_of(name: &str) -> anyhow::Result<(Option<String>, Option<PathBuf>)> {
+    let profile = ProfileStore::of_user()?.read(name)?;
+    Ok((
+        profile.bootstrap_server,
+        profile.command_config.map(PathBuf::from),
+    ))
+}
+
 fn new_profile(
     servers: Option<String>,
     file: Option<PathBuf>,

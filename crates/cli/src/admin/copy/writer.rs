@@ -1,0 +1,201 @@
+//! Writes chunks to the destination, each after the checkpoint that announces it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, bail};
+use bytes::Bytes;
+use kafka_client::{FetchLimits, FetchPosition, KafkaClient, NamedPartition, OffsetSpec, RetryBackoff};
+use protocol::batch::BatchIterator;
+use protocol::{ErrorCode, Offset, ProducerEpoch, ProducerId};
+
+use super::Job;
+use super::checkpoint::{Checkpoint, CheckpointStore};
+use super::chunk::Chunk;
+
+const READ_LIMITS: FetchLimits = FetchLimits {
+    max_wait: Duration::ZERO,
+    min_bytes: 0,
+    max_bytes: 4 << 20,
+    partition_max_bytes: 4 << 20,
+};
+
+pub(super) struct ChunkWriter<'a> {
+    job: &'a Job<'a>,
+    client: KafkaClient,
+    store: CheckpointStore<'a>,
+    checkpoint: Checkpoint,
+    /// What this run has written. The bytes are counted before compression.
+    pub(super) records: u64,
+    pub(super) bytes: u64,
+}
+
+impl<'a> ChunkWriter<'a> {
+    pub(super) fn new(
+        job: &'a Job<'a>,
+        store: CheckpointStore<'a>,
+        checkpoint: Checkpoint,
+    ) -> anyhow::Result<Self> {
+        Ok(Self {
+            job,
+            client: job.to.target.kafka_client()?,
+            store,
+            checkpoint,
+            records: 0,
+            bytes: 0,
+        })
+    }
+
+    pub(super) fn checkpoint(&self) -> &Checkpoint {
+        &self.checkpoint
+    }
+
+    pub(super) async fn write(&mut self, chunk: Chunk) -> anyhow::Result<()> {
+        let checkpoint = &mut self.checkpoint;
+        checkpoint.pending = chunk
+            .until
+            .iter()
+            .zip(&checkpoint.next)
+            .map(|(until, next)| until - next)
+            .collect();
+        if chunk.batches.is_empty() {
+            checkpoint.complete_pending();
+            return self.store.save(checkpoint).await;
+        }
+        checkpoint.producer = Some(match checkpoint.producer {
+            // Brokers reserve the highest epoch.
+            Some((id, epoch)) if epoch < i16::MAX - 1 => (id, epoch + 1),
+            _ => (self.client.new_producer_id().await?.get(), 0),
+        });
+        self.store.save(checkpoint).await?;
+        self.produce(chunk).await
+    }
+
+    /// Writes the batches of the pending chunk that an earlier run has not written.
+    pub(super) async fn complete_pending(&mut self, mut chunk: Chunk) -> anyhow::Result<()> {
+        // A run that is still alive stops at its next chunk.
+        self.store.save(&self.checkpoint).await?;
+        let partitions: Vec<_> = (0..self.job.destination.partitions)
+            .map(|index| self.partition(index as i32))
+            .collect();
+        let starts = self
+            .client
+            .list_offsets(&partitions, OffsetSpec::Earliest)
+            .await?;
+        for (partition, end) in self.client.list_offsets(&partitions, OffsetSpec::Latest).await? {
+            let index = partition.partition.get();
+            let from = starts[&partition]
+                .clone()?
+                .max(Offset(self.checkpoint.destination_ends[index as usize]));
+            if let Some(after) = self.end_of_pending_batch(&partition, from, end?).await? {
+                chunk.batches.remove(&index);
+                self.checkpoint.destination_ends[index as usize] = after.get();
+            }
+        }
+        self.produce(chunk).await
+    }
+
+    /// Stores that nothing is pending, and the time up to which the source is copied, if that has advanced.
+    pub(super) async fn finish(&mut self, caught_up_ms: Option<i64>) -> anyhow::Result<()> {
+        self.checkpoint.caught_up_ms = caught_up_ms.unwrap_or(self.checkpoint.caught_up_ms);
+        self.store.save(&self.checkpoint).await
+    }
+
+    fn partition(&self, index: i32) -> NamedPartition {
+        NamedPartition::new(&self.job.destination.name, index)
+    }
+
+    async fn produce(&mut self, chunk: Chunk) -> anyhow::Result<()> {
+        let producer = self
+            .checkpoint
+            .producer
+            .context("the progress names no producer")?;
+        let (name, limit) = (&self.job.destination.name, self.job.max_message_bytes());
+        let batches = chunk
+            .batches
+            .iter()
+            .map(|(&index, batch)| (self.partition(index), batch.build(producer, limit)));
+        let batches: BTreeMap<_, _> = batches.collect();
+        for (partition, result) in self.client.produce(&batches).await? {
+            let index = partition.partition.get();
+            let base_offset = result.map_err(|error| {
+                let advice = match error.error_code() {
+                    Some(ErrorCode::MessageTooLarge) => ". Raise its max.message.bytes",
+                    Some(ErrorCode::InvalidTimestamp) => {
+                        ". Raise its message.timestamp.before.max.ms or after.max.ms"
+                    }
+                    Some(ErrorCode::InvalidProducerEpoch | ErrorCode::OutOfOrderSequenceNumber) => {
+                        ". Another run of this copy has taken over"
+                    }
+                    _ => "",
+                };
+                anyhow!("{name}-{index} has refused records: {error}{advice}")
+            })?;
+            let batch = &chunk.batches[&index];
+            self.checkpoint.destination_ends[index as usize] = base_offset.get() + i64::from(batch.count);
+            self.records += u64::from(batch.count.unsigned_abs());
+            self.bytes += batch.bytes() as u64;
+        }
+        self.checkpoint.complete_pending();
+        Ok(())
+    }
+
+    /// Looks for the pending chunk's batch between two offsets, and returns the offset after it. The broker would recognize
+    /// a duplicate too, but only for `producer.id.expiration.ms`.
+    async fn end_of_pending_batch(
+        &self,
+        partition: &NamedPartition,
+        mut from: Offset,
+        end: Offset,
+    ) -> anyhow::Result<Option<Offset>> {
+        let wanted = self
+            .checkpoint
+            .producer
+            .map(|(id, epoch)| (ProducerId(id), ProducerEpoch(epoch)));
+        let mut backoff = RetryBackoff::new(&self.client);
+        while from < end {
+            let read = self.read(partition, from).await;
+            if !read.as_ref().is_ok_and(|batches| !batches.is_empty()) {
+                if backoff.wait().await {
+                    continue;
+                }
+                read?;
+                bail!(
+                    "{}-{} does not deliver offset {from} yet",
+                    partition.topic,
+                    partition.partition
+                );
+            }
+            backoff = RetryBackoff::new(&self.client);
+            for batch in BatchIterator::new(read?) {
+                let (header, _) = batch?;
+                from = header.next_offset();
+                if header.producer_id.map(|id| (id, header.producer_epoch)) == wanted {
+                    return Ok(Some(from));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    async fn read(&self, partition: &NamedPartition, offset: Offset) -> anyhow::Result<Bytes> {
+        let metadata = self
+            .client
+            .metadata(Some(std::slice::from_ref(&partition.topic)))
+            .await?;
+        let position = FetchPosition {
+            partition: partition.clone(),
+            topic_id: self.job.destination.id.parse()?,
+            offset,
+            current_leader_epoch: None,
+            last_fetched_epoch: None,
+        };
+        let fetched = self
+            .client
+            .fetch(metadata.leader(partition)?, &[position], READ_LIMITS)
+            .await?
+            .pop();
+        let records = fetched.map(|fetched| fetched.result).transpose()?;
+        Ok(records.map_or_else(Bytes::new, |records| records.batches))
+    }
+}

@@ -1,0 +1,1 @@
+"""Searching, counting, exporting and copying records."""
