@@ -28,7 +28,7 @@ from ..compare.runs import (
     raise_on_signals,
     work_directory,
 )
-from . import command_rows, service_rows  # noqa: F401 - They define rows.
+from . import command_rows, incident_rows, service_rows  # noqa: F401 - They define rows.
 from .report import report
 from .rows import ROWS
 from .target import Target
