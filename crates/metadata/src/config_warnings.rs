@@ -1,5 +1,5 @@
-//! Finds the settings that the cluster accepts although they cannot work. The command line prints the warnings, and
-//! brokers log them. This module does no I/O.
+//! Finds the settings that the cluster accepts although they cannot work. Brokers return the warnings from
+//! `ReviewChange`, and log them. This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -198,7 +198,7 @@ pub fn unknown_racks(wanted: &str, racks: &BTreeSet<String>) -> Option<String> {
     })
 }
 
-/// Warns if `topic` lacks the prefix of dead-letter topics. `broker` is empty if the caller may not read it.
+/// Warns if `topic` lacks the prefix of dead-letter topics. `broker` is empty if its settings are unknown.
 pub fn dead_letter_prefix(topic: &str, broker: &Settings) -> Option<String> {
     let prefix = broker.value(DEAD_LETTER_PREFIX_KEY);
     let doubt = if broker.inherited.is_empty() {

@@ -10,8 +10,10 @@
 //! offset.
 
 pub mod access;
+pub mod access_warnings;
 mod assignment_origin;
 mod claim_history;
+pub mod config_review;
 pub mod config_warnings;
 pub mod configs;
 mod delegation_tokens;

@@ -15,7 +15,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("schemas", &["human-units"]),
     ("schema-worker", &["memory-budget", "schemas"]),
     ("transport", &["protocol", "security"]),
-    ("metadata", &["protocol", "security"]),
+    ("metadata", &["human-units", "protocol", "security"]),
     ("properties", &["security", "transport"]),
     (
         "kafka-client",

@@ -238,8 +238,8 @@ pub struct OpenTransaction {
     pub first_offset: Offset,
     /// The timestamp of the transaction's last batch by the client's clock, in ms since 1970, or −1 if it has none.
     pub last_timestamp: i64,
-    /// A lower bound on how long the transaction has been open, as of the last check for expired producers. Only
-    /// [`crate::Log::open_transactions`] knows it. Otherwise it is zero.
+    /// A lower bound on how long the transaction has been open. Only [`crate::Log::open_transactions`] knows it.
+    /// Otherwise it is zero.
     pub open_for: Duration,
 }
 

@@ -17,7 +17,7 @@ from support.waiting import poll
 pytestmark = [pytest.mark.slow, pytest.mark.kafka]
 
 START_SECONDS = 240
-UNLIMITED = 'max.retention.ms is 2592000000 for the prefix "payments.", but retention.ms is -1 (unlimited)'
+UNLIMITED = 'max.retention.ms is 2592000000 (30d) for the prefix "payments.", but retention.ms is -1 (unlimited)'
 
 
 @pytest.fixture(scope="module")

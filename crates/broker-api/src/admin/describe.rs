@@ -20,17 +20,21 @@ use broker::service::{AuthorizedMetadataView, ForwardingPolicy};
 const UNREACHABLE_AFTER_MS: i64 = 3_000;
 const UNKNOWN_MIRROR_STATE: &str = "mirror";
 
-pub(super) fn cluster(image: &ClusterImage, quorum: DescribeQuorumReply) -> DescribeClusterResponse {
-    let voters = super::quorum::describe(&quorum).voters;
-    let controllers = voters.iter().map(|voter| ControllerNode {
+pub(super) fn controllers(quorum: &DescribeQuorumReply) -> Vec<ControllerNode> {
+    let voters = super::quorum::describe(quorum).voters.into_iter();
+    let controllers = voters.map(|voter| ControllerNode {
         node_id: voter.node_id,
-        address: voter.address.clone(),
         active: voter.node_id == quorum.leader_id,
         log_end_offset: voter.log_end_offset,
         lag: voter.lag,
         unreachable: voter.node_id != quorum.leader_id
             && voter.last_seen_ago_ms.is_none_or(|ms| ms > UNREACHABLE_AFTER_MS),
+        address: voter.address,
     });
+    controllers.collect()
+}
+
+pub(super) fn cluster(image: &ClusterImage, quorum: &DescribeQuorumReply) -> DescribeClusterResponse {
     DescribeClusterResponse {
         cluster_id: image
             .cluster_id
@@ -39,7 +43,7 @@ pub(super) fn cluster(image: &ClusterImage, quorum: DescribeQuorumReply) -> Desc
         active_controller: quorum.leader_id,
         controller_epoch: quorum.leader_epoch,
         metadata_committed_offset: quorum.committed_offset,
-        controllers: controllers.collect(),
+        controllers: controllers(quorum),
         brokers: brokers(image),
     }
 }
@@ -225,6 +229,7 @@ pub(super) fn topic(view: &AuthorizedMetadataView, topic: &Topic) -> TopicDescri
         key_schema,
         value_schema,
         audit_enabled: view.audit_enabled(topic),
+        cannot_empty: String::new(),
         name: topic.name.to_string(),
         topic_id: topic.id.to_string(),
         error: None,

@@ -4,6 +4,7 @@
 
 mod causes;
 mod comparisons;
+mod controllers;
 mod damage;
 mod internal_topics;
 mod leader_racks;
@@ -97,11 +98,11 @@ async fn build_health_report(
             .controller_racks(grant, Instant::now() + RACK_TIMEOUT)
             .await
     };
-    let (controller_racks, tiering, tables, quorum, disks, figures, links) = tokio::join!(
+    let (controller_racks, tiering, tables, (quorum, controller_problems), disks, figures, links) = tokio::join!(
         controller_racks,
         tiering,
         service.tables_for_health(grant),
-        service.describe_quorum(Instant::now() + TIMEOUT),
+        controllers::observe(service),
         disks,
         service.figures(ForwardingPolicy::Cluster),
         super::mirrors::describe(service, DescribeMirrorLinksRequest::default()),
@@ -111,7 +112,6 @@ async fn build_health_report(
         Err(error) => ((id, Err(error.to_string())), None),
     });
     let (disks, integrity): (_, Vec<_>) = disks.unzip();
-    let quorum = quorum.ok();
     let leader = quorum.as_ref().map(|quorum| BrokerId(quorum.leader_id));
     let voters = quorum.iter().flat_map(|quorum| &quorum.voters);
     let seen = HealthReportInputs {
@@ -119,6 +119,7 @@ async fn build_health_report(
         controller: leader.filter(|leader| leader.get() >= 0),
         voters: voters.map(|voter| BrokerId(voter.node_id)).collect(),
         configured_voters: service.configured_voters(),
+        controller_problems,
         internal_topic_factors: service.internal_topic_factors(grant),
         controller_racks,
         disks,
@@ -139,6 +140,8 @@ struct HealthReportInputs<'a> {
     voters: BTreeSet<BrokerId>,
     /// How many voters this broker's `controller.quorum.voters` lists.
     configured_voters: usize,
+    /// The voters that are silent or lag.
+    controller_problems: Vec<HealthProblem>,
     internal_topic_factors: InternalTopicFactors,
     /// The racks of the controllers that have reported one.
     controller_racks: BTreeMap<BrokerId, String>,
@@ -229,6 +232,7 @@ impl HealthReportInputs<'_> {
                 ),
             )
         }));
+        problems.extend_from_slice(&self.controller_problems);
         let mut unavailable = Vec::new();
         for (id, directories) in &self.disks {
             match directories {
@@ -316,6 +320,12 @@ impl HealthReportInputs<'_> {
             .values()
             .map(|topic| topic.partitions.len())
             .sum::<usize>();
+        let of_applications = || {
+            image
+                .topics
+                .values()
+                .filter(|topic| !topic.name.as_str().starts_with("__"))
+        };
         let mut health = DescribeHealthResponse {
             level: problems
                 .first()
@@ -330,6 +340,8 @@ impl HealthReportInputs<'_> {
             brokers: image.brokers.len() as u32,
             topics: image.topics.len() as u32,
             partitions: partitions as u32,
+            application_topics: of_applications().count() as u32,
+            application_partitions: of_applications().map(|topic| topic.partitions.len() as u32).sum(),
             size_bytes: directories.map(|directory| directory.replica_bytes).sum(),
             bytes_in_per_second: self.traffic.bytes_in_per_second,
             bytes_out_per_second: self.traffic.bytes_out_per_second,
@@ -440,7 +452,12 @@ fn summary(health: &DescribeHealthResponse) -> String {
         ),
     ] {
         if partitions > 0 {
-            return count(partitions, one, many);
+            let harm = count(partitions, one, many);
+            return match health.blamed_brokers.as_slice() {
+                [] => harm,
+                [only] => format!("Broker {only} is down: {harm}"),
+                several => format!("Brokers {} are down: {harm}", list(several)),
+            };
         }
     }
     match health.problems_by_cause.as_slice() {

@@ -16,6 +16,7 @@ mod mirrors;
 mod quorum;
 mod quotas;
 mod reassignments;
+mod restart;
 mod users;
 
 use std::{sync::Arc, time::Duration};

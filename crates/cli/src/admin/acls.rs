@@ -6,6 +6,8 @@ use std::process::ExitCode;
 
 use anyhow::ensure;
 use metadata::configs::stored::STORED_AUTHORIZER_KEY;
+use metadata::{access::GROUP_ACLS_IGNORED, access_warnings};
+use protocol::grpc::v1::review_change_request::Change;
 use protocol::grpc::v1::{
     AddAclsRequest, AdminAcl, AdminAclFilter, AdminAlterConfigsRequest, AdminConfigScope,
     ExplainAccessRequest, ListAclsRequest,
@@ -13,7 +15,7 @@ use protocol::grpc::v1::{
 use security::acl::{CLUSTER, Operation, PatternType, Permission, ResourceType};
 
 use self::remove::RemoveArgs;
-use super::{ConnectionArgs, OutputFormat, acl_hints, check, failure, output::OutputTable, response_of};
+use super::{ConnectionArgs, OutputFormat, check, failure, output::OutputTable, response_of, review};
 use crate::printable::{eprint_line, print_line};
 
 /// The filter that matches only this ACL.
@@ -323,11 +325,9 @@ fn add(target: &ConnectionArgs, acls: Vec<AdminAcl>) -> anyhow::Result<ExitCode>
         !acls.is_empty(),
         "no resource given: specify --topic, --group, --transactional-id or --cluster"
     );
-    for hint in acl_hints::for_acls(&acls) {
-        eprint_line!("ottla: warning: {hint}");
-    }
     target.run(async |mut client| {
         let request = AddAclsRequest { acls: acls.clone() };
+        review::warn(&mut client, Change::Acls(request.clone())).await;
         let reply = response_of(client.add_acls(request).await)?;
         check(reply.error.as_ref())?;
         let (mut added, mut code) = (Vec::new(), ExitCode::SUCCESS);
@@ -340,18 +340,6 @@ fn add(target: &ConnectionArgs, acls: Vec<AdminAcl>) -> anyhow::Result<ExitCode>
                     code = ExitCode::FAILURE;
                 }
             }
-        }
-        if !reply.group_acls_apply && added.iter().any(|acl| acl_hints::is_group(&acl.principal)) {
-            acl_hints::warn_of_ignored_groups();
-        }
-        let denies_group = |acl: &AdminAcl| {
-            acl_hints::is_group(&acl.principal) && acl.permission.eq_ignore_ascii_case("deny")
-        };
-        if reply.group_acls_apply && added.iter().any(denies_group) {
-            eprint_line!(
-                "ottla: a DENY for a group also applies to logins whose groups are unknown, such as a service account's \
-                 OAuth token without the groups claim"
-            );
         }
         if !added.is_empty() {
             print(added, target.output);
@@ -382,17 +370,15 @@ fn disable(target: &ConnectionArgs, yes: bool) -> anyhow::Result<ExitCode> {
 }
 
 fn explain(target: &ConnectionArgs, request: ExplainAccessRequest) -> anyhow::Result<ExitCode> {
-    if let Some(hint) = acl_hints::for_principal(&request.principal) {
-        eprint_line!("ottla: warning: {hint}");
-    }
+    review::print(access_warnings::for_principal(&request.principal));
     let names_groups =
-        request.unknown_groups || !request.groups.is_empty() || acl_hints::is_group(&request.principal);
+        request.unknown_groups || !request.groups.is_empty() || access_warnings::is_group(&request.principal);
     let is_own = request.principal.is_empty();
     target.run(async |mut client| {
         let reply = response_of(client.explain_access(request).await)?;
         check(reply.error.as_ref())?;
         match (reply.group_acls_apply, names_groups) {
-            (false, true) => acl_hints::warn_of_ignored_groups(),
+            (false, true) => review::print([GROUP_ACLS_IGNORED]),
             (true, false) if !is_own => {
                 eprint_line!("ottla: this is for a login without groups; name them with --member-of");
             }

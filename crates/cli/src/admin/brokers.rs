@@ -1,5 +1,6 @@
 //! `ottla brokers`: list, describe log directories, drain, controlled shutdown, unregister.
 
+mod check_restart;
 mod decommission;
 mod resize;
 
@@ -76,6 +77,12 @@ enum BrokersCommand {
         /// The highest node id that stays.
         #[arg(long, value_name = "ID")]
         above: i32,
+    },
+    /// Tell whether every partition and the controller quorum stay available while a broker is down. Exits with 1 if not.
+    #[command(after_help = "Example:\n  ottla brokers check-restart 3")]
+    CheckRestart {
+        /// The broker's node id.
+        id: i32,
     },
     /// Perform a controlled shutdown: move partition leadership to other brokers, then stop the broker.
     #[command(after_help = "Example:\n  ottla brokers shutdown 3")]
@@ -161,6 +168,9 @@ impl BrokersArgs {
             BrokersCommand::Prune { above } => self
                 .target
                 .run(async |client| resize::prune(client, &self.target, above).await),
+            BrokersCommand::CheckRestart { id } => {
+                self.target.run(|client| check_restart::run(client, id, format))
+            }
             BrokersCommand::Shutdown { id } => self.target.run(async |mut client| {
                 response_of(
                     client

@@ -80,6 +80,9 @@ enum ConfigsCommand {
         /// Validate the change without applying it.
         #[arg(long)]
         dry_run: bool,
+        /// Do not ask before a change that deletes records, such as a shorter retention. Only a terminal is asked.
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -128,6 +131,7 @@ impl ConfigsArgs {
                 delete,
                 unpin,
                 dry_run,
+                yes,
             } => {
                 // The settings of a broker that has left can still be deleted.
                 let broker = resource.broker.filter(|_| !set.is_empty());
@@ -143,6 +147,7 @@ impl ConfigsArgs {
                     set,
                     delete,
                     validate_only: dry_run,
+                    planned_on: String::new(),
                 };
                 self.target.run(async |mut client| {
                     if let Some(id) = broker {
@@ -152,7 +157,7 @@ impl ConfigsArgs {
                         pinned_defaults::add_release(&mut client, &mut request, &unpin).await?;
                     }
                     let delayed_topic = delay_change::topic_of(&request);
-                    alter_configs(&mut client, request).await?;
+                    alter_configs(&mut client, request, yes).await?;
                     format.print_result(if dry_run { "would be accepted" } else { "altered" });
                     if let Some(topic) = delayed_topic {
                         delay_change::explain(client, &topic).await;

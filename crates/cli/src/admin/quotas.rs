@@ -4,12 +4,14 @@ use std::{collections::HashMap, process::ExitCode};
 
 use anyhow::{Context, ensure};
 use human_units::setting;
+use protocol::grpc::v1::review_change_request::Change;
 use protocol::grpc::v1::{AlterQuotasRequest, ListQuotasRequest, QuotaEntity};
 use security::quota::QuotaKey;
 use serde_json::Value;
 
 use super::{
     AuthenticatedAdminClient, ConnectionArgs, OutputFormat, check, output::OutputTable, pairs, response_of,
+    review,
 };
 use crate::printable::eprint_line;
 
@@ -108,7 +110,6 @@ impl QuotasArgs {
         match self.action {
             QuotasCommand::List { entity } => list(&self.target, entity.wire()?),
             QuotasCommand::Set { entity, quotas } => {
-                warn_of_principal(entity.user.as_deref());
                 let set = pairs(&quotas)?
                     .into_iter()
                     .map(|(key, value)| quota_value(&key, &value).map(|number| (key, number)));
@@ -132,27 +133,6 @@ impl QuotasArgs {
     }
 }
 
-/// Warns of a user's name that looks like a principal. It is no error, because a name may contain a colon.
-pub(super) fn warn_of_principal(user: Option<&str>) {
-    if let Some(hint) = user.and_then(principal_hint) {
-        eprint_line!("ottla: warning: {hint}");
-    }
-}
-
-fn principal_hint(user: &str) -> Option<String> {
-    let (kind, name) = user.split_once(':')?;
-    let advice = if kind.eq_ignore_ascii_case("Group") {
-        "quotas know no groups, so set one for each member, or a default for all users".to_owned()
-    } else if kind.eq_ignore_ascii_case("User") {
-        format!("quotas name a user without its type, as in {name:?}")
-    } else {
-        return None;
-    };
-    Some(format!(
-        "this quota applies only to a user whose name is {user:?}; {advice}"
-    ))
-}
-
 /// Parses the value of a quota. A byte rate may have a unit, as in `10MiB`.
 pub(super) fn quota_value(key: &str, text: &str) -> anyhow::Result<f64> {
     let number = setting::to_kafka(key, text)?.trim().replace('_', "").parse().ok();
@@ -164,6 +144,9 @@ pub(crate) async fn alter_quotas(
     client: &mut AuthenticatedAdminClient,
     request: AlterQuotasRequest,
 ) -> anyhow::Result<()> {
+    if let Some(entity) = request.entity.clone().filter(|_| !request.set.is_empty()) {
+        review::warn(client, Change::QuotaEntity(entity)).await;
+    }
     let mut unset = Vec::new();
     let entity = request.entity.clone();
     // The right to alter does not include the right to list.
@@ -285,17 +268,6 @@ mod tests {
             "ottla quotas set --user alice --user-defaults producer_byte_rate=1"
         ));
         assert!(!parses("ottla quotas set --user alice"));
-    }
-
-    #[test]
-    fn a_principal_in_place_of_a_users_name_gets_a_hint() {
-        assert!(principal_hint("Group:payments").unwrap().contains("no groups"));
-        assert!(
-            principal_hint("User:alice")
-                .unwrap()
-                .ends_with(r#"as in "alice""#)
-        );
-        assert_eq!(principal_hint("system:serviceaccount:shop:app"), None);
     }
 
     #[test]

@@ -71,6 +71,9 @@ struct AbortTransactionArgs {
         required_unless_present = "topic"
     )]
     transactional_id: Option<String>,
+    /// Abort only the transaction that began at this time, as shown by describe, and not a later one of the same id.
+    #[arg(long, value_name = "TIME", requires = "transactional_id", value_parser = timestamp::time)]
+    open_since: Option<i64>,
     /// The topic of the hanging transaction.
     #[arg(long, requires = "partition", requires = "start_offset")]
     topic: Option<String>,
@@ -100,13 +103,22 @@ fn list(target: &ConnectionArgs, states: Vec<String>, producer_ids: Vec<i64>) ->
     target.run(async |mut client| {
         let request = ListTransactionsRequest { states, producer_ids };
         let reply = response_of(client.list_transactions(request).await)?;
-        let mut rows = OutputTable::new(["transactional id", "coordinator", "producer id", "state"]);
+        let mut rows = OutputTable::new([
+            "transactional id",
+            "coordinator",
+            "producer id",
+            "state",
+            "open for seconds",
+            "partitions",
+        ]);
         for transaction in reply.transactions {
             rows.push([
                 transaction.transactional_id.into(),
                 transaction.coordinator.into(),
                 transaction.producer_id.into(),
                 transaction.state.into(),
+                transaction.open_ms.map(|millis| millis / 1000).into(),
+                or_none(assigned(&transaction.partitions)),
             ]);
         }
         rows.print(target.output);
@@ -221,6 +233,7 @@ impl AbortTransactionArgs {
         target.run(async |mut client| {
             let request = AbortTransactionRequest {
                 transaction: Some(transaction),
+                started_ms: self.open_since,
             };
             let reply = response_of(client.abort_transaction(request).await)?;
             check(reply.error.as_ref())?;

@@ -7,11 +7,12 @@ use std::{
 };
 
 use anyhow::Context;
+use protocol::grpc::v1::review_change_request::Change;
 use protocol::grpc::v1::{ListUsersRequest, RemoveUserRequest, ScramKeys, ScramLogin, SetPasswordRequest};
 use security::Secret;
 use security::scram::{ITERATIONS, ScramCredential, ScramMechanism};
 
-use super::{AuthenticatedAdminClient, ConnectionArgs, check, output::OutputTable, response_of};
+use super::{AuthenticatedAdminClient, ConnectionArgs, check, output::OutputTable, response_of, review};
 use crate::passwords;
 
 /// The subcommands of `ottla users` that only send requests.
@@ -67,6 +68,7 @@ impl UsersCommand {
                     .map(|mechanism| (mechanism, iterations))
                     .collect();
                 target.run(async |mut client| {
+                    review::warn(&mut client, Change::User(user.clone())).await;
                     let stored = stored_logins(&mut client, &user).await?;
                     let request = password_request(user, &password, &logins, &stored)?;
                     check(response_of(client.set_password(request).await)?.error.as_ref())?;

@@ -118,9 +118,10 @@ async fn alter_resource(
         name: name.clone(),
         set: changes.set.into_iter().collect(),
         delete: changes.delete,
-        validate_only: false,
+        ..AdminAlterConfigsRequest::default()
     };
-    alter_configs(admin, request).await?;
+    // Kafka's tool asks no questions.
+    alter_configs(admin, request, true).await?;
     if scope == AdminConfigScope::Cluster {
         print_line!("Completed updating default config for brokers in the cluster.");
     } else {

@@ -137,7 +137,7 @@ impl KafkaTopicsArgs {
         } else if self.delete {
             let request = AdminDeleteTopicsRequest {
                 names,
-                timeout_ms: None,
+                ..AdminDeleteTopicsRequest::default()
             };
             for topic in response_of(admin.admin_delete_topics(request).await)?.topics {
                 check(topic.error.as_ref()).with_context(|| topic.name.clone())?;

@@ -188,8 +188,8 @@ fn two_tenants_have_different_limits() {
 fn a_framework_that_asks_for_one_replica_is_told_all_that_it_must_set() {
     let mut tenants = Tenants::new();
     tenants.policy("a.", "replication.factor.min=3 max.retention.ms=1000");
-    let expected = "topic a.x would violate a topic policy: max.retention.ms is 1000 for the prefix \"a.\", but \
-                    retention.ms is -1 (unlimited), so set it to at most 1000; replication.factor.min is 3 for the prefix \
+    let expected = "topic a.x would violate a topic policy: max.retention.ms is 1000 (1s) for the prefix \"a.\", but \
+                    retention.ms is -1 (unlimited), so set it to at most 1000 (1s); replication.factor.min is 3 for the prefix \
                     \"a.\", but the replication factor is 1, so set it to at least 3";
     assert_eq!(
         tenants.create(topic("a.x", 1, 1, "retention.ms=-1")),

@@ -5,7 +5,7 @@ use protocol::{ErrorCode, ProducerId};
 use super::shard::RespondOrWriteTransactionState;
 use super::{
     InitializeProducer, ProducerIdAndEpoch, TransactionMetadata, TransactionReply, TransactionShard,
-    TransactionStatus,
+    TransactionStatus, TransactionalId,
 };
 use crate::runtime::EventTime;
 
@@ -54,6 +54,24 @@ impl TransactionShard {
         let mut initialized = known.initialized(producer, timeout_ms, now.wall_ms);
         initialized.previous_producer_id = requester.previous(known);
         Ok(responded(initialized))
+    }
+
+    /// Aborts the transaction that began at `started_ms`, as the start of a new producer instance would.
+    pub(super) fn abort_by_operator(
+        &self,
+        now: EventTime,
+        id: &TransactionalId,
+        started_ms: Option<i64>,
+    ) -> Result<RespondOrWriteTransactionState, ErrorCode> {
+        let known = self.transactions.get(id);
+        let meant = known
+            .filter(|known| known.status == TransactionStatus::Ongoing && known.started_ms == started_ms);
+        let meant = meant.ok_or(ErrorCode::InvalidTxnState)?;
+        let aborted = self.abort_by_coordinator(meant, InitProducerIdCallerKind::NewInstance, now);
+        Ok(RespondOrWriteTransactionState::Write(
+            aborted,
+            Ok(TransactionReply::Done),
+        ))
     }
 }
 

@@ -36,6 +36,14 @@ pub enum TransactionRequest {
     /// EndTxn. Returns [`TransactionReply::Producer`] with the producer id and epoch that a client of transaction
     /// protocol V2 uses next.
     End(EndTransaction),
+    /// An operator's abort, which also fences the producer. It fails with INVALID_TXN_STATE unless the id's ongoing
+    /// transaction is still the one that began at `started_ms`. Returns [`TransactionReply::Done`].
+    Abort {
+        /// The transactional id.
+        transactional_id: TransactionalId,
+        /// When the transaction began, in ms since 1970.
+        started_ms: Option<i64>,
+    },
     /// The result of writing transaction markers. Returns [`TransactionReply::Done`].
     Report(WriteTxnMarkersProgressReport),
     /// DescribeTransactions for one id. Returns [`TransactionReply::Described`].

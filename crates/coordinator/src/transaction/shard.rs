@@ -128,6 +128,7 @@ impl TransactionShard {
             TransactionRequest::Initialize(_)
             | TransactionRequest::Add(_)
             | TransactionRequest::End(_)
+            | TransactionRequest::Abort { .. }
             | TransactionRequest::Import(_)
             | TransactionRequest::Forget(_)
             | TransactionRequest::Report(_) => true,
@@ -155,6 +156,13 @@ impl TransactionShard {
             TransactionRequest::End(request) => {
                 let step = self.end(now, &request);
                 (request.transactional_id, step)
+            }
+            TransactionRequest::Abort {
+                transactional_id,
+                started_ms,
+            } => {
+                let step = self.abort_by_operator(now, &transactional_id, started_ms);
+                (transactional_id, step)
             }
             TransactionRequest::Report(report) => {
                 self.on_marker_report(now, report, outcome);
@@ -212,7 +220,10 @@ impl TransactionShard {
             TransactionRequest::Add(request) => &request.transactional_id,
             TransactionRequest::Verify(request) => &request.transactional_id,
             TransactionRequest::End(request) => &request.transactional_id,
-            TransactionRequest::Describe(id) => id,
+            TransactionRequest::Describe(id)
+            | TransactionRequest::Abort {
+                transactional_id: id, ..
+            } => id,
             TransactionRequest::Import(request) => &request.transactional_id,
             TransactionRequest::Report(_) | TransactionRequest::List(_) | TransactionRequest::Forget(_) => {
                 return None;

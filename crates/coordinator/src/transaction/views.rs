@@ -38,6 +38,8 @@ pub struct ListedTransaction {
     pub producer_id: ProducerId,
     /// The transaction's state.
     pub status: TransactionStatus,
+    /// The age in milliseconds and the partitions of a transaction that has not completed.
+    pub open: Option<(u64, TransactionPartitions)>,
 }
 
 /// The filters of a ListTransactions request. An id must match all filters that are set.
@@ -108,6 +110,11 @@ impl TransactionShard {
                 transactional_id: id.clone(),
                 producer_id: known.producer.id,
                 status: known.status,
+                open: known
+                    .started_ms
+                    .filter(|_| known.status == TransactionStatus::Ongoing || known.status.ending().is_some())
+                    .map(|started_ms| now.wall_ms.saturating_sub(started_ms).max(0).unsigned_abs())
+                    .map(|age_ms| (age_ms, known.partitions.clone())),
             })
             .collect()
     }

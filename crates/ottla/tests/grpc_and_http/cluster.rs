@@ -127,7 +127,7 @@ impl Cluster {
     pub(crate) async fn delete(&self, name: &str) {
         let request = AdminDeleteTopicsRequest {
             names: vec![name.to_owned()],
-            timeout_ms: None,
+            ..AdminDeleteTopicsRequest::default()
         };
         let deleted = self
             .admin(1)

@@ -1,14 +1,15 @@
 //! Keeps a log's [`AppendTimes`] current, and derives the ages of its producers, transactions and active segment from them.
 
+use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::MutexGuard;
 use protocol::{Offset, ProducerId};
 
 use super::Log;
 use crate::append_times::{AppendTimes, Sample};
-use crate::producers::ExpiredPrefix;
+use crate::producers::{ExpiredPrefix, OpenTransaction};
 
 #[derive(Debug)]
 pub(super) struct LogAges {
@@ -19,6 +20,8 @@ pub(super) struct LogAges {
     checked_ms: Option<i64>,
     /// The time of the check that last wrote the file. `None` if the next one must.
     stored_ms: Option<i64>,
+    /// The age that each open transaction had when it was last listed, and the time of that.
+    transactions: BTreeMap<(ProducerId, Offset), (Duration, Instant)>,
 }
 
 /// What one periodic check applies to all logs.
@@ -41,6 +44,7 @@ impl LogAges {
             is_dirty: false,
             checked_ms: None,
             stored_ms: None,
+            transactions: BTreeMap::new(),
         }
     }
 }
@@ -173,8 +177,27 @@ impl Log {
             .map_or(local_ms, |time_ms| time_ms.min(local_ms))
     }
 
+    /// Sets a lower bound on the age of each transaction in `open`, which must have all open ones.
+    ///
+    /// The append times are sampled only every few minutes. A transaction therefore also ages from the first time that it is
+    /// listed, which a leader does every 30 seconds.
+    pub(super) fn set_transaction_ages(&self, open: &mut [OpenTransaction]) {
+        for transaction in &mut *open {
+            transaction.open_for = self.age_of(transaction.first_offset);
+        }
+        let (mut ages, now) = (self.ages.lock(), Instant::now());
+        let earlier = std::mem::take(&mut ages.transactions);
+        for transaction in open {
+            let key = (transaction.producer_id, transaction.first_offset);
+            if let Some(&(age, listed_at)) = earlier.get(&key) {
+                transaction.open_for = transaction.open_for.max(age + now.duration_since(listed_at));
+            }
+            ages.transactions.insert(key, (transaction.open_for, now));
+        }
+    }
+
     /// A lower bound on the age of the record at `offset`, as of the last [`Log::check_ages`].
-    pub(super) fn age_of(&self, offset: Offset) -> Duration {
+    fn age_of(&self, offset: Offset) -> Duration {
         let checked_ms = self.ages.lock().checked_ms;
         Duration::from_millis(
             checked_ms.map_or(0, |now_ms| now_ms.abs_diff(self.appended_by(offset, now_ms))),

@@ -59,9 +59,7 @@ impl Log {
     /// The transactions that have not ended, by their first offsets.
     pub fn open_transactions(&self) -> Vec<OpenTransaction> {
         let mut open: Vec<_> = self.producers.lock().open_transactions().collect();
-        for transaction in &mut open {
-            transaction.open_for = self.age_of(transaction.first_offset);
-        }
+        self.set_transaction_ages(&mut open);
         open.sort_unstable_by_key(|transaction| transaction.first_offset);
         open
     }

@@ -15,6 +15,8 @@ use super::AdminCall;
 use crate::admin::{QUERY_TIMEOUT, denied, describe, log_directories, refused, timeout, whole};
 use broker::service::ServiceError;
 
+pub(super) use crate::admin::restart::check as check_restart;
+
 pub(super) fn describe_listener(
     call: &AdminCall<'_>,
     _: DescribeListenerRequest,

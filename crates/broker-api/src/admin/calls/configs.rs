@@ -1,10 +1,13 @@
 //! The calls for configurations.
 
 use metadata::ConfigResource;
+use metadata::config_review::{ConfigChange, ConfigReview};
+use metadata::configs::DescribedConfig;
 use protocol::grpc::v1::{
     AdminAlterConfigsRequest, AdminAlterConfigsResponse, AdminConfigScope, AlterConfig, AlterConfigsRequest,
-    AlterConfigsResource, ConfigDescription, ConfigOp, ConfigResourceType, DescribeConfigsRequest,
-    DescribeConfigsResponse, KafkaError, ListConfiguredGroupsRequest, ListConfiguredGroupsResponse,
+    AlterConfigsResource, ConfigDescription, ConfigOp, ConfigResourceType, DescribeClusterDefaultsRequest,
+    DescribeConfigsRequest, DescribeConfigsResponse, KafkaError, ListConfiguredGroupsRequest,
+    ListConfiguredGroupsResponse,
 };
 use protocol::{BrokerId, ErrorCode, TopicName};
 use tonic::Status;
@@ -12,6 +15,9 @@ use tonic::Status;
 use super::AdminCall;
 use crate::admin::{QUERY_TIMEOUT, convert, refused, timeout};
 use broker::service::ServiceError;
+
+/// More than any resource has. An unknown key costs a search for a similar one.
+const MAX_REVIEWED_KEYS: usize = 500;
 
 pub(super) async fn describe_configs(
     call: &AdminCall<'_>,
@@ -37,7 +43,17 @@ pub(super) async fn describe_configs(
         Ok(described) => described,
         Err(ServiceError::OtherBroker { owner, .. }) => {
             let mut peer = call.peer(owner, QUERY_TIMEOUT).await?;
-            return Ok(peer.describe_configs(request).await?.into_inner());
+            let mut response = peer.describe_configs(request).await?.into_inner();
+            // The other broker has answered for this broker's permissions.
+            for config in response
+                .configs
+                .iter_mut()
+                .filter(|config| config.cannot_change.is_empty())
+            {
+                let reason = call.reason_not_to_change(&resource, &config.name, config.read_only);
+                reason.unwrap_or_default().clone_into(&mut config.cannot_change);
+            }
+            return Ok(response);
         }
         Err(error) => {
             return Ok(DescribeConfigsResponse {
@@ -48,15 +64,59 @@ pub(super) async fn describe_configs(
     };
     let configs = described
         .into_iter()
-        .map(|config| ConfigDescription {
-            name: config.name.into_owned(),
-            value: config.value.unwrap_or_default(),
-            source: convert::config_source(config.source).to_owned(),
-            read_only: config.read_only,
-            documentation: config.doc.to_owned(),
-        })
+        .map(|config| to_wire(call, &resource, config))
         .collect();
     Ok(DescribeConfigsResponse { error: None, configs })
+}
+
+pub(super) fn describe_cluster_defaults(
+    call: &AdminCall<'_>,
+    _: DescribeClusterDefaultsRequest,
+) -> Result<DescribeConfigsResponse, Status> {
+    call.known_view()?;
+    let configs = call
+        .cluster_defaults()?
+        .into_iter()
+        .map(|(config, brokers)| ConfigDescription {
+            overriding_brokers: brokers.into_iter().map(BrokerId::get).collect(),
+            ..to_wire(call, &ConfigResource::ClusterDefault, config)
+        });
+    Ok(DescribeConfigsResponse {
+        error: None,
+        configs: configs.collect(),
+    })
+}
+
+fn to_wire(call: &AdminCall<'_>, resource: &ConfigResource, config: DescribedConfig) -> ConfigDescription {
+    let cannot_change = call.reason_not_to_change(resource, &config.name, config.read_only);
+    ConfigDescription {
+        name: config.name.into_owned(),
+        value: config.value.unwrap_or_default(),
+        source: convert::config_source(config.source).to_owned(),
+        read_only: config.read_only,
+        documentation: config.doc.to_owned(),
+        cannot_change: cannot_change.unwrap_or_default().to_owned(),
+        overriding_brokers: Vec::new(),
+    }
+}
+
+pub(super) fn review(
+    call: &AdminCall<'_>,
+    request: &AdminAlterConfigsRequest,
+) -> Result<ConfigReview, KafkaError> {
+    let (_, _, resource) = config_resource(request.scope, &request.name)?;
+    if request.set.len() + request.delete.len() > MAX_REVIEWED_KEYS {
+        let why = format!("a change of more than {MAX_REVIEWED_KEYS} keys cannot be reviewed");
+        return Err(refused(ErrorCode::InvalidRequest, why));
+    }
+    let set = request
+        .set
+        .iter()
+        .map(|(key, value)| (key.clone(), Some(value.clone())));
+    let values = set
+        .chain(request.delete.iter().map(|key| (key.clone(), None)))
+        .collect();
+    Ok(call.review_config_change(ConfigChange { resource, values }))
 }
 
 pub(super) fn list_configured_groups(
@@ -75,6 +135,14 @@ pub(super) async fn admin_alter_configs(
         Ok(resource) => resource,
         Err(error) => return Ok(AdminAlterConfigsResponse { error: Some(error) }),
     };
+    if !request.planned_on.is_empty()
+        && !review(call, &request).is_ok_and(|now| now.planned_on == request.planned_on)
+    {
+        let why = "nothing was changed, because these settings or their topics have changed since the review; review the \
+                   change again";
+        let error = Some(refused(ErrorCode::InvalidUpdateVersion, why));
+        return Ok(AdminAlterConfigsResponse { error });
+    }
     let set = request.set.into_iter().map(|(key, value)| AlterConfig {
         key,
         op: ConfigOp::Set as i32,

@@ -20,6 +20,8 @@ use super::AdminCall;
 use crate::admin::{convert, denied, describe, mirrors, timeout, topic_id};
 use broker::service::{ForwardingPolicy, status_with_code};
 
+const REPLACED: &str = "nothing was deleted, because the topic has been deleted or created again meanwhile";
+
 pub(super) async fn admin_create_topics(
     call: &AdminCall<'_>,
     request: AdminCreateTopicsRequest,
@@ -42,9 +44,10 @@ pub(super) async fn empty_topic(
     request: EmptyTopicRequest,
 ) -> Result<EmptyTopicResponse, Status> {
     call.known_view()?;
-    let emptied = call.empty_topic(request.topic, call.forwarding).await;
+    let emptied = call.empty_topic(request, call.forwarding).await;
     emptied.map_err(|code| match code {
         ErrorCode::TopicAuthorizationFailed => Status::from(denied(code)),
+        ErrorCode::UnknownTopicId => status_with_code(Code::FailedPrecondition, code, REPLACED),
         _ => status_with_code(Code::NotFound, code, "the topic does not exist"),
     })
 }
@@ -95,7 +98,7 @@ pub(super) async fn describe_topics(
     let named = names.iter().map(|name| (name.as_str(), 0));
     let unconfirmed = call.confirm_partitions(named.collect()).await;
     let view = call.view();
-    let topics = if names.is_empty() {
+    let mut topics: Vec<_> = if names.is_empty() {
         view.topics().map(|topic| describe::topic(&view, topic)).collect()
     } else {
         // Deduplicate the names, because a name of a few bytes can produce a megabyte of description.
@@ -110,6 +113,11 @@ pub(super) async fn describe_topics(
             })
             .collect()
     };
+    for described in topics.iter_mut().filter(|described| described.error.is_none()) {
+        let topic = view.topic_named(&described.name, Operation::Describe).ok();
+        let reason = topic.and_then(|topic| call.reason_not_to_empty(&view, &topic));
+        reason.unwrap_or_default().clone_into(&mut described.cannot_empty);
+    }
     Ok(DescribeTopicsResponse { topics })
 }
 
@@ -118,14 +126,7 @@ pub(super) async fn admin_delete_topics(
     request: AdminDeleteTopicsRequest,
 ) -> Result<AdminDeleteTopicsResponse, Status> {
     let (timeout_ms, deadline) = timeout(request.timeout_ms);
-    let topics = request
-        .names
-        .into_iter()
-        .map(|name| TopicRef {
-            name,
-            ..TopicRef::default()
-        })
-        .collect();
+    let topics = topics_to_delete(call, request.names, &request.topic_ids)?;
     let reply = call
         .delete_topics(DeleteTopicsRequest { topics, timeout_ms }, deadline)
         .await?;
@@ -141,6 +142,45 @@ pub(super) async fn admin_delete_topics(
         undelete_period_ms: deleted.undelete_period_ms,
         topics,
     })
+}
+
+/// Refers to the topics by their ids if the request has those, so that the controller cannot delete a successor.
+fn topics_to_delete(
+    call: &AdminCall<'_>,
+    names: Vec<String>,
+    ids: &[String],
+) -> Result<Vec<TopicRef>, Status> {
+    if ids.is_empty() {
+        return Ok(names
+            .into_iter()
+            .map(|name| TopicRef {
+                name,
+                ..TopicRef::default()
+            })
+            .collect());
+    }
+    if ids.len() != names.len() {
+        return Err(Status::invalid_argument(
+            "topic_ids must have one id for each name",
+        ));
+    }
+    let view = call.known_view()?;
+    let by_id = |(name, id): (&String, &String)| {
+        let id = topic_id(id)?;
+        match view.topic_named(name, Operation::Describe) {
+            Ok(topic) if topic.id == id => Ok(TopicRef {
+                name: String::new(),
+                topic_id: id.to_vec().into(),
+            }),
+            Err(code @ ErrorCode::TopicAuthorizationFailed) => Err(denied(code).into()),
+            _ => Err(status_with_code(
+                Code::FailedPrecondition,
+                ErrorCode::UnknownTopicId,
+                REPLACED,
+            )),
+        }
+    };
+    names.iter().zip(ids).map(by_id).collect()
 }
 
 pub(super) fn list_deleted_topics(

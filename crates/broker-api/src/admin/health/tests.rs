@@ -69,6 +69,7 @@ fn validate(image: &ClusterImage, disks: LogDirsByBroker) -> DescribeHealthRespo
         controller: Some(BrokerId(1)),
         voters: [101, 102, 103].map(BrokerId).into(),
         configured_voters: 3,
+        controller_problems: Vec::new(),
         internal_topic_factors: InternalTopicFactors::default(),
         controller_racks: BTreeMap::new(),
         disks,

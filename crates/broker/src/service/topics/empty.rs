@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
+use metadata::Topic;
+use metadata::configs::TopicSettings;
 use protocol::grpc::v1::{EmptiedPartition, EmptyTopicRequest, EmptyTopicResponse};
 use protocol::{BrokerId, ErrorCode, PartitionIndex};
 use security::acl::Operation;
@@ -11,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::audit::AuditedOperation;
 use crate::relay::kafka_error;
+use crate::service::access::{AuthorizationGrant, AuthorizedMetadataView};
 use crate::service::{CallerScopedBrokerService, ForwardingPolicy, TopicRef, fan_out};
 
 /// How long a leader waits for its followers to delete the records.
@@ -27,15 +30,57 @@ fn failed(partition: PartitionIndex, code: ErrorCode, why: impl Into<String>) ->
 }
 
 impl CallerScopedBrokerService {
-    /// Deletes the committed records of every partition, or only of those that this broker leads.
+    /// Why the topic's records cannot be deleted. It is `None` if they can, or if the caller may not delete them anyway.
+    pub fn reason_not_to_empty(&self, view: &AuthorizedMetadataView, topic: &Topic) -> Option<&'static str> {
+        if !view.may_with_topic(topic.name.as_str(), Operation::Delete) {
+            return None;
+        }
+        let (image, node) = (
+            view.whole(AuthorizationGrant::FREE),
+            self.node(AuthorizationGrant::FREE),
+        );
+        if view.audit_enabled(topic) == Some(true) {
+            Some("the topic receives the audit events")
+        } else if topic.name.is_internal() {
+            Some("the topic is internal")
+        } else if view.is_mirror(topic) {
+            Some("the topic is a mirror, which follows its source")
+        } else if !TopicSettings::resolve(image, &topic.name, node.defaults())
+            .cleanup_policy
+            .delete
+        {
+            Some("the topic's cleanup.policy does not include delete; add that first")
+        } else {
+            None
+        }
+    }
+
+    /// Deletes the committed records of every partition, or only of those that this broker leads. It fails with
+    /// UNKNOWN_TOPIC_ID if the topic does not have the id in the request.
     pub async fn empty_topic(
         &self,
-        name: String,
+        request: EmptyTopicRequest,
         forwarding: ForwardingPolicy,
     ) -> Result<EmptyTopicResponse, ErrorCode> {
         let view = self.view();
+        let name = request.topic;
         let topic = view.topic_named(&name, Operation::Delete)?;
+        let topic_id = topic.id.to_string();
+        if !request.topic_id.is_empty() && request.topic_id != topic_id {
+            return Err(ErrorCode::UnknownTopicId);
+        }
         self.audit_change(AuditedOperation::EmptyTopic, [name.as_str()]);
+        if let Some(why) = self.reason_not_to_empty(&view, &topic) {
+            let code = if topic.name.is_internal() {
+                ErrorCode::InvalidTopicException
+            } else {
+                ErrorCode::PolicyViolation
+            };
+            let partitions = topic.partitions.keys().map(|&index| failed(index, code, why));
+            return Ok(EmptyTopicResponse {
+                partitions: partitions.collect(),
+            });
+        }
         let me = self.broker_id();
         let led_here = topic
             .partitions
@@ -53,7 +98,10 @@ impl CallerScopedBrokerService {
             .values()
             .filter_map(|partition| partition.leader)
             .collect();
-        let request = &EmptyTopicRequest { topic: name };
+        let request = &EmptyTopicRequest {
+            topic: name,
+            topic_id,
+        };
         let others = leaders.into_iter().filter(|leader| *leader != me);
         let calls = fan_out(others, None, |id| async move {
             let mut peer = self.peer(id, 2 * TIMEOUT).await?;
@@ -104,12 +152,6 @@ impl CallerScopedBrokerService {
                     start_offset: start.get(),
                     error: None,
                 },
-                Err(code @ ErrorCode::PolicyViolation) => failed(
-                    index,
-                    code,
-                    "the topic is the enabled audit topic or a mirror, or its cleanup.policy does not include delete",
-                ),
-                Err(code @ ErrorCode::InvalidTopicException) => failed(index, code, "the topic is internal"),
                 Err(code) => failed(index, code, code.to_string()),
             }
         });

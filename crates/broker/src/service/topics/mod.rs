@@ -3,6 +3,7 @@
 mod activity;
 pub(crate) mod auto_create;
 pub(crate) mod catch_up;
+mod config_review;
 pub(crate) mod configs;
 mod empty;
 mod policies;

@@ -1,6 +1,6 @@
 //! Aborts a transaction manually, through its coordinator or, if it hangs, by writing a marker to its partition.
 
-use coordinator::transaction::{InitializeProducer, TransactionRequest, TransactionStatus, TransactionView};
+use coordinator::transaction::{TransactionRequest, TransactionStatus, TransactionView};
 use futures::StreamExt;
 use protocol::batch::{EndMarker, TransactionOutcome, TransactionVersion};
 use protocol::grpc::v1::abort_transaction_request::Transaction;
@@ -34,7 +34,9 @@ impl TransactionAdmin<'_> {
         forwarding: ForwardingPolicy,
     ) -> AbortTransactionResponse {
         let aborted = match request.transaction {
-            Some(Transaction::TransactionalId(id)) => self.abort_coordinated(&id, forwarding).await,
+            Some(Transaction::TransactionalId(id)) => {
+                self.abort_coordinated(&id, request.started_ms, forwarding).await
+            }
             Some(Transaction::Hanging(place)) if forwarding == ForwardingPolicy::LocalOnly => {
                 self.write_marker_locally(&place).await
             }
@@ -47,19 +49,33 @@ impl TransactionAdmin<'_> {
         AbortTransactionResponse { error: aborted.err() }
     }
 
-    async fn abort_coordinated(self, id: &str, forwarding: ForwardingPolicy) -> AbortResult {
+    /// Aborts the open transaction of `id`. With `started_ms`, it must be the one that began then.
+    async fn abort_coordinated(
+        self,
+        id: &str,
+        started_ms: Option<i64>,
+        forwarding: ForwardingPolicy,
+    ) -> AbortResult {
+        // The coordinator checks this again, atomically, unless it runs the previous release.
+        if started_ms.is_some() && forwarding == ForwardingPolicy::Cluster {
+            let current = self.describe(id, forwarding).await;
+            current.error.map_or(Ok(()), Err)?;
+            if current.started_ms != started_ms {
+                return Err(has_ended(id));
+            }
+        }
         let deadline = Instant::now() + ABORT_MARKER_TIMEOUT;
         loop {
             let aborted = match self.coordinator_of_transaction(id) {
                 Ok(coordinator) if coordinator == self.0.config.node_id => {
-                    self.abort_as_coordinator(id, deadline).await
+                    self.abort_as_coordinator(id, started_ms, deadline).await
                 }
                 Ok(_) if forwarding == ForwardingPolicy::LocalOnly => {
                     Err(with_message(ErrorCode::NotCoordinator, id))
                 }
                 Ok(coordinator) => {
                     let transaction = Transaction::TransactionalId(id.to_owned());
-                    self.pass_on(coordinator, transaction).await
+                    self.pass_on(coordinator, transaction, started_ms).await
                 }
                 Err(error) => Err(error),
             };
@@ -77,14 +93,17 @@ impl TransactionAdmin<'_> {
     }
 
     /// Fences the producer, which aborts its open transaction, and waits for the markers.
-    async fn abort_as_coordinator(self, id: &str, deadline: Instant) -> AbortResult {
+    async fn abort_as_coordinator(self, id: &str, started_ms: Option<i64>, deadline: Instant) -> AbortResult {
         let describe = async || {
             let described = self.0.transactions.describe(id).await;
             described.map_err(|error| with_message(error, id))
         };
         let view = describe().await?;
+        if started_ms.is_some() && view.started_ms != started_ms {
+            return Err(has_ended(id));
+        }
         match view.status {
-            TransactionStatus::Ongoing => self.take_place(&view).await?,
+            TransactionStatus::Ongoing => self.begin_abort(&view).await?,
             TransactionStatus::PrepareAbort => {}
             TransactionStatus::PrepareCommit => {
                 let why = format!(
@@ -123,18 +142,16 @@ impl TransactionAdmin<'_> {
         }
     }
 
-    async fn take_place(self, view: &TransactionView) -> AbortResult {
-        let id = &view.transactional_id;
-        let initialize = TransactionRequest::Initialize(InitializeProducer {
-            transactional_id: id.clone(),
-            timeout_ms: view.timeout_ms,
-            current: None,
-            fresh_producer_id: self.0.producer_ids.next().await.ok(),
-        });
-        match self.0.transactions.ask(id.as_str(), initialize).await {
-            // `CONCURRENT_TRANSACTIONS` means that the open transaction is being aborted.
-            Ok(_) | Err(ErrorCode::ConcurrentTransactions) => Ok(()),
-            Err(error) => Err(with_message(error, id.as_str())),
+    async fn begin_abort(self, view: &TransactionView) -> AbortResult {
+        let id = view.transactional_id.as_str();
+        let abort = TransactionRequest::Abort {
+            transactional_id: view.transactional_id.clone(),
+            started_ms: view.started_ms,
+        };
+        match self.0.transactions.ask(id, abort).await {
+            Ok(_) => Ok(()),
+            Err(ErrorCode::InvalidTxnState) => Err(has_ended(id)),
+            Err(error) => Err(with_message(error, id)),
         }
     }
 
@@ -175,7 +192,7 @@ impl TransactionAdmin<'_> {
         if leader == self.0.config.node_id {
             self.write_marker_locally(&place).await
         } else {
-            self.pass_on(leader, Transaction::Hanging(place)).await
+            self.pass_on(leader, Transaction::Hanging(place), None).await
         }
     }
 
@@ -233,9 +250,10 @@ impl TransactionAdmin<'_> {
         })
     }
 
-    async fn pass_on(self, to: BrokerId, transaction: Transaction) -> AbortResult {
+    async fn pass_on(self, to: BrokerId, transaction: Transaction, started_ms: Option<i64>) -> AbortResult {
         let request = AbortTransactionRequest {
             transaction: Some(transaction),
+            started_ms,
         };
         let reply = match self.0.peers.admin(to, ABORT_MARKER_TIMEOUT + PAUSE).await {
             Ok(mut peer) => peer.abort_transaction(request).await.map(Response::into_inner),
@@ -250,6 +268,11 @@ impl TransactionAdmin<'_> {
         })?;
         reply.error.filter(|error| error.code != 0).map_or(Ok(()), Err)
     }
+}
+
+fn has_ended(id: &str) -> KafkaError {
+    let why = format!("that transaction of {id} has ended meanwhile, so nothing was aborted");
+    kafka_error(ErrorCode::InvalidTxnState, why)
 }
 
 fn no_open_transaction_message(place: &TransactionInPartition) -> String {

@@ -1,6 +1,6 @@
 //! Describes a transactional id by asking its coordinator.
 
-use coordinator::transaction::TransactionView;
+use coordinator::transaction::{TransactionPartitions, TransactionView};
 use protocol::grpc::v1::{
     AssignedTopic, DescribeTransactionRequest, DescribeTransactionResponse, KafkaError,
 };
@@ -84,10 +84,6 @@ impl TransactionAdmin<'_> {
 }
 
 fn to_wire(coordinator: BrokerId, view: &TransactionView) -> DescribeTransactionResponse {
-    let partitions = view.partitions.topics().map(|(topic, partitions)| AssignedTopic {
-        topic: topic.to_string(),
-        partitions: partitions.iter().map(|partition| partition.get()).collect(),
-    });
     DescribeTransactionResponse {
         error: None,
         transactional_id: view.transactional_id.to_string(),
@@ -97,6 +93,14 @@ fn to_wire(coordinator: BrokerId, view: &TransactionView) -> DescribeTransaction
         state: view.status.name().to_owned(),
         timeout_ms: view.timeout_ms,
         started_ms: view.started_ms,
-        partitions: partitions.collect(),
+        partitions: partitions_to_wire(&view.partitions),
     }
+}
+
+pub(super) fn partitions_to_wire(partitions: &TransactionPartitions) -> Vec<AssignedTopic> {
+    let topics = partitions.topics().map(|(topic, partitions)| AssignedTopic {
+        topic: topic.to_string(),
+        partitions: partitions.iter().map(|partition| partition.get()).collect(),
+    });
+    topics.collect()
 }

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Request;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
+use super::describe::partitions_to_wire;
 use super::{PAUSE, REQUEST_TIMEOUT, TIMEOUT, TransactionAdmin, coordinators};
 use crate::control_plane::controller_client::MetadataReadBarrierTimeout;
 use crate::control_plane::session::MetadataImageStore;
@@ -154,6 +155,10 @@ impl TransactionAdmin<'_> {
                         coordinator: me.get(),
                         producer_id: listed.producer_id.get(),
                         state: listed.status.name().to_owned(),
+                        open_ms: listed.open.as_ref().map(|(age_ms, _)| *age_ms),
+                        partitions: listed
+                            .open
+                            .map_or_default(|(_, partitions)| partitions_to_wire(&partitions)),
                     })
                     .collect(),
                 unavailable: lag.iter().map(|error| format!("broker {me}: {error}")).collect(),

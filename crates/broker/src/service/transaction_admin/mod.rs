@@ -44,9 +44,16 @@ impl CallerScopedBrokerService {
         confirmation: MetadataFreshnessCheckMethod,
     ) -> ServiceResult<ListTransactionsResponse> {
         let grant = self.authorize_cluster(Operation::Describe).map_err(denied)?;
-        TransactionAdmin(self.broker(grant))
+        let mut listed = TransactionAdmin(self.broker(grant))
             .list(request, forwarding, confirmation)
-            .await
+            .await?;
+        let view = self.view();
+        for transaction in &mut listed.transactions {
+            transaction
+                .partitions
+                .retain(|added| view.may_with_topic(&added.topic, Operation::Describe));
+        }
+        Ok(listed)
     }
 
     /// Describes a transactional id at its coordinator.

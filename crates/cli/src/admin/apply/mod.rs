@@ -25,7 +25,7 @@ use properties::client_file::{read_client_properties, user_and_password};
 use self::desired::DesiredState;
 use self::plan::{Change, ResourceKind};
 use self::prefix::Prefixes;
-use super::{ConnectionArgs, OutputFormat, OutputTable, acl_hints, confirm};
+use super::{ConnectionArgs, OutputFormat, OutputTable, confirm, review};
 use crate::printable::{eprint_line, print_line};
 
 /// The exit code of `--check` for a difference. 1 is an error, and 2 a wrong argument.
@@ -99,12 +99,11 @@ impl ApplyArgs {
             ));
         }
         fail_on(&problems)?;
-        for hint in acl_hints::for_acls(&desired.acls.keys().map(to_admin_acl).collect::<Vec<_>>()) {
-            eprint_line!("ottla: warning: {hint}");
-        }
-        for owner in desired.quotas.keys() {
-            super::quotas::warn_of_principal(owner.0[0].as_deref());
-        }
+        // These need no cluster, so they also appear if it cannot be reached.
+        let acls: Vec<_> = desired.acls.keys().map(to_admin_acl).collect();
+        review::print(metadata::access_warnings::for_acls(&acls));
+        let users = desired.quotas.keys().filter_map(|owner| owner.0[0].as_deref());
+        review::print(users.filter_map(metadata::access_warnings::for_quota_user));
         let mut prune: BTreeSet<ResourceKind> = self.prune.iter().copied().collect();
         prune.extend(self.check.then_some(ResourceKind::Configs));
         plan::check_prunable(&desired, &prune, &mut problems);

@@ -30,7 +30,10 @@ pub(super) struct DowntimeTracker {
 
 #[derive(Clone, Copy, Debug)]
 struct BrokerDowntime {
+    /// The start of the first outage after which the broker has not stayed up for long.
     since: MonotonicTime,
+    /// The start of the latest outage.
+    latest_since: MonotonicTime,
     back_since: Option<MonotonicTime>,
     /// Whether the broker's replicas are being rebuilt elsewhere. Later failures of other brokers do not stop that.
     given_up: bool,
@@ -62,15 +65,16 @@ impl DowntimeTracker {
                 let inherited = inherited.contains(&broker.id);
                 let down_brokers = BrokerDowntime {
                     since: now,
+                    latest_since: now,
                     back_since: None,
                     given_up: inherited,
                     inherited,
                     found_down: is_first_round,
                 };
-                self.down_brokers
-                    .entry(broker.id)
-                    .or_insert(down_brokers)
-                    .back_since = None;
+                let downtime = self.down_brokers.entry(broker.id).or_insert(down_brokers);
+                if downtime.back_since.take().is_some() {
+                    downtime.latest_since = now;
+                }
             } else if let Some(down_brokers) = self.down_brokers.get_mut(&broker.id) {
                 down_brokers.back_since.get_or_insert(now);
                 (
@@ -190,7 +194,7 @@ impl DowntimeTracker {
     pub(super) fn report(&self, now: MonotonicTime) -> Vec<DownBroker> {
         let absent = self.absent().map(|(broker, down_brokers)| DownBroker {
             broker,
-            for_ms: now.0.saturating_sub(down_brokers.since.0),
+            for_ms: now.0.saturating_sub(down_brokers.latest_since.0),
             recovery_in_ms: down_brokers
                 .recovery_in_ms(self.delay_ms, now)
                 .filter(|_| down_brokers.given_up || !self.is_outage),

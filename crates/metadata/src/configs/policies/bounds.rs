@@ -103,7 +103,7 @@ impl PolicyKey {
         match value.trim() {
             "" => "empty".to_owned(),
             value if self.subject.amount(value).is_infinite() => format!("{value} (unlimited)"),
-            value => format!("{value:.200}"),
+            value => human_units::setting::annotated(self.subject.name(), &format!("{value:.200}")),
         }
     }
 }

@@ -123,6 +123,10 @@ fn an_open_transaction_keeps_its_age_and_its_producer() {
     for log in [copy_of(&log), log.reopen(unclean()).0] {
         log.expire_producers(3 * DAY_MS, DAY);
         assert_eq!(log.open_transactions()[0].open_for, 2 * DAY);
+        assert!(
+            log.open_transactions()[0].open_for > 2 * DAY,
+            "it ages between two checks"
+        );
     }
 }
 

@@ -25,6 +25,8 @@ pub(super) fn validate(cluster: &CollectedClusterDiagnostics, report: &mut Docto
                 next_step: "Check that a majority of the controllers are up and can reach each other; their /readyz gives the reason.".to_owned(),
                 ..finding(CheckKind::Quorum, problem)
             }),
+            // The check of the quorum reports these, together with what the brokers can reach.
+            "silent-controller" | "lagging-controller" => {}
             "silent-broker" => report.skip(format!("the disks of {}", subject(problem)), "the broker does not respond on its internal port"),
             "under-min-isr" => report.add(min_isr(problem)),
             "full-disk" => report.add(full_disk(cluster, problem)),
