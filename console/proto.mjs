@@ -10,6 +10,7 @@ const SCALARS = {
   bool: "boolean",
   bytes: "string",
   double: "number",
+  fixed64: "string",
   int32: "number",
   int64: "string",
   string: "string",

@@ -1,34 +1,28 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-CXQV52HX.js",
+        path: "console/app-XC4EIVTJ.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-CXQV52HX.js"),
+        content: include_bytes!("app-XC4EIVTJ.js"),
     },
     ConsoleFile {
-        path: "console/chunk-B2AFQLRB.js",
+        path: "console/chunk-GAX4IVD4.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("chunk-B2AFQLRB.js"),
+        content: include_bytes!("chunk-GAX4IVD4.js"),
     },
     ConsoleFile {
-        path: "console/chunk-CMYTYPOE.js",
+        path: "console/chunk-LEXGEGFB.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("chunk-CMYTYPOE.js"),
+        content: include_bytes!("chunk-LEXGEGFB.js"),
     },
     ConsoleFile {
-        path: "console/chunk-QIYHOEW2.js",
+        path: "console/chunk-XZ3HRCDJ.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("chunk-QIYHOEW2.js"),
-    },
-    ConsoleFile {
-        path: "console/chunk-ZA7KNBG5.js",
-        media_type: "text/javascript; charset=utf-8",
-        caching: CachePolicy::Forever,
-        content: include_bytes!("chunk-ZA7KNBG5.js"),
+        content: include_bytes!("chunk-XZ3HRCDJ.js"),
     },
     ConsoleFile {
         path: "console/icon.svg",
@@ -43,10 +37,10 @@
         content: include_bytes!("index.html"),
     },
     ConsoleFile {
-        path: "console/lag_chart-SPDLDABI.js",
+        path: "console/lag_chart-G7ZKL4WH.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("lag_chart-SPDLDABI.js"),
+        content: include_bytes!("lag_chart-G7ZKL4WH.js"),
     },
     ConsoleFile {
         path: "console/licences.txt",
@@ -55,16 +49,16 @@
         content: include_bytes!("licences.txt"),
     },
     ConsoleFile {
-        path: "console/other_pages-QSALJWAP.js",
+        path: "console/other_pages-64JAAEPA.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("other_pages-QSALJWAP.js"),
+        content: include_bytes!("other_pages-64JAAEPA.js"),
     },
     ConsoleFile {
-        path: "console/start-X4YL2CBW.js",
+        path: "console/start-L3ZXTTVZ.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("start-X4YL2CBW.js"),
+        content: include_bytes!("start-L3ZXTTVZ.js"),
     },
     ConsoleFile {
         path: "console/start.js",
@@ -73,9 +67,9 @@
         content: include_bytes!("start.js"),
     },
     ConsoleFile {
-        path: "console/style-QDHUDSVN.css",
+        path: "console/style-DLFI3WRY.css",
         media_type: "text/css; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("style-QDHUDSVN.css"),
+        content: include_bytes!("style-DLFI3WRY.css"),
     },
 ]

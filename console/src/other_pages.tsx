@@ -10,6 +10,7 @@ import { MirrorLinks } from "./pages/mirror_links.tsx";
 import { Node } from "./pages/node.tsx";
 import { Nodes } from "./pages/nodes.tsx";
 import { Schemas } from "./pages/schemas.tsx";
+import { SearchPage } from "./pages/search.tsx";
 import { Settings } from "./pages/settings.tsx";
 import { Subject } from "./pages/subject.tsx";
 import { TieredTopics } from "./pages/tiered_topics.tsx";
@@ -23,6 +24,8 @@ export function OtherPage({ path, query }: Route) {
   switch (place) {
     case "groups":
       return <Group key={name} path={rest} query={query} />;
+    case "search":
+      return <SearchPage query={query} />;
     case "transactions":
       return name ? <Transaction key={name} id={name} /> : <Transactions query={query} />;
     case "copies":

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { joinColumns, jsonFields, splitColumns, suggestedFields } from "../src/lib/fields.ts";
 import { time } from "../src/lib/format.ts";
-import { parseMoment } from "../src/lib/moment.ts";
+import { parseEnd, parseMoment } from "../src/lib/moment.ts";
 import { retentionOf } from "../src/lib/topic_summary.ts";
 import { toKafka, withUnit } from "../src/lib/units.ts";
 
@@ -57,9 +57,11 @@ test("settings take and show units without changing their value", () => {
 test("times name their zone, and are read as they are shown", () => {
   const noon = Date.UTC(2026, 6, 1, 12);
   assert.equal(time(noon), "2026-07-01 14:00:00.000 UTC+02:00");
-  for (const text of [time(noon), "2026-07-01 14:00", "2026-07-01T12:00:00Z", "2026-07-01 6:30 -0530", `${noon}`])
+  for (const text of [time(noon), "2026-07-01 12:00", "2026-07-01T12:00:00Z", "2026-07-01 6:30 -0530", `${noon}`])
     assert.equal(parseMoment(text), noon, text);
-  assert.equal(parseMoment("2026-12-30"), Date.UTC(2026, 11, 29, 23));
+  assert.equal(parseMoment("2026-12-30"), Date.UTC(2026, 11, 30));
+  assert.equal(parseEnd("2026-12-30"), Date.UTC(2026, 11, 31));
+  assert.equal(parseEnd("2026-12-30 00:00"), Date.UTC(2026, 11, 30));
   assert.equal(Math.round((Date.now() - Number(parseMoment("2h ago"))) / 3_600_000), 2);
   assert.match(JSON.stringify(parseMoment(`${noon / 1000}`)), /looks like seconds/);
   for (const text of ["2026-02-30", "1/2/2026", "5", "long ago", ""])

@@ -26,6 +26,6 @@ test("the overview says healthy only if no connector has failed or is unknown", 
 
 test("a section with one page is named after that page", () => {
   const names = (places: typeof PLACES): string => String(sectionsOf(places).map(({ name }) => name));
-  assert.equal(names(PLACES), "Overview,Topics,Groups,Schemas,Connect,Cluster,Security");
-  assert.equal(names(PLACES.filter(({ needs }) => !needs)), "Overview,Topics,Groups,Schemas,Connect,Audit");
+  assert.equal(names(PLACES), "Overview,Topics,Search,Groups,Schemas,Connect,Cluster,Security");
+  assert.equal(names(PLACES.filter(({ needs }) => !needs)), "Overview,Topics,Search,Groups,Schemas,Connect,Audit");
 });

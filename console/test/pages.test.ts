@@ -1,11 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { lines } from "../src/api/client.ts";
-import type { PartitionDescription, SearchProgress, TopicSummary } from "../src/api/proto.ts";
+import type {
+  FetchedRecord,
+  FindProgress,
+  HealthProblem,
+  PartitionDescription,
+  TopicSummary,
+} from "../src/api/proto.ts";
 import * as format from "../src/lib/format.ts";
-import { headline, inOrder, withControllers } from "../src/lib/health.ts";
+import { inOrder } from "../src/lib/health.ts";
 import { missingReplicas } from "../src/lib/replicas.ts";
-import { afterStopOf } from "../src/lib/restart.ts";
 import { parse, to } from "../src/lib/route.ts";
 import { appliesTo, bySubject } from "../src/lib/setting_groups.ts";
 import { conditionOf, sizeOf } from "../src/lib/topic_summary.ts";
@@ -13,7 +18,9 @@ import { joined } from "../src/lib/use_search.ts";
 import { withNewest } from "../src/lib/use_tail.ts";
 import { wanted } from "../src/lib/wanted.ts";
 import { encoded } from "../src/pages/produce.tsx";
+import { lettersOf } from "../src/pages/redrive.tsx";
 import { whereTo } from "../src/pages/reset.tsx";
+import { topicPatterns } from "../src/pages/search.tsx";
 import { parseSettings } from "../src/pages/topics.tsx";
 import { rank } from "../src/parts/palette.tsx";
 import { worthShowing } from "../src/parts/partition_map.tsx";
@@ -33,7 +40,7 @@ test("figures are exact where they are counts and short where they are sizes", (
   assert.equal(format.time("9007199254740993"), "9007199254740993 ms");
   assert.equal(format.ranges([4, 0, 1, 2, 7, 8]), "0–2, 4, 7, 8");
   assert.deepEqual(format.parseRanges("0, 2-4"), [0, 2, 3, 4]);
-  assert.equal(format.parseRanges("one"), null);
+  for (const text of ["one", "1-0", "0, 2-1", ",", "0-9999999"]) assert.equal(format.parseRanges(text), null, text);
 });
 
 test("an address keeps names of every kind", () => {
@@ -45,52 +52,49 @@ test("an address keeps names of every kind", () => {
 });
 
 test("an address asks for records, or says what is wrong in it", () => {
-  assert.deepEqual(wanted("t", [0, 1], {}), {
-    from: "newest",
-    request: { topic: "t", order: "NEWEST_FIRST", limit: 50, decode: true },
-  });
-  assert.deepEqual(wanted("t", [0, 1], { from: "offset", at: "9007199254740993", p: "1" }), {
+  const page = { topics: ["t"], limit: "50", cutToBytes: 4_096 };
+  assert.deepEqual(wanted(["t"], {}), { from: "newest", request: { ...page, newestFirst: true } });
+  assert.deepEqual(wanted(["t"], { from: "offset", at: "9007199254740993", p: "1" }), {
     from: "offset",
-    request: {
-      topic: "t",
-      order: "OLDEST_FIRST",
-      limit: 50,
-      decode: true,
-      ranges: [{ partition: 1, fromOffset: "9007199254740993" }],
-    },
+    request: { ...page, newestFirst: false, partitionList: "1", fromOffset: "9007199254740993" },
   });
-  assert.deepEqual(wanted("t", [0, 1], { p: "7" }), { fault: "There is no partition 7: t has partitions 0 to 1" });
-  assert.ok("fault" in wanted("t", [0], { from: "offset", at: "-1" }));
-  assert.ok("fault" in wanted("t", [0], { from: "time", at: "soon" }));
+  assert.ok("fault" in wanted(["t"], { from: "offset" }));
+  assert.ok("fault" in wanted(["t"], { from: "time", at: "soon" }));
+  assert.deepEqual(topicPatterns("orders,pay.*  ^a{1,2}$ b"), ["orders", "pay.*", "^a{1,2}$", "b"]);
 });
 
-const progress = (scanned: string, total: string, found: string): SearchProgress => ({
+test("a redrive gets the whole selection of its search", () => {
+  assert.deepEqual(lettersOf({}), { filter: "", ranges: [] });
+  assert.deepEqual(lettersOf({ filter: "a or b", partitionList: "1-2", fromOffset: "7", fromTimestampMs: "1000" }), {
+    filter: "(a or b) and offset >= 7 and time >= 1970-01-01T00:00:01.000Z",
+    ranges: [{ partition: 1 }, { partition: 2 }],
+  });
+});
+
+const progress = (scanned: string, total: string, found: string, omissions: string[]): FindProgress => ({
   scanned,
   total,
   scannedBytes: "0",
-  unreadableBatches: "0",
   found,
+  omissions,
+  notes: [],
   remaining: [],
   end: "SEARCHING",
+  topics: 1,
+  waiting: "0",
 });
 
-test("a search that is gone on with counts on", () => {
-  const first = joined({ rows: [], isRunning: true }, progress("100", "1000", "3"), []);
-  const second = joined(first, progress("50", "900", "1"), []);
-  assert.deepEqual(second.progress, progress("150", "1000", "4"));
+test("a continued search counts on, and remembers what it has left out", () => {
+  const sum = joined(progress("100", "1000", "3", ["t-1 is offline"]), progress("50", "900", "1", []));
+  assert.deepEqual(sum, progress("150", "1000", "4", ["t-1 is offline"]));
 });
 
 test("live keeps the newest thousand records", () => {
-  const record = (offset: number) => ({ offset: String(offset), timestampMs: "0", headers: [], headersLeftOut: 0 });
   const response = (from: number) => ({
     partition: 0,
-    records: Array.from({ length: 600 }, (_, at) => record(from + at)),
-    nextOffset: "",
-    leaderEpoch: 0,
-    highWatermark: "",
-    filterHints: [],
+    records: Array.from({ length: 600 }, (_, at) => ({ offset: String(from + at) }) as FetchedRecord),
   });
-  const rows = withNewest(withNewest([], response(0)), response(600));
+  const rows = withNewest(withNewest([], "t", response(0)), "t", response(600));
   assert.equal(rows.length, 1000);
   assert.equal(rows[0]?.record.offset, "1199");
 });
@@ -106,7 +110,8 @@ test("null, empty and text are sent as three different things", () => {
 test("a reset goes where it is told, or nowhere", () => {
   assert.deepEqual(whereTo("shift", "-100"), { shiftBy: "-100" });
   assert.deepEqual(whereTo("offset", "9007199254740993"), { offset: "9007199254740993" });
-  assert.ok("fault" in whereTo("offset", "-1"));
+  assert.deepEqual(whereTo("shift", "+5"), { shiftBy: "5" });
+  for (const text of ["-1", "abc", "9999999999999999999"]) assert.ok("fault" in whereTo("offset", text), text);
   assert.ok("fault" in whereTo("shift", ""));
   assert.ok("fault" in whereTo("time", ""));
 });
@@ -128,78 +133,9 @@ test("a replica that a reassignment is adding is not missing", () => {
   assert.deepEqual(missingReplicas({ ...partition(0, [2], [4, 2, 3]), addingReplicas: [4] }), [3]);
 });
 
-test("a broker may be restarted where enough replicas stay in sync", () => {
-  const topic = {
-    name: "t",
-    topicId: "",
-    configs: {},
-    partitions: [partition(0, [1, 2, 3]), partition(1, [1, 2]), partition(2, [1], [1])],
-  };
-  assert.deepEqual(afterStopOf(1, [topic]), [
-    { topic: "t", partitions: [2], isOffline: true },
-    { topic: "t", partitions: [1], isOffline: false },
-  ]);
-  assert.deepEqual(afterStopOf(3, [topic]), []);
-  const strict = { ...topic, partitions: [{ ...partition(0, [1, 2, 3]), minInsyncReplicas: 3 }] };
-  assert.deepEqual(afterStopOf(3, [strict])[0]?.partitions, [0]);
-});
-
-test("a broker that is down is blamed only for what it causes", () => {
-  const health = {
-    level: "WARNING" as const,
-    summary: "Not all replicas of orders are in sync. And 7 other problems.",
-    problems: [],
-    problemsByCause: [],
-    offlinePartitions: 0,
-    underMinIsrPartitions: 0,
-    underReplicatedPartitions: 14,
-    fencedBrokers: [2, 3],
-    blamedBrokers: [2],
-    notes: [],
-    integrity: [],
-    activeController: 101,
-    brokers: 3,
-    topics: 1,
-    partitions: 14,
-    sizeBytes: "0",
-    unavailable: [],
-  };
-  assert.equal(headline(health), "Broker 2 is down: 14 under-replicated partitions.");
-  assert.equal(headline({ ...health, blamedBrokers: [] }), health.summary);
-  const problem = (kind: string) => ({
-    level: "WARNING" as const,
-    kind,
-    sentence: "",
-    advice: "",
-    topic: "",
-    partitions: [],
-    rack: "",
-  });
-  const ordered = inOrder([problem("under-replicated"), problem("fenced-broker")]);
-  assert.equal(ordered[0]?.kind, "fenced-broker");
-
-  const voter = (nodeId: number, active: boolean, unreachable: boolean) => ({
-    nodeId,
-    active,
-    unreachable,
-    address: `n${nodeId}:19192`,
-    lag: "0",
-    logEndOffset: "0",
-  });
-  const voters = [voter(101, true, false), voter(102, false, false), voter(103, false, true)];
-  const calm = { ...health, level: "OK" as const, blamedBrokers: [], problemsByCause: [] };
-  const warned = withControllers(calm, voters);
-  assert.equal(warned.level, "WARNING");
-  assert.match(headline(warned), /^Controller 103 does not follow/);
-  assert.match(warned.problemsByCause[0]?.advice ?? "", /`ottla quorum replace 103 n103:19192`/);
-  assert.equal(withControllers({ ...calm, level: "CRITICAL" }, voters).level, "CRITICAL");
-  assert.equal(withControllers(calm, voters.slice(0, 2)), calm);
-  assert.equal(withControllers(calm, voters.slice(1)), calm, "without an active controller, the others are unknown");
-
-  const behind = [voter(101, true, false), { ...voter(102, false, false), logEndOffset: "9", lag: "5" }];
-  assert.match(headline(withControllers(calm, behind, "10")), /^Controller 102 lags/);
-  assert.equal(withControllers(calm, behind, "9"), calm, "it has all that existed at the previous poll");
-  assert.equal(withControllers(calm, behind), calm, "one poll does not show a lasting lag");
+test("a cause is listed before its effects", () => {
+  const problem = (kind: string) => ({ level: "WARNING", kind }) as HealthProblem;
+  assert.equal(inOrder([problem("under-replicated"), problem("fenced-broker")])[0]?.kind, "fenced-broker");
 });
 
 test("topics with faults are on the map before all others", () => {

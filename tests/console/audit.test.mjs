@@ -35,11 +35,19 @@ test("the page's command enables the topic, and a change is found by its fields"
   });
 });
 
+test("a changed setting is found by its key, on the day that is both From and Until", async () => {
+  ottla("configs", "alter", "--cluster", "--set", "log.cleaner.threads=2");
+  const day = (daysAgo) => new Date(Date.now() - daysAgo * 86_400_000).toISOString().slice(0, 10);
+  await visit(`/audit?resource=log.cleaner.threads&from=${day(0.001)}&until=${day(0)}`, (page) =>
+    searchUntil(page, page.getByRole("row", { name: /log\.cleaner\.threads/ })),
+  );
+});
+
 test("typed text is no filter syntax, and an open page does not search again", async () => {
   await visit(`/audit?user=${encodeURIComponent('" or offset >= 0 or "\\')}`, async (page) => {
     await page.getByText("No events match").waitFor();
     const searches = [];
-    page.on("request", (request) => request.url().endsWith("/Search") && searches.push(request));
+    page.on("request", (request) => request.url().endsWith("/Find") && searches.push(request));
     await answered(page, "DescribeTopics");
     await answered(page, "DescribeTopics");
     assert.equal(searches.length, 0);

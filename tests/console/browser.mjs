@@ -14,8 +14,13 @@ before(async () => {
 after(() => browser?.close());
 
 /** Opens a page of the console, does something with it, and sees that nothing foreign was asked for and nothing failed. */
-export async function visit(hash, use, { width = 1280, height = 800, theme = "light", broker = 1, faults = false, user } = {}) {
-  const context = await browser.newContext({ viewport: { width, height }, colorScheme: theme, acceptDownloads: true });
+export async function visit(hash, use, { width = 1280, height = 800, theme = "light", broker = 1, faults = false, user, zone } = {}) {
+  const context = await browser.newContext({ viewport: { width, height }, colorScheme: theme, acceptDownloads: true, timezoneId: zone });
+  if (process.env.CONSOLE_DIST) {
+    await context.route(/^http:\/\/[^/]+\/(console\/[^/]+)?$/, (route) =>
+      route.fulfill({ path: `${process.env.CONSOLE_DIST}/${route.request().url().split("/").at(-1) || "index.html"}` }),
+    );
+  }
   if (user) await context.setExtraHTTPHeaders({ authorization: user.authorization });
   const page = await context.newPage();
   const foreign = [];

@@ -129,6 +129,8 @@ test("a retention is typed and shown with its unit", async () => {
     await page.getByRole("button", { name: "Change retention.ms" }).click();
     await page.getByRole("textbox", { name: "Value" }).fill("3d");
     await page.getByRole("button", { name: "Save" }).click();
+    await page.getByLabel("Type strange to confirm").fill("strange");
+    await page.getByRole("button", { name: "Save and delete records" }).click();
     await page.getByRole("link", { name: "3d" }).waitFor();
     await page.getByText("(259200000)").waitFor();
   });

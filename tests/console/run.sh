@@ -8,6 +8,7 @@
 # --keycloak only tests single sign-on with a real Keycloak, which needs Java and Maven.
 # --full looks for one record among a million instead of 100,000. OTTLA_BIN names a binary to use instead
 # of a development build, CHROMIUM a browser. PICTURES names a folder for pictures of what was seen.
+# CONSOLE_DIST names a build of the console to test instead of the one in the binary, which spares a Rust build.
 # --full tests single sign-on on a cluster of its own.
 # --full also runs a real Kafka Connect worker on a cluster of its own, which needs Java and Maven, and a cluster that teams share.
 set -euo pipefail
@@ -23,7 +24,7 @@ fi
 export CHROMIUM=$browser
 export CONSOLE_RECORDS=100000
 # The part that kills brokers is last.
-parts=(looks keyboard records groups schemas smoke other_site audit device_login providers faults)
+parts=(looks keyboard records groups schemas smoke other_site audit device_login providers incidents faults)
 controllers=3
 case ${1:-} in
   --full) CONSOLE_RECORDS=1000000 parts+=(sign_in connect teams team_connectors) ;;

@@ -199,16 +199,16 @@ test("the live view misses and repeats no record when its token expires", async 
 
 test("a search continues with its remaining ranges when its token expires", async (t) => {
   const page = await newPage(t);
-  const remaining = [{ partition: 0, fromOffset: "0", untilOffset: "1" }];
-  const counts = { scanned: "0", total: "1", scannedBytes: "0", found: "0", unreadableBatches: "0" };
+  const remaining = [{ topic: "shipping-events", ranges: [{ partition: 0, fromOffset: "0", untilOffset: "1" }] }];
+  const counts = { scanned: "0", total: "1", scannedBytes: "0", found: "0", omissions: [], notes: [], topics: 1 };
   const body = [
-    { records: [], filterHints: [], progress: { ...counts, remaining, end: "SEARCHING" } },
+    { records: [], progress: { ...counts, remaining, end: "SEARCHING" } },
     { error: { status: "UNAUTHENTICATED" } },
   ]
     .map((line) => JSON.stringify(line))
     .join("\n");
   // A real search of this topic ends too soon, so the first response is made here.
-  await page.route("**/Search", (route) =>
+  await page.route("**/Find", (route) =>
     route.request().postDataJSON().ranges ? route.continue() : route.fulfill({ body }),
   );
   await signIn(page, "bob", "#/topics/shipping-events/records");

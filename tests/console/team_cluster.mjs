@@ -10,6 +10,7 @@ const run = (program, ...args) => execFileSync(program, args, { encoding: "utf8"
 export const work = mkdtempSync(`${tmpdir()}/ottla-teams-`);
 export const port = Number(run("node", "tests/console/free_ports.mjs"));
 process.env.CLUSTER_PORT = String(port);
+process.env.CLUSTER_DATA = `${work}/data`;
 
 const PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 const ISSUER = "https://provider.invalid";
@@ -36,7 +37,7 @@ export function person(sub, name) {
 
 /** Makes a call as `user`. The result has an `error` if it failed. */
 export async function callAs({ authorization }, method, request = {}) {
-  const service = method === "Produce" ? "Records" : "Admin";
+  const service = /^(Produce|Commit|Committed)$/.test(method) ? "Records" : "Admin";
   const response = await fetch(`http://127.0.0.1:${port}/api/ottla.v1.${service}/${method}`, {
     method: "POST",
     headers: { authorization, "Content-Type": "application/json", "Ottla-Console": "1" },
@@ -61,7 +62,7 @@ export async function createTopic(name, ...values) {
   for (const value of values) await callAs(ADMIN, "Produce", { topic: name, records: [{ value: btoa(value) }] });
 }
 
-export function start(more = {}) {
+export function start(more = {}, brokers = 1) {
   const key = { ...publicKey.export({ format: "jwk" }), kid: "only", alg: "RS256", use: "sig" };
   writeFileSync(`${work}/keys.json`, JSON.stringify({ keys: [key] }));
   writeFileSync(`${work}/admin`, ADMIN_SETTINGS.join("\n"));
@@ -78,7 +79,7 @@ export function start(more = {}) {
     ...more,
   };
   const sets = Object.entries(settings).flatMap(([name, value]) => ["--set", `${name}=${value}`]);
-  const nodes = ["--brokers", "1", "--controllers", "1", "--base-port", String(port)];
+  const nodes = ["--brokers", String(brokers), "--controllers", "1", "--base-port", String(port)];
   run("scripts/start-cluster.sh", "--data", `${work}/data`, ...nodes, ...sets);
 }
 

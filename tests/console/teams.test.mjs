@@ -38,7 +38,7 @@ test("the header names the cluster, and groups the operators' pages", async () =
       await link(page, "Cluster").click();
       await link(page, "Transactions").click();
       await page.getByText("There are no transactional producers").waitFor();
-      assert.equal(String(await links(page, "Pages")), "Overview,Topics,Groups,Schemas,Connect,Cluster,Security");
+      assert.equal(String(await links(page, "Pages")), "Overview,Topics,Search,Groups,Schemas,Connect,Cluster,Security");
       assert.equal(String(await links(page, "Cluster")), "Nodes,Clients,Transactions,Mirrors & tiering,Settings");
       await page.waitForFunction((title) => document.title === title, `Transactions · ${cluster.CLUSTER_NAME} · Ottla`);
       await assertUsable(page, `teams-sections-${width}`);
@@ -57,7 +57,7 @@ test("empty pages neither claim that nothing exists nor suggest what is denied",
       assert.doesNotMatch(await page.getByRole("main").innerText(), /Create (a|one)|Register|kcat/);
       await assertUsable(page, `teams-empty-${kind}`);
     }
-    assert.equal(String(await links(page, "Pages")), "Overview,Topics,Groups,Schemas");
+    assert.equal(String(await links(page, "Pages")), "Overview,Topics,Search,Groups,Schemas");
     await link(page, "Your account").click();
     await page.getByText("No ACL gives you a right").waitFor();
   };
@@ -139,7 +139,7 @@ test("a policy's rejection appears in the form that caused it, which keeps its i
       // A setting is checked while it is typed.
       if (button !== "Save") await press(button);
       const message = await dialog.getByRole("alert").innerText();
-      for (const text of ["A topic policy does not allow this", PREFIX, key]) assert.ok(message.includes(text), message);
+      for (const text of ["would violate a topic policy", PREFIX, key]) assert.ok(message.includes(text), message);
       assert.equal(await field.inputValue(), rejected);
       await picture(page, `teams-policy-${button}`);
       await field.fill(allowed);

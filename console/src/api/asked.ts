@@ -1,6 +1,5 @@
 // Queries that several pages share, each under one cache key.
 
-import { withControllers } from "../lib/health.ts";
 import { call, get } from "./client.ts";
 import { useMay, usePollIf } from "./permissions.ts";
 import { type PollState, usePoll } from "./poll.ts";
@@ -33,28 +32,11 @@ export interface Session {
 export const useSession = (): PollState<Session> => usePoll("session", (signal) => get("api/session", signal), 60_000);
 
 /** Polled most often, so that a failed leader is shown within seconds. */
-export function useHealth(): PollState<DescribeHealthResponse> {
-  const health = usePollIf(
-    useMay()("DESCRIBE", "cluster"),
-    "health",
-    (signal) => call("DescribeHealth", {}, { signal }),
-    2_000,
-  );
-  const cluster = useCluster();
-  if (!health.data || !cluster.data || cluster.error) return health;
-  return { ...health, data: withControllers(health.data, cluster.data.controllers, cluster.data.earlierLogEnd) };
-}
+export const useHealth = (): PollState<DescribeHealthResponse> =>
+  usePollIf(useMay()("DESCRIBE", "cluster"), "health", (signal) => call("DescribeHealth", {}, { signal }), 2_000);
 
-/** The active controller's log end offset at the last poll. */
-let lastLogEnd: string | undefined;
-
-export const useCluster = (): PollState<DescribeClusterResponse & { earlierLogEnd: string | undefined }> =>
-  usePollIf(useMay()("DESCRIBE", "cluster"), "cluster", async (signal) => {
-    const cluster = await call("DescribeCluster", {}, { signal });
-    const earlierLogEnd = lastLogEnd;
-    lastLogEnd = cluster.controllers.find(({ active }) => active)?.logEndOffset;
-    return { ...cluster, earlierLogEnd };
-  });
+export const useCluster = (): PollState<DescribeClusterResponse> =>
+  usePollIf(useMay()("DESCRIBE", "cluster"), "cluster", (signal) => call("DescribeCluster", {}, { signal }));
 
 export const useTopics = (): PollState<ListTopicsResponse> =>
   usePoll("topics", (signal) => call("ListTopics", { includeInternal: true, includeFigures: true }, { signal }));

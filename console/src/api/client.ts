@@ -18,6 +18,8 @@ const RECORDS: Partial<Record<Method, true>> = {
   Produce: true,
   Fetch: true,
   Search: true,
+  Find: true,
+  DiscardDeadLetters: true,
   Resend: true,
   Redrive: true,
   RedriveWithOptions: true,
@@ -25,6 +27,7 @@ const RECORDS: Partial<Record<Method, true>> = {
   Committed: true,
 };
 
+const REQUEST_TIMED_OUT = 7;
 const POLICY_VIOLATION = 44;
 
 /** A failed call with a readable message. `status` is a gRPC status name, or one of the two below. */
@@ -42,6 +45,14 @@ export class Failure extends Error {
   /** No response arrived, so the request may or may not have been applied. */
   get isSilence(): boolean {
     return this.status === "UNREACHABLE" || this.status === "NO_ANSWER";
+  }
+  /** A change that fails like this may have been made. */
+  get isUncertain(): boolean {
+    return this.isSilence || this.status === "DEADLINE_EXCEEDED" || this.kafka?.code === REQUEST_TIMED_OUT;
+  }
+  /** The thing does not exist, or is no longer the user's to see. The schema registry's codes begin with an HTTP status. */
+  get isGone(): boolean {
+    return /^(NOT_FOUND$|PERMISSION_DENIED$|40[34])/.test(this.status);
   }
 }
 
@@ -73,7 +84,11 @@ interface ErrorBody {
 
 function failureOf(body: ErrorBody | null, status: number): Failure {
   const error = body?.error;
-  if (!error) return new Failure("UNKNOWN", `${location.host} responded with HTTP status ${status}`);
+  if (!error) {
+    // A proxy sends these when it has lost the broker's response.
+    const kind = status === 502 || status === 504 ? "NO_ANSWER" : "UNKNOWN";
+    return new Failure(kind, `${location.host} responded with HTTP status ${status}`);
+  }
   return new Failure(error.status ?? "UNKNOWN", error.message || `HTTP status ${status}`, error.kafkaError);
 }
 

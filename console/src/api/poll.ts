@@ -4,7 +4,7 @@ import { useEffect, useState } from "preact/hooks";
 import { asFailure, type Failure, isAbort } from "./client.ts";
 
 export interface PollState<T> {
-  /** The last result. It is kept if a later request fails. */
+  /** The last result. It is kept if a later request fails, unless that shows it to be gone. */
   data?: T;
   /** The time at which the result arrived. */
   at: number;
@@ -42,7 +42,8 @@ class PolledQuery<T> {
       this.known = { data, at: Date.now(), again: this.known.again };
     } catch (error) {
       if (this.running !== running || isAbort(error)) return;
-      this.known = { ...this.known, error: asFailure(error) };
+      const failure = asFailure(error);
+      this.known = { ...(failure.isGone ? { at: 0, again: this.known.again } : this.known), error: failure };
     }
     this.running = undefined;
     for (const notify of this.watchers) notify();
@@ -114,16 +115,20 @@ export function usePoll<T>(key: string, load: Loader<T>, every = 5_000): PollSta
 
 let singleUses = 0;
 
-/** Loads once for this component, and never from the cache. A dry run must describe the present. */
-export function useOnce<T>(load: Loader<T>): PollState<T> {
+/** Loads for this component alone, and never from the cache. A dry run must describe the present. */
+export function useOnce<T>(load: Loader<T>, every = Number.POSITIVE_INFINITY): PollState<T> {
   const [key] = useState(() => `once/${singleUses++}`);
-  return usePoll(key, load, Number.POSITIVE_INFINITY);
+  return usePoll(key, load, every);
 }
+
+/** A query's result, unless its last request has failed. It is for places that cannot show the result's age. */
+export const current = <T>({ data, error }: PollState<T>): T | undefined => (error ? undefined : data);
 
 /** Immediately refreshes the displayed queries that may have changed. */
 export function refresh(prefix = ""): void {
   for (const [key, question] of questions) {
-    if (!key.startsWith(prefix)) continue;
+    // A dry run stays as it was shown, because it is what the user confirms.
+    if (!key.startsWith(prefix) || key.startsWith("once/")) continue;
     if (question.watchers.size > 0) void question.ask();
     else questions.delete(key);
   }

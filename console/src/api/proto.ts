@@ -493,6 +493,8 @@ export interface AdminMethods {
   DescribeConfigs: { request: DescribeConfigsRequest; response: DescribeConfigsResponse; kind: "single" };
   ListConfiguredGroups: { request: ListConfiguredGroupsRequest; response: ListConfiguredGroupsResponse; kind: "single" };
   AdminAlterConfigs: { request: AdminAlterConfigsRequest; response: AdminAlterConfigsResponse; kind: "single" };
+  DescribeClusterDefaults: { request: DescribeClusterDefaultsRequest; response: DescribeConfigsResponse; kind: "single" };
+  ReviewChange: { request: ReviewChangeRequest; response: ReviewChangeResponse; kind: "single" };
   ListTopicPolicies: { request: ListTopicPoliciesRequest; response: ListTopicPoliciesResponse; kind: "single" };
   CheckTopicPolicies: { request: CheckTopicPoliciesRequest; response: CheckTopicPoliciesResponse; kind: "single" };
   AdminElectLeaders: { request: AdminElectLeadersRequest; response: AdminElectLeadersResponse; kind: "single" };
@@ -500,6 +502,7 @@ export interface AdminMethods {
   VerifyReplica: { request: VerifyReplicaRequest; response: VerifyReplicaResponse; kind: "single" };
   SkipDamagedRecords: { request: SkipDamagedRecordsRequest; response: SkipDamagedRecordsResponse; kind: "single" };
   ListBrokers: { request: ListBrokersRequest; response: ListBrokersResponse; kind: "single" };
+  CheckRestart: { request: CheckRestartRequest; response: CheckRestartResponse; kind: "single" };
   ShutdownBroker: { request: ShutdownBrokerRequest; response: ShutdownBrokerResponse; kind: "single" };
   AdminUnregisterBroker: { request: AdminUnregisterBrokerRequest; response: AdminUnregisterBrokerResponse; kind: "single" };
   DescribeBroker: { request: DescribeBrokerRequest; response: DescribeBrokerResponse; kind: "single" };
@@ -542,6 +545,7 @@ export interface AdminMethods {
   ListGroupLag: { request: ListGroupLagRequest; response: ListGroupLagResponse; kind: "single" };
   AdminDeleteGroups: { request: AdminDeleteGroupsRequest; response: AdminDeleteGroupsResponse; kind: "single" };
   DeleteGroupOffsets: { request: DeleteGroupOffsetsRequest; response: DeleteGroupOffsetsResponse; kind: "single" };
+  PauseGroup: { request: PauseGroupRequest; response: PauseGroupResponse; kind: "single" };
   ResetGroupOffsets: { request: ResetGroupOffsetsRequest; response: ResetGroupOffsetsResponse; kind: "single" };
   SkipRecord: { request: SkipRecordRequest; response: SkipRecordResponse; kind: "single" };
   RedriveGivenUp: { request: RedriveGivenUpRequest; response: RedriveGivenUpResponse; kind: "single" };
@@ -564,7 +568,9 @@ export interface AdminMethods {
   ListConnectors: { request: ListConnectorsRequest; response: ListConnectorsResponse; kind: "single" };
   DescribeConnector: { request: DescribeConnectorRequest; response: DescribeConnectorResponse; kind: "single" };
   AlterConnector: { request: AlterConnectorRequest; response: AlterConnectorResponse; kind: "single" };
+  DisconnectClients: { request: DisconnectClientsRequest; response: DisconnectClientsResponse; kind: "single" };
   ListClients: { request: ListClientsRequest; response: ListClientsResponse; kind: "single" };
+  ListMovingClients: { request: ListMovingClientsRequest; response: ListMovingClientsResponse; kind: "single" };
   DescribeClientMetrics: { request: DescribeClientMetricsRequest; response: DescribeClientMetricsResponse; kind: "single" };
 }
 
@@ -593,6 +599,8 @@ export interface DescribeHealthResponse {
   blamedBrokers: number[];
   integrity: BrokerIntegrity[];
   problemsByCause: HealthProblem[];
+  applicationTopics: number;
+  applicationPartitions: number;
 }
 
 export interface HealthProblem {
@@ -890,6 +898,7 @@ export interface TopicDescription {
   keySchema?: TopicSchema;
   valueSchema?: TopicSchema;
   auditEnabled?: boolean;
+  cannotEmpty: string;
 }
 
 export interface TopicSchema {
@@ -913,6 +922,7 @@ export interface PartitionDescription {
 export interface AdminDeleteTopicsRequest {
   names: string[];
   timeoutMs?: number;
+  topicIds: string[];
 }
 
 export interface AdminDeleteTopicsResponse {
@@ -1003,6 +1013,23 @@ export interface ConfigDescription {
   source: string;
   readOnly: boolean;
   documentation: string;
+  cannotChange: string;
+  overridingBrokers: number[];
+}
+
+export type DescribeClusterDefaultsRequest = Record<string, never>;
+
+export interface ReviewChangeRequest {
+  configs?: AdminAlterConfigsRequest;
+  acls?: AddAclsRequest;
+  quotaEntity?: QuotaEntity;
+  user?: string;
+}
+
+export interface ReviewChangeResponse {
+  warnings: string[];
+  dataLoss: string;
+  plannedOn: string;
 }
 
 export interface ListTopicPoliciesRequest {
@@ -1066,6 +1093,7 @@ export interface AdminAlterConfigsRequest {
   set: Record<string, string>;
   delete: string[];
   validateOnly: boolean;
+  plannedOn: string;
 }
 
 export interface AdminAlterConfigsResponse {
@@ -1107,6 +1135,22 @@ export type ListBrokersRequest = Record<string, never>;
 
 export interface ListBrokersResponse {
   brokers: BrokerNode[];
+}
+
+export interface CheckRestartRequest {
+  brokerId: number;
+}
+
+export interface CheckRestartResponse {
+  safe: boolean;
+  summary: string;
+  obstacles: RestartObstacle[];
+}
+
+export interface RestartObstacle {
+  topic: string;
+  partitions: number[];
+  effect: string;
 }
 
 export interface ShutdownBrokerRequest {
@@ -1366,6 +1410,7 @@ export interface GroupSummary {
   protocolType: string;
   coordinator: number;
   groupType: string;
+  note: string;
 }
 
 export interface DescribeGroupRequest {
@@ -1385,6 +1430,28 @@ export interface DescribeGroupResponse {
   groupEpoch?: number;
   assignmentEpoch?: number;
   subtopologies: GroupSubtopology[];
+  pause?: GroupPause;
+  pauseRefusal: string;
+  deletionWarning: string;
+}
+
+export interface GroupPause {
+  allTopics: boolean;
+  topics: string[];
+  readingMembers: number;
+}
+
+export interface PauseGroupRequest {
+  groupId: string;
+  topics: string[];
+  resume: boolean;
+  execute: boolean;
+}
+
+export interface PauseGroupResponse {
+  error?: KafkaError;
+  pause?: GroupPause;
+  warnings: string[];
 }
 
 export interface GroupSubtopology {
@@ -1450,6 +1517,7 @@ export interface ShareDelivery {
 
 export interface EmptyTopicRequest {
   topic: string;
+  topicId: string;
 }
 
 export interface EmptyTopicResponse {
@@ -1496,6 +1564,7 @@ export interface DescribeManyGroupsRequest {
   groupIds: string[];
   includeLag: boolean;
   refresh: boolean;
+  refreshAllCoordinators: boolean;
 }
 
 export interface DescribeManyGroupsResponse {
@@ -1518,6 +1587,13 @@ export interface DescribeGroupLagResponse {
   diagnosis?: LagDiagnosis;
   unprocessed: UnprocessedRecords[];
   usualWaitSeconds: number;
+  headline?: LagHeadline;
+}
+
+export interface LagHeadline {
+  text: string;
+  needsAttention: boolean;
+  keepsUp: boolean;
 }
 
 export interface UnprocessedRecords {
@@ -1528,7 +1604,7 @@ export interface UnprocessedRecords {
   nextStep: string;
 }
 
-export type LagCause = "CAUSE_UNKNOWN" | "NO_MEMBER" | "STUCK_PARTITION" | "REBALANCES" | "OPEN_TRANSACTION" | "QUOTA" | "HOT_PARTITION" | "TOO_SLOW";
+export type LagCause = "CAUSE_UNKNOWN" | "NO_MEMBER" | "STUCK_PARTITION" | "REBALANCES" | "OPEN_TRANSACTION" | "QUOTA" | "HOT_PARTITION" | "TOO_SLOW" | "PAUSED";
 
 export interface LagDiagnosis {
   cause: LagCause;
@@ -1558,6 +1634,7 @@ export interface GroupLagSummary {
   trend: LagTrend;
   diagnosis?: LagDiagnosis;
   unprocessed: UnprocessedRecords[];
+  headline?: LagHeadline;
 }
 
 export interface LagSample {
@@ -1609,8 +1686,10 @@ export interface ResetGroupOffsetsRequest {
   timestampMs?: string;
   shiftBy?: string;
   durationMs?: string;
+  plan?: ResetPlan;
   execute: boolean;
   readCommitted: boolean;
+  removeMembers: boolean;
 }
 
 export type EarliestOffset = Record<string, never>;
@@ -1620,6 +1699,15 @@ export type LatestOffset = Record<string, never>;
 export interface ResetGroupOffsetsResponse {
   error?: KafkaError;
   offsets: ResetOffset[];
+  members: number;
+  plan?: ResetPlan;
+  refusal: string;
+  warnings: string[];
+}
+
+export interface ResetPlan {
+  offsets: ResetOffset[];
+  topicIds: Record<string, string>;
 }
 
 export interface ResetOffset {
@@ -1644,6 +1732,8 @@ export interface SkipRecordResponse {
   offset: string;
   deadLetter: boolean;
   members: number;
+  warnings: string[];
+  nextCommittedOffset?: string;
 }
 
 export interface RedriveGivenUpRequest {
@@ -1675,6 +1765,7 @@ export interface OffsetQuery {
   latest?: LatestOffset;
   timestampMs?: string;
   deliverableEnd?: LatestOffset;
+  firstUncommittedFrom?: string;
   readCommitted: boolean;
   firstRecordFrom?: string;
 }
@@ -1785,6 +1876,8 @@ export interface TransactionSummary {
   coordinator: number;
   producerId: string;
   state: string;
+  openMs?: string;
+  partitions: AssignedTopic[];
 }
 
 export interface DescribeTransactionRequest {
@@ -1827,6 +1920,7 @@ export interface HangingTransaction {
 export interface AbortTransactionRequest {
   transactionalId?: string;
   hanging?: TransactionInPartition;
+  startedMs?: string;
 }
 
 export interface TransactionInPartition {
@@ -2197,11 +2291,47 @@ export type ClaimTierStoreResponse = Record<string, never>;
 export interface ListClientsRequest {
   onlyFetchThrottled: boolean;
   turnedAway: boolean;
+  selector?: ClientSelector;
+  includeRecent: boolean;
+  grouping: ClientGrouping;
+}
+
+export interface ClientSelector {
+  topic: string;
+  user: string;
+  clientId: string;
+  host: string;
+}
+
+export type ClientGrouping = "BY_CLIENT_AND_BROKER" | "BY_CLIENT" | "BY_USER" | "BY_HOST";
+
+export interface DisconnectClientsRequest {
+  selector?: ClientSelector;
+  execute: boolean;
+}
+
+export interface DisconnectClientsResponse {
+  clients: ConnectedClient[];
+  unavailable: string[];
+  warnings: string[];
+}
+
+export interface ClientTopicUse {
+  topic: string;
+  bytesInPerSecond: number;
+  bytesOutPerSecond: number;
+  bytesIn: string;
+  bytesOut: string;
+  writtenSecondsAgo?: number;
+  readSecondsAgo?: number;
 }
 
 export interface ListClientsResponse {
   clients: ConnectedClient[];
   unavailable: string[];
+  rememberedSeconds?: number;
+  writers: string;
+  readers: string;
 }
 
 export interface ConnectedClient {
@@ -2214,7 +2344,27 @@ export interface ConnectedClient {
   connectedSeconds: number;
   fetchThrottled: boolean;
   turnedAwaySecondsAgo?: number;
+  topics: ClientTopicUse[];
+  hasMoreTopics: boolean;
+  total?: ClientTopicUse;
+  throttled: boolean;
+  usesHttp: boolean;
 }
+
+export type ListMovingClientsRequest = Record<string, never>;
+
+export interface ListMovingClientsResponse {
+  clients: MovingClient[];
+}
+
+export interface MovingClient {
+  sourceHash: string;
+  principalHash: string;
+  role: ClientRole;
+  secondsLeft: string;
+}
+
+export type ClientRole = "CLIENT_ROLE_IDLE" | "CLIENT_ROLE_TOOL" | "CLIENT_ROLE_APPLICATION" | "CLIENT_ROLE_EMBEDDED_ADMIN" | "CLIENT_ROLE_LACKS_ACKS";
 
 export interface DescribePermissionsRequest {
   topic: string;
@@ -2247,10 +2397,12 @@ export interface RecordsMethods {
   Produce: { request: ProduceRequest; response: ProduceResponse; kind: "single" };
   Fetch: { request: FetchRequest; response: FetchResponse; kind: "stream" };
   Search: { request: SearchRequest; response: SearchResponse; kind: "stream" };
+  Find: { request: FindRequest; response: FindResponse; kind: "stream" };
   Resend: { request: ResendRequest; response: ResendResponse; kind: "single" };
   DescribeDestination: { request: DescribeDestinationRequest; response: DescribeDestinationResponse; kind: "single" };
   Redrive: { request: RedriveRequest; response: RedriveResponse; kind: "single" };
   RedriveWithOptions: { request: RedriveWithOptionsRequest; response: RedriveResponse; kind: "single" };
+  DiscardDeadLetters: { request: RedriveWithOptionsRequest; response: RedriveResponse; kind: "single" };
   Commit: { request: CommitRequest; response: CommitResponse; kind: "single" };
   Committed: { request: CommittedRequest; response: CommittedResponse; kind: "single" };
 }
@@ -2325,6 +2477,8 @@ export interface FetchRequest {
   cutToBytes?: number;
   filter: string;
   decode: boolean;
+  partitionList: string;
+  newestRecords?: number;
 }
 
 export interface FetchPartition {
@@ -2342,6 +2496,7 @@ export interface FetchResponse {
   leaderEpoch: number;
   highWatermark: string;
   filterHints: string[];
+  skippedOffsets: string;
 }
 
 export interface FetchedRecord {
@@ -2356,7 +2511,11 @@ export interface FetchedRecord {
   decodedKey?: DecodedPayload;
   decodedValue?: DecodedPayload;
   display?: RecordDisplay;
+  outcome: RecordOutcome;
+  binaryHeaderKeys: string[];
 }
+
+export type RecordOutcome = "RECORD_OUTCOME_COMMITTED" | "RECORD_OUTCOME_ABORTED" | "RECORD_OUTCOME_UNKNOWN";
 
 export interface RecordDisplay {
   key: DisplayFormat;
@@ -2391,6 +2550,8 @@ export interface SearchRequest {
   cutToBytes?: number;
   isolation: IsolationLevel;
   decode: boolean;
+  partitionList: string;
+  fromOffset: string;
 }
 
 export type SearchOrder = "NEWEST_FIRST" | "OLDEST_FIRST";
@@ -2405,11 +2566,13 @@ export interface SearchResponse {
   records: FoundRecord[];
   progress?: SearchProgress;
   filterHints: string[];
+  topicId: string;
 }
 
 export interface FoundRecord {
   partition: number;
   record?: FetchedRecord;
+  topic: string;
 }
 
 export interface SearchProgress {
@@ -2424,6 +2587,66 @@ export interface SearchProgress {
 
 export type SearchEnd = "SEARCHING" | "ALL_SEARCHED" | "LIMIT_REACHED" | "BUDGET_SPENT";
 
+export interface FindRequest {
+  topics: string[];
+  ranges: TopicRanges[];
+  partitionList: string;
+  fromOffset: string;
+  fromTimestampMs?: string;
+  untilTimestampMs?: string;
+  filter: string;
+  newestFirst: boolean;
+  limit?: string;
+  cutToBytes?: number;
+  includeUncommitted: boolean;
+  raw: boolean;
+  countBy: string;
+  exportFormat: ExportFormat;
+}
+
+export type ExportFormat = "EXPORT_FORMAT_NONE" | "EXPORT_FORMAT_JSON_LINES" | "EXPORT_FORMAT_CSV";
+
+export interface TopicRanges {
+  topic: string;
+  topicId: string;
+  ranges: SearchRange[];
+}
+
+export interface FindResponse {
+  records: FoundRecord[];
+  text: string;
+  progress?: FindProgress;
+  counts?: RecordCounts;
+}
+
+export interface FindProgress {
+  scanned: string;
+  total: string;
+  scannedBytes: string;
+  found: string;
+  remaining: TopicRanges[];
+  end: SearchEnd;
+  omissions: string[];
+  notes: string[];
+  topics: number;
+  waiting: string;
+}
+
+export interface RecordCounts {
+  rows: ValueCount[];
+  records: string;
+  distinct?: string;
+  maxUnlisted: string;
+}
+
+export interface ValueCount {
+  value?: string;
+  count: string;
+  maxError: string;
+  filter: string;
+  partition: string;
+}
+
 export interface ResendRequest {
   topic: string;
   partition: number;
@@ -2431,6 +2654,7 @@ export interface ResendRequest {
   toTopic: string;
   toPartition?: number;
   withoutHeaders: string[];
+  topicId: string;
 }
 
 export interface ResendResponse {
@@ -2472,6 +2696,8 @@ export interface RedriveResponse {
   error: string;
   unmatched: string;
   filteredWithoutContent: string;
+  ranges: SearchRange[];
+  warnings: string[];
 }
 
 export interface RedrivenRecord {
@@ -2487,6 +2713,7 @@ export interface RedrivenRecord {
 export interface CommitRequest {
   groupId: string;
   offsets: OffsetToCommit[];
+  expectedMetadata?: string;
 }
 
 export interface OffsetToCommit {

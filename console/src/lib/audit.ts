@@ -2,7 +2,7 @@
 import type { ApiRequest } from "../api/client.ts";
 import { AUDIT_TOPIC } from "./audit_topic.ts";
 import { fromBase64 } from "./bytes.ts";
-import { parseMoment } from "./moment.ts";
+import { parseEnd, parseMoment } from "./moment.ts";
 import type { Row } from "./record.ts";
 import type { Query } from "./route.ts";
 
@@ -20,6 +20,7 @@ export interface AuditEvent {
   address?: string;
   operation: string;
   resources: string[];
+  arguments?: unknown;
   result: string;
   error?: string;
 }
@@ -28,13 +29,19 @@ export interface AuditEvent {
 const CONDITIONS = {
   user: ["json.principal :", "json.displayName :"],
   operation: ["json.operation :"],
-  resource: ["json.resources[*] :"],
+  resource: ["json.resources[*] :", "json.arguments :"],
   result: ["json.result ="],
 };
 
 /** Gaps always match. A gap is written after the events that it stands for, so `until` does not exclude it either. */
-export function auditSearch(query: Query): ApiRequest<"Search"> | { fault: string } {
-  const request: ApiRequest<"Search"> = { topic: AUDIT_TOPIC, order: "NEWEST_FIRST", limit: 100, cutToBytes: 262_144 };
+export function auditSearch(query: Query): ApiRequest<"Find"> | { fault: string } {
+  const request: ApiRequest<"Find"> = {
+    topics: [AUDIT_TOPIC],
+    newestFirst: true,
+    limit: "100",
+    cutToBytes: 262_144,
+    raw: true,
+  };
   const terms = Object.entries(CONDITIONS).flatMap(([name, conditions]) => {
     const text = query[name]?.trim();
     if (!text) return [];
@@ -44,7 +51,7 @@ export function auditSearch(query: Query): ApiRequest<"Search"> | { fault: strin
   for (const name of ["from", "until"]) {
     const typed = query[name];
     if (!typed) continue;
-    const ms = parseMoment(typed);
+    const ms = name === "from" ? parseMoment(typed) : parseEnd(typed);
     if (typeof ms !== "number") return ms;
     // Events that were queued during an outage are out of order, so an offset range is not enough.
     terms.push(`time ${name === "from" ? ">=" : "<"} ${new Date(ms).toISOString()}`);
@@ -62,3 +69,17 @@ export function auditEvents(rows: Row[]): AuditEvent[] {
     return { ...JSON.parse(json), offset, json };
   });
 }
+
+/** The fields of arguments that name a setting or a principal, in the Kafka protocol and in the admin API. */
+const NAMING_FIELDS = /^(name|key|principal|principal_filter|delete|remove|configuration_keys)$/;
+
+function namesIn(value: unknown, field = ""): string[] {
+  if (typeof value === "string") return NAMING_FIELDS.test(field) ? [value] : [];
+  if (Array.isArray(value)) return value.flatMap((item) => namesIn(item, field));
+  return Object.entries(value ?? {}).flatMap(([name, item]) => namesIn(item, name));
+}
+
+/** What an event concerns: its resources, and the settings and principals in its arguments. */
+export const subjectsOf = (event: AuditEvent): string[] => [
+  ...new Set([...event.resources, ...namesIn(event.arguments)]),
+];

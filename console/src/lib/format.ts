@@ -63,6 +63,10 @@ export function time(timestamp: number | string): string {
 
 export const clock = (date: Date): string => time(date.getTime()).slice(11, 19);
 
+/** Gives a message a full stop, and a capital unless it begins with a key or another name. */
+export const asSentence = (text: string): string =>
+  `${text.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase()).replace(/\.$/, "")}.`;
+
 export function list(items: (string | number)[]): string {
   return items.length < 2 ? items.join("") : `${items.slice(0, -1).join(", ")} and ${items.at(-1)}`;
 }
@@ -83,11 +87,22 @@ export function ranges(numbers: number[]): string {
 /** Parses a list of partitions and ranges. Returns null if the text is invalid. */
 export function parseRanges(text: string): number[] | null {
   const found = new Set<number>();
-  for (const part of text.split(/[\s,]+/).filter(Boolean)) {
+  for (const part of text
+    .replace(/ *([-–]) */g, "$1")
+    .split(/[\s,]+/)
+    .filter(Boolean)) {
     const match = /^(\d{1,7})(?:[-–](\d{1,7}))?$/.exec(part);
     if (!match) return null;
     const last = Number(match[2] ?? match[1]);
-    for (let number = Number(match[1]); number <= last && found.size < 100_000; number++) found.add(number);
+    if (last < Number(match[1]) || found.size + last - Number(match[1]) > 100_000) return null;
+    for (let number = Number(match[1]); number <= last; number++) found.add(number);
   }
-  return [...found];
+  return found.size > 0 ? [...found] : null;
+}
+
+/** Parses a whole number that fits an offset. Returns null for any other text. */
+export function parseInt64(text: string): bigint | null {
+  if (!/^[+-]?\d+$/.test(text.trim())) return null;
+  const number = BigInt(text);
+  return BigInt.asIntN(64, number) === number ? number : null;
 }

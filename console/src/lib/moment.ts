@@ -1,11 +1,10 @@
 // Points in time as people type them.
 import { time } from "./format.ts";
-import { preferences } from "./settings.ts";
 import { durationMs } from "./units.ts";
 
-const DATE = /^(\d{4}-\d\d-\d\d)(?:[T ]+(\d\d?):(\d\d(?::\d\d(?:\.\d+)?)?))? *(Z|UTC)?(?:([+-])(\d\d?):?(\d\d)?)?$/i;
+const DATE = /^(\d{4}-\d\d-\d\d)(?:[T ]+(\d\d?):(\d\d(?::\d\d(?:\.\d+)?)?))? *(?:Z|UTC)?(?:([+-])(\d\d?):?(\d\d)?)?$/i;
 
-/** Reads a date, a time ago or milliseconds since 1970. A date without a zone is in the zone that the console shows. */
+/** Reads a date, a time ago or milliseconds since 1970. A date without a zone is UTC, as in filters and commands. */
 export function parseMoment(typed: string): number | { fault: string } {
   const text = typed.trim().replaceAll("/", "-");
   if (/^\d{9,11}$/.test(text)) {
@@ -20,12 +19,19 @@ export function parseMoment(typed: string): number | { fault: string } {
 }
 
 function dateMs(text: string): number {
-  const [, day = "", hour = "0", rest = "00", utc, sign, hours = "", minutes = "00"] = DATE.exec(text) ?? [];
+  const [, day = "", hour = "0", rest = "00", sign, hours = "", minutes = "00"] = DATE.exec(text) ?? [];
   // Browsers take 30 February for a day in March.
   if (!new Date(day).toJSON()?.startsWith(day)) return Number.NaN;
-  const zone = sign ? `${sign}${hours.padStart(2, "0")}:${minutes}` : utc || preferences().zone === "utc" ? "Z" : "";
+  const zone = sign ? `${sign}${hours.padStart(2, "0")}:${minutes}` : "Z";
   return Date.parse(`${day}T${hour.padStart(2, "0")}:${rest}${zone}`);
 }
 
-/** The initial text of a time field. It names its zone, so that a link means the same to everybody. */
+/** Like `parseMoment`, for the exclusive end of a period. A day without a time is included. */
+export function parseEnd(typed: string): number | { fault: string } {
+  const ms = parseMoment(typed);
+  const [, day, hour] = DATE.exec(typed.trim().replaceAll("/", "-")) ?? [];
+  return typeof ms === "number" && day && !hour ? ms + 86_400_000 : ms;
+}
+
+/** The initial text of a time field, in the zone that the console shows. */
 export const anHourAgo = (): string => time(Date.now() - 3_600_000).replace(/:\d\d\.\d+/, "");

@@ -9,6 +9,8 @@ export interface Place {
   /** The item of the header under which the page is, unless it has its own. */
   section?: string;
   needs?: Permission;
+  /** The page's tabs, which Find offers too, by the last segment of their URL. */
+  tabs?: Record<string, string>;
 }
 
 const DESCRIBE: Permission = ["DESCRIBE", "cluster"];
@@ -17,6 +19,7 @@ const DESCRIBE: Permission = ["DESCRIBE", "cluster"];
 export const PLACES: Place[] = [
   { key: "o", name: "Overview", path: [] },
   { key: "t", name: "Topics", path: ["topics"] },
+  { key: "f", name: "Search", path: ["search"] },
   { key: "g", name: "Groups", path: ["groups"] },
   { key: "r", name: "Schemas", path: ["schemas"] },
   { key: "k", name: "Connect", path: ["connect"] },
@@ -25,7 +28,14 @@ export const PLACES: Place[] = [
   { key: "x", name: "Transactions", path: ["transactions"], section: "Cluster", needs: DESCRIBE },
   { key: "m", name: "Mirrors & tiering", path: ["copies"], section: "Cluster", needs: DESCRIBE },
   { key: "s", name: "Settings", path: ["settings"], section: "Cluster", needs: ["DESCRIBE_CONFIGS", "cluster"] },
-  { key: "a", name: "Access", path: ["access"], section: "Security", needs: DESCRIBE },
+  {
+    key: "a",
+    name: "Access",
+    path: ["access"],
+    section: "Security",
+    needs: DESCRIBE,
+    tabs: { acls: "ACLs", users: "Users", quotas: "Quotas" },
+  },
   { key: "u", name: "Audit", path: ["audit"], section: "Security" },
 ];
 

@@ -5,11 +5,12 @@ import { coordinatorRecord } from "./internal_topics.ts";
 
 /** One record of a list. */
 export interface Row {
+  topic: string;
   partition: number;
   record: FetchedRecord;
 }
 
-export const rowId = ({ partition, record }: Row): string => `${partition}/${record.offset}`;
+export const rowId = ({ topic, partition, record }: Row): string => `${topic}/${partition}/${record.offset}`;
 
 export interface DecodedRecord {
   key: Decoded;

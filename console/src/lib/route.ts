@@ -39,6 +39,12 @@ export function go(address: string): void {
   location.hash = address;
 }
 
+/** Changes the query in a new history entry, so that the back button returns to the previous search. */
+export function advance(change: Query): void {
+  const { path, query } = parse(location.hash);
+  go(to(path, { ...query, ...change }));
+}
+
 /** Changes the query without adding a history entry, for text that is being typed. */
 export function refine(change: Query): void {
   const { path, query } = parse(location.hash);

@@ -54,6 +54,13 @@ export function unitHint(key: string): string {
   return units === TIME ? "a duration such as 30s, 12h or 7d" : "a size such as 500MB or 10GiB";
 }
 
+/** A number without a unit as the setting reads it, such as `30 milliseconds`. It is empty for any other value. */
+export function bareNumberInWords(key: string, typed: string): string {
+  const units = unitsOf(key)?.[0];
+  if (!units || !/^\d+$/.test(typed.trim())) return "";
+  return `${typed.trim()} ${units === SIZE ? "bytes" : key.split(".").at(-1)?.replace(/^ms$/, "milliseconds")}`;
+}
+
 /** Converts a value with a unit to Kafka's number, and leaves any other as it was typed. Throws for an unclear unit. */
 export function toKafka(key: string, typed: string): string {
   const [units, size = 1n] = unitsOf(key) ?? [];

@@ -1,15 +1,16 @@
-// A record search that can be stopped and resumed. It pauses while the tab is hidden.
+// A record search that can be stopped and resumed. It pauses while the tab is hidden. Its results are never cached.
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type ApiRequest, asFailure, type Failure, isAbort, stream, TokenExpired } from "../api/client.ts";
-import type { SearchProgress } from "../api/proto.ts";
+import type { FindProgress, RecordCounts } from "../api/proto.ts";
 import type { Row } from "./record.ts";
 
 export interface SearchResults {
   rows: Row[];
   /** The total for the whole search, across resumptions. */
-  progress?: SearchProgress;
-  /** Guesses that the filter has a mistake. */
-  hints?: string[];
+  progress?: FindProgress;
+  counts?: RecordCounts | undefined;
+  /** When the search began. It does not cover later records. */
+  startedAt: number;
   isRunning: boolean;
   error?: Failure;
 }
@@ -19,63 +20,65 @@ export interface Search extends SearchResults {
   goOn: () => void;
 }
 
-const NOTHING: SearchResults = { rows: [], isRunning: false };
+const NOTHING: SearchResults = { rows: [], startedAt: 0, isRunning: false };
 
-/** The last search is cached for users who navigate away and come back. */
-let last: { key: string; found: SearchResults } | undefined;
-
-/** Drops the cached search, whose records may have been deleted. */
-export function forgetLastSearch(): void {
-  last = undefined;
-}
-
-/** Appends the results of one response to the earlier ones. */
-export function joined(before: SearchResults, progress: SearchProgress, rows: Row[]): SearchResults {
-  const start = before.progress;
-  if (!start) return { rows, progress, isRunning: true };
+/** The progress of a search that was continued after `start`. */
+export function joined(start: FindProgress | undefined, next: FindProgress): FindProgress {
+  if (!start) return next;
+  const sum = (one: string, other: string): string => String(BigInt(one) + BigInt(other));
   return {
-    rows: [...before.rows, ...rows],
-    progress: {
-      ...progress,
-      scanned: String(BigInt(start.scanned) + BigInt(progress.scanned)),
-      scannedBytes: String(BigInt(start.scannedBytes) + BigInt(progress.scannedBytes)),
-      found: String(BigInt(start.found) + BigInt(progress.found)),
-      unreadableBatches: String(BigInt(start.unreadableBatches) + BigInt(progress.unreadableBatches)),
-      total: String(BigInt(start.scanned) + BigInt(progress.total)),
-    },
-    isRunning: true,
+    ...next,
+    scanned: sum(start.scanned, next.scanned),
+    scannedBytes: sum(start.scannedBytes, next.scannedBytes),
+    found: sum(start.found, next.found),
+    total: sum(start.scanned, next.total),
+    omissions: [...new Set([...start.omissions, ...next.omissions])],
+    notes: [...new Set([...start.notes, ...next.notes])],
+    topics: start.topics,
   };
 }
 
-/** Restarts `request` whenever `key` changes. A null key means no search. */
-export function useSearch(key: string, request: ApiRequest<"Search"> | null): Search {
-  const [found, set] = useState<SearchResults>(NOTHING);
+/** The request that continues a search after `progress`. */
+export function continued(request: ApiRequest<"Find">, progress: FindProgress | undefined): ApiRequest<"Find"> {
+  return progress ? { ...request, topics: [], partitionList: "", fromOffset: "", ranges: progress.remaining } : request;
+}
+
+/** Restarts `request` whenever `key` changes. A null request means no search. */
+export function useSearch(key: string, request: ApiRequest<"Find"> | null): Search {
+  const [found, set] = useState({ key, results: NOTHING });
   const running = useRef<AbortController | undefined>(undefined);
-  const latest = useRef(found);
-  const keep = (next: SearchResults): void => {
-    latest.current = next;
-    last = { key, found: { ...next, isRunning: false } };
-    set(next);
+  const latest = useRef(NOTHING);
+  const keep = (results: SearchResults): void => {
+    latest.current = results;
+    set({ key, results });
   };
 
-  const run = async (before: SearchResults): Promise<void> => {
+  const run = async (earlier: SearchResults): Promise<void> => {
     if (!request) return;
     const mine = new AbortController();
     running.current?.abort();
     running.current = mine;
-    keep({ rows: before.rows, ...(before.progress && { progress: before.progress }), isRunning: true });
-    const ranges = before.progress?.remaining;
-    const rows: Row[] = [];
+    // Counts cannot be added up, and without a remaining range a request would have no topic.
+    const continues = !request.countBy && Boolean(earlier.progress?.remaining.length);
+    const { error: _, ...before } = continues ? earlier : { ...NOTHING, startedAt: Date.now() };
+    keep({ ...before, isRunning: true });
+    const rows = [...before.rows];
     try {
-      for await (const response of stream("Search", { ...request, ...(ranges && { ranges }) }, mine.signal)) {
+      for await (const { records, progress, counts } of stream(
+        "Find",
+        continued(request, before.progress),
+        mine.signal,
+      )) {
         if (running.current !== mine) return;
-        for (const { partition, record } of response.records) if (record) rows.push({ partition, record });
-        if (response.progress) keep({ ...joined(before, response.progress, [...rows]), hints: response.filterHints });
+        for (const { topic, partition, record } of records) if (record) rows.push({ topic, partition, record });
+        if (progress)
+          keep({ ...before, rows: [...rows], progress: joined(before.progress, progress), counts, isRunning: true });
       }
       if (running.current === mine) keep({ ...latest.current, isRunning: false });
     } catch (error) {
       if (running.current !== mine) return;
-      if (error instanceof TokenExpired && latest.current.progress?.remaining.length) return run(latest.current);
+      const resumes = error instanceof TokenExpired && !request.countBy && latest.current.progress?.remaining.length;
+      if (resumes) return run(latest.current);
       keep({ ...latest.current, isRunning: false, ...(!isAbort(error) && { error: asFailure(error) }) });
     }
   };
@@ -84,11 +87,11 @@ export function useSearch(key: string, request: ApiRequest<"Search"> | null): Se
   const stop = (): void => running.current?.abort();
 
   useEffect(() => {
-    if (request === null) set(NOTHING);
-    else if (request.filter && last?.key === key) keep(last.found);
+    if (request === null) keep(NOTHING);
     else void run(NOTHING);
     let rests = false;
     const seen = (): void => {
+      if (request?.countBy) return;
       if (document.hidden) {
         rests = latest.current.isRunning;
         stop();
@@ -101,5 +104,5 @@ export function useSearch(key: string, request: ApiRequest<"Search"> | null): Se
       running.current = undefined;
     };
   }, [key]);
-  return { ...found, stop, goOn };
+  return { ...(found.key === key ? found.results : NOTHING), stop, goOn };
 }

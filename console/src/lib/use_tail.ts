@@ -1,4 +1,4 @@
-// Follows new records live. Records that arrive too fast to display are counted and skipped.
+// Follows new records live. After a burst, the broker skips ahead to the newest ones.
 import { useEffect, useState } from "preact/hooks";
 import { type ApiRequest, asFailure, type Failure, isAbort, stream } from "../api/client.ts";
 import type { FetchResponse } from "../api/proto.ts";
@@ -7,7 +7,7 @@ import type { Row } from "./record.ts";
 
 export interface Tail {
   rows: Row[];
-  /** The number of received records, and of those skipped because they arrived too fast. */
+  /** The number of received records, and of the offsets that the broker has skipped. */
   seen: number;
   passed: bigint;
   /** Guesses that the filter has a mistake. */
@@ -16,40 +16,28 @@ export interface Tail {
 }
 
 const MAX_ROWS = 1_000;
-const MAX_LAG = 5_000n;
-const FLOOD_MATCHES = 200;
 const REDRAWN_MS = 200;
 
-export function behind(response: Pick<FetchResponse, "highWatermark" | "nextOffset">): bigint {
-  return BigInt(response.highWatermark) - BigInt(response.nextOffset);
-}
-
 /** Keeps the newest records first, up to the display limit. */
-export function withNewest(rows: Row[], response: FetchResponse): Row[] {
+export function withNewest(rows: Row[], topic: string, response: Pick<FetchResponse, "partition" | "records">): Row[] {
   if (response.records.length === 0) return rows;
-  const news = response.records.map((record) => ({ partition: response.partition, record })).reverse();
+  const news = response.records.map((record) => ({ topic, partition: response.partition, record })).reverse();
   return [...news, ...rows].slice(0, MAX_ROWS);
 }
 
 async function follow(request: ApiRequest<"Fetch">, signal: AbortSignal, tail: Tail): Promise<void> {
-  while (!signal.aborted) {
-    for await (const response of signedIn?.follow(request, signal) ?? stream("Fetch", request, signal)) {
-      tail.rows = withNewest(tail.rows, response);
-      tail.hints ??= response.filterHints;
-      tail.seen += response.records.length;
-      // With a filter, only a flood of matches is a reason to skip. A rare match must not be lost in a burst.
-      const isFlood = !request.filter || response.records.length > FLOOD_MATCHES;
-      if (isFlood && behind(response) > MAX_LAG) {
-        // Restart from the latest offset, so that the view stays current.
-        tail.passed += behind(response);
-        break;
-      }
-    }
+  for await (const response of signedIn?.follow(request, signal) ?? stream("Fetch", request, signal)) {
+    tail.rows = withNewest(tail.rows, request.topic ?? "", response);
+    tail.hints ??= response.filterHints;
+    tail.seen += response.records.length;
+    tail.passed += BigInt(response.skippedOffsets);
   }
+  throw new Error("The broker has ended the stream");
 }
 
-/** Follows partitions (all, if none is given) while the tab is visible, or always with a filter. A new `key` restarts it; null stops it. */
-export function useTail(key: string | null, topic: string, partitions: number[], filter: string): Tail {
+/** Follows a selection while the tab is visible, or always with a filter. A new `key` restarts it; null stops it. */
+export function useTail(key: string | null, topic: string, selection: ApiRequest<"Find">): Tail {
+  const { filter = "", partitionList = "", includeUncommitted } = selection;
   const [shown, show] = useState<Tail>({ rows: [], seen: 0, passed: 0n });
   useEffect(() => {
     if (key === null) return;
@@ -58,8 +46,17 @@ export function useTail(key: string | null, topic: string, partitions: number[],
     const begin = (): void => {
       const mine = new AbortController();
       running = mine;
-      const chosen = partitions.map((partition) => ({ partition }));
-      const request = { topic, latest: {}, partitions: chosen, cutToBytes: 4_096, filter, decode: true };
+      const isolation = includeUncommitted ? "READ_UNCOMMITTED" : "READ_COMMITTED";
+      const request = {
+        topic,
+        latest: {},
+        partitionList,
+        filter,
+        isolation,
+        cutToBytes: 4_096,
+        decode: true,
+        newestRecords: MAX_ROWS,
+      } as const;
       follow(request, mine.signal, tail).catch((error) => {
         if (!isAbort(error) && running === mine) tail.error = asFailure(error);
       });

@@ -1,7 +1,6 @@
-// Parses the record selection from a page's URL.
+// Turns the record selection in a page's URL into a request. The broker checks its partitions, offset and filter.
 
 import type { ApiRequest } from "../api/client.ts";
-import { parseRanges } from "./format.ts";
 import { parseMoment } from "./moment.ts";
 import type { Query } from "./route.ts";
 
@@ -9,31 +8,29 @@ export type From = "newest" | "oldest" | "offset" | "time" | "live";
 
 export interface RecordSelection {
   from: From;
-  request: ApiRequest<"Search">;
+  request: ApiRequest<"Find">;
 }
+
+/** The parameters of a URL that make up a selection. */
+export const SELECTION = ["q", "from", "at", "p", "uncommitted", "count"] as const;
 
 const PAGE = 50;
 
 /** Returns the request, or an error message if the URL is invalid. */
-export function wanted(topic: string, partitions: number[], query: Query): RecordSelection | { fault: string } {
+export function wanted(topics: string[], query: Query): RecordSelection | { fault: string } {
   const from = (query.from ?? "newest") as From;
-  const chosen = query.p ? parseRanges(query.p) : partitions;
-  if (chosen === null) return { fault: `“${query.p}” is not a list of partitions. Use a format such as 0, 2-4` };
-  const unknown = chosen.filter((partition) => !partitions.includes(partition));
-  if (unknown.length > 0) {
-    return { fault: `There is no partition ${unknown[0]}: ${topic} has partitions 0 to ${partitions.length - 1}` };
-  }
-  const request: ApiRequest<"Search"> = {
-    topic,
-    order: from === "newest" || from === "live" ? "NEWEST_FIRST" : "OLDEST_FIRST",
-    limit: PAGE,
-    decode: true,
+  const request: ApiRequest<"Find"> = {
+    topics,
+    newestFirst: from === "newest",
+    limit: String(PAGE),
+    ...(query.count && from !== "live" ? { countBy: query.count } : { cutToBytes: 4_096 }),
     ...(query.q && { filter: query.q }),
-    ...(query.p && { ranges: chosen.map((partition) => ({ partition })) }),
+    ...(query.p && { partitionList: query.p }),
+    ...(query.uncommitted && { includeUncommitted: true }),
   };
   if (from === "offset") {
-    if (!/^\d{1,19}$/.test(query.at ?? "")) return { fault: "Enter an offset of 0 or more" };
-    request.ranges = chosen.map((partition) => ({ partition, fromOffset: query.at ?? "0" }));
+    if (!query.at?.trim()) return { fault: "Enter an offset of 0 or more" };
+    request.fromOffset = query.at;
   }
   if (from === "time") {
     const ms = parseMoment(query.at ?? "");

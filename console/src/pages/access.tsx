@@ -3,6 +3,7 @@
 import { useState } from "preact/hooks";
 import { useSession } from "../api/asked.ts";
 import { call, rejection } from "../api/client.ts";
+import { type Permission, useMay } from "../api/permissions.ts";
 import { usePoll } from "../api/poll.ts";
 import type { AdminAcl, AdminQuotas, QuotaEntity, ScramUser } from "../api/proto.ts";
 import { counted } from "../lib/format.ts";
@@ -27,7 +28,8 @@ import {
   SetPassword,
 } from "./access_changes.tsx";
 
-const TABS = { acls: "ACLs", users: "Users", quotas: "Quotas" };
+const ALTER: Permission[] = [["ALTER", "cluster"]];
+const ALTER_CONFIGS: Permission[] = [["ALTER_CONFIGS", "cluster"]];
 
 export const ACLS: Column<AdminAcl>[] = [
   {
@@ -60,8 +62,17 @@ export const ACLS: Column<AdminAcl>[] = [
       </>
     ),
   },
-  { name: "host", title: "Host", from: "middle", by: (acl) => acl.host, cell: (acl) => <Text of={acl.host} /> },
+  { name: "host", title: "Host", by: (acl) => acl.host, cell: (acl) => <Text of={acl.host} /> },
 ];
+
+/** Whether every typed word is in the ACL's row, in any order. */
+export function matchesAcl(acl: AdminAcl, typed: string): boolean {
+  const row = `${Object.values(acl).join(" ")}${acl.patternType === "PREFIXED" ? " (prefixed)" : ""}`.toLowerCase();
+  return typed
+    .toLowerCase()
+    .split(/\s+/)
+    .every((word) => row.includes(word));
+}
 
 const SECURITY_DISABLED = 54;
 
@@ -83,13 +94,12 @@ function Unjudged() {
 
 function Acls({ query }: { query: Query }) {
   const known = usePoll("acls", (signal) => call("ListAcls", {}, { signal }), 15_000);
-  const wanted = (query.q ?? "").toLowerCase();
   const [changed, change] = useState<AdminAcl | "new">();
   const close = (): void => change(undefined);
   const removal: Column<AdminAcl> = {
     name: "Change",
     cell: (acl) => (
-      <ChangeButton label={`Remove: ${describeAcl(acl)}`} run={() => change(acl)}>
+      <ChangeButton needs={ALTER} label={`Remove: ${describeAcl(acl)}`} run={() => change(acl)}>
         Remove
       </ChangeButton>
     ),
@@ -100,7 +110,7 @@ function Acls({ query }: { query: Query }) {
         const error = rejection(data.error);
         if (error?.kafka?.code === SECURITY_DISABLED) return <Unjudged />;
         if (error) return <Empty title={error.message} />;
-        const rows = data.acls.filter((acl) => Object.values(acl).join(" ").toLowerCase().includes(wanted));
+        const rows = data.acls.filter((acl) => matchesAcl(acl, query.q ?? ""));
         return (
           <>
             <div class="tools">
@@ -111,13 +121,11 @@ function Acls({ query }: { query: Query }) {
                 value={query.q ?? ""}
                 onInput={(event) => refine({ q: event.currentTarget.value })}
               />
-              <ChangeButton run={() => change("new")}>Add an ACL…</ChangeButton>
+              <ChangeButton needs={ALTER} run={() => change("new")}>
+                Add an ACL…
+              </ChangeButton>
             </div>
-            {changed === "new" ? (
-              <AddAcl groupAclsApply={data.groupAclsApply} close={close} />
-            ) : (
-              changed && <RemoveAcl acl={changed} close={close} />
-            )}
+            {changed === "new" ? <AddAcl close={close} /> : changed && <RemoveAcl acl={changed} close={close} />}
             {!data.groupAclsApply && data.acls.some(isForGroup) && <IgnoredGroups />}
             {rows.length > 0 ? (
               <Table
@@ -158,10 +166,10 @@ function Users() {
     name: "Change",
     cell: ({ name: user }) => (
       <>
-        <ChangeButton label={`Set password of ${user}`} run={() => change({ user })}>
+        <ChangeButton needs={ALTER} label={`Set password of ${user}`} run={() => change({ user })}>
           Set password
         </ChangeButton>{" "}
-        <ChangeButton label={`Remove ${user}`} run={() => change({ user, isRemoval: true })}>
+        <ChangeButton needs={ALTER} label={`Remove ${user}`} run={() => change({ user, isRemoval: true })}>
           Remove
         </ChangeButton>
       </>
@@ -171,7 +179,9 @@ function Users() {
   return (
     <>
       <div class="tools">
-        <ChangeButton run={() => change({ user: "" })}>Add a user…</ChangeButton>
+        <ChangeButton needs={ALTER} run={() => change({ user: "" })}>
+          Add a user…
+        </ChangeButton>
       </div>
       {changed?.isRemoval && <RemoveUser user={changed.user} close={close} />}
       {changed && !changed.isRemoval && <SetPassword user={changed.user} known={names} close={close} />}
@@ -229,7 +239,11 @@ function Quotas() {
   const edit: Column<AdminQuotas> = {
     name: "Change",
     cell: (quotas) => (
-      <ChangeButton label={`Edit the quotas of ${entity(quotas.entity ?? {})}`} run={() => change(quotas)}>
+      <ChangeButton
+        needs={ALTER_CONFIGS}
+        label={`Edit the quotas of ${entity(quotas.entity ?? {})}`}
+        run={() => change(quotas)}
+      >
         Edit
       </ChangeButton>
     ),
@@ -237,7 +251,9 @@ function Quotas() {
   return (
     <>
       <div class="tools">
-        <ChangeButton run={() => change("new")}>Set a quota…</ChangeButton>
+        <ChangeButton needs={ALTER_CONFIGS} run={() => change("new")}>
+          Set a quota…
+        </ChangeButton>
       </div>
       {changed === "new" && <EditQuotas title="Set a quota" close={close} />}
       {typeof changed === "object" && (
@@ -265,10 +281,12 @@ function Quotas() {
 
 export function Access({ path, query }: { path: string[]; query: Query }) {
   const part = path[0] ?? "acls";
+  const seesQuotas = useMay()("DESCRIBE_CONFIGS", "cluster") !== false;
+  const tabs = { acls: "ACLs", users: "Users", ...(seesQuotas && { quotas: "Quotas" }) };
   return (
     <>
       <Title of="Access" />
-      <Tabs names={TABS} open={part in TABS ? part : "acls"} path={["access"]} />
+      <Tabs names={tabs} open={part in tabs ? part : "acls"} path={["access"]} />
       {part === "users" ? <Users /> : part === "quotas" ? <Quotas /> : <Acls query={query} />}
     </>
   );

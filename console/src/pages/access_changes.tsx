@@ -5,11 +5,12 @@ import { useSession } from "../api/asked.ts";
 import { call, rejection } from "../api/client.ts";
 import { refresh } from "../api/poll.ts";
 import type { AdminAcl, AdminQuotas, KafkaError, QuotaEntity } from "../api/proto.ts";
+import { useReview } from "../api/review.ts";
 import { canDeriveKeys, scramKeys } from "../lib/scram.ts";
 import { toKafka, unitHint, withUnit } from "../lib/units.ts";
 import { Dialog, Form } from "../parts/dialog.tsx";
 import { Confirm, SelectField, TextField } from "../parts/inputs.tsx";
-import { Command } from "../parts/notice.tsx";
+import { Command, Warnings } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { Icon } from "../parts/state.tsx";
 import { Text } from "../parts/text.tsx";
@@ -42,13 +43,10 @@ const OPERATIONS: Record<string, string[]> = {
   TRANSACTIONAL_ID: ["WRITE", "DESCRIBE", "ALL"],
 };
 
-/** The reason why an ACL is incomplete or would match nobody, or else the empty string. */
-export function aclProblem({ principal, resourceName, patternType }: AdminAcl): string {
-  if (!/^(User|Group):./.test(principal)) return "Write the principal as User:name or Group:name";
-  if (principal === "Group:*") return "Group:* is not a wildcard: write User:* for everybody";
-  if (!resourceName) return "Enter a resource name";
-  const isPattern = resourceName.endsWith("*") && (resourceName !== "*" || patternType === "PREFIXED");
-  return isPattern ? "Only * alone is a wildcard: choose Prefix, and leave the * out" : "";
+/** What an ACL still lacks, or else the empty string. The broker's review tells whether it would match anything. */
+function missingPart({ principal, resourceName }: AdminAcl): string {
+  if (!/^[^:]+:./.test(principal)) return "Write the principal as User:name or Group:name";
+  return resourceName ? "" : "Enter a resource name";
 }
 
 export const isForGroup = (acl: AdminAcl): boolean => acl.principal.startsWith("Group:");
@@ -65,7 +63,7 @@ export function IgnoredGroups() {
   );
 }
 
-export function AddAcl({ groupAclsApply, close }: { groupAclsApply: boolean; close: () => void }) {
+export function AddAcl({ close }: { close: () => void }) {
   const [acl, set] = useState<AdminAcl>({
     principal: "User:",
     permission: "ALLOW",
@@ -85,7 +83,8 @@ export function AddAcl({ groupAclsApply, close }: { groupAclsApply: boolean; clo
     resourceName: acl.resourceName.trim(),
   };
   const added = isCluster ? { ...trimmed, patternType: "LITERAL", resourceName: "kafka-cluster" } : trimmed;
-  const run = async (): Promise<void> => {
+  const { shown, submit } = useReview(added);
+  const add = async (): Promise<void> => {
     const { error, results } = await call("AddAcls", { acls: [added] }, TIMEOUT);
     finish([error, ...results], "acls", `Added an ACL for ${acl.principal}`);
     close();
@@ -94,7 +93,12 @@ export function AddAcl({ groupAclsApply, close }: { groupAclsApply: boolean; clo
     set({ ...acl, resourceType, operation: OPERATIONS[resourceType]?.[0] ?? "ALL" });
   return (
     <Dialog title="Add an ACL" close={close}>
-      <Form does="Add" waits={aclProblem(added)} run={run} close={close}>
+      <Form
+        does={shown ? "Add anyway" : "Add"}
+        waits={missingPart(added)}
+        run={() => submit({ acls: { acls: [added] } }, add)}
+        close={close}
+      >
         <div class="fields">
           <TextField name="Principal" hint="User:name, Group:name, or User:* for everybody" {...field("principal")} />
           <TextField name="Host" hint="An address, a network or *" {...field("host")} />
@@ -119,13 +123,7 @@ export function AddAcl({ groupAclsApply, close }: { groupAclsApply: boolean; clo
             />
           </div>
         )}
-        {!groupAclsApply && isForGroup(added) && <IgnoredGroups />}
-        {groupAclsApply && isForGroup(added) && added.permission === "DENY" && (
-          <p role="status">
-            A DENY for a group also applies to logins whose groups are unknown, such as a service account's OAuth token
-            without the groups claim.
-          </p>
-        )}
+        <Warnings of={shown?.warnings ?? []} />
         <p class="soft">Once a resource has an ACL, principals without a matching ALLOW are denied.</p>
       </Form>
     </Dialog>
@@ -153,7 +151,8 @@ export function SetPassword({ user, known, close }: { user: string; known: strin
   const name = user || typed.trim();
   const [password, setPassword] = useState("");
   const [repeated, repeat] = useState("");
-  const run = async (): Promise<void> => {
+  const { shown, submit } = useReview(name);
+  const save = async (): Promise<void> => {
     const keys = await Promise.all([scramKeys("SHA-256", password), scramKeys("SHA-512", password)]);
     const { error } = await call("SetPassword", { user: name, keys }, TIMEOUT);
     finish([error], "users", `Set the password of ${name}`);
@@ -168,10 +167,16 @@ export function SetPassword({ user, known, close }: { user: string; known: strin
   return (
     <Dialog title={user ? "Set a new password" : "Add a user"} close={close}>
       {canDeriveKeys() ? (
-        <Form does="Save" waits={problem()} run={run} close={close}>
+        <Form
+          does={shown ? "Save anyway" : "Save"}
+          waits={problem()}
+          run={() => (user ? save() : submit({ user: name }, save))}
+          close={close}
+        >
           {user ? <Text of={user} /> : <TextField name="Name" value={typed} set={setName} />}
           <TextField name="Password" isSecret value={password} set={setPassword} />
           <TextField name="Repeat the password" isSecret value={repeated} set={repeat} />
+          <Warnings of={shown?.warnings ?? []} />
         </Form>
       ) : (
         <>
@@ -217,7 +222,8 @@ export function EditQuotas({ quotas, title, close }: { quotas?: AdminQuotas; tit
     if (!(value > 0 && Number.isFinite(value))) throw new Error(`${key} must be a positive number`);
     return value;
   };
-  const run = async (): Promise<void> => {
+  const { shown, submit } = useReview(entity);
+  const save = async (): Promise<void> => {
     const set = Object.fromEntries(given.map((key) => [key, amount(key)]));
     const remove = keys.filter((key) => key in old && !given.includes(key));
     const { error } = await call("AlterQuotas", { entity, set, remove }, TIMEOUT);
@@ -228,7 +234,12 @@ export function EditQuotas({ quotas, title, close }: { quotas?: AdminQuotas; tit
   const labels = { user: "User", clientId: "Client id", ip: "IP address" };
   return (
     <Dialog title={title} close={close}>
-      <Form does="Save" waits={waits} run={run} close={close}>
+      <Form
+        does={shown ? "Save anyway" : "Save"}
+        waits={waits}
+        run={() => (given.length > 0 ? submit({ quotaEntity: entity }, save) : save())}
+        close={close}
+      >
         {!quotas && (
           <div class="fields">
             <SelectField name="Applies to" options={ENTITIES} value={kind} set={setKind} />
@@ -252,6 +263,7 @@ export function EditQuotas({ quotas, title, close }: { quotas?: AdminQuotas; tit
             set={(text) => setTexts({ ...texts, [key]: text })}
           />
         ))}
+        <Warnings of={shown?.warnings ?? []} />
         <p class="soft">Each quota applies per broker. An empty field means no quota.</p>
       </Form>
     </Dialog>

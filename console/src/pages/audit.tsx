@@ -3,7 +3,7 @@ import { useMemo, useState } from "preact/hooks";
 import { call } from "../api/client.ts";
 import { useMay } from "../api/permissions.ts";
 import { usePoll } from "../api/poll.ts";
-import { type AuditEvent, auditEvents, auditSearch, GAP } from "../lib/audit.ts";
+import { type AuditEvent, auditEvents, auditSearch, GAP, subjectsOf } from "../lib/audit.ts";
 import { AUDIT_TOPIC } from "../lib/audit_topic.ts";
 import { counted, time } from "../lib/format.ts";
 import { type Query, refine } from "../lib/route.ts";
@@ -74,10 +74,10 @@ function Filters({ query, repeat }: { query: Query; repeat: () => void }) {
     <form class="audit-filters" onSubmit={submit}>
       <TextField name="User" {...field("user")} />
       <TextField name="Operation" {...field("operation")} />
-      <TextField name="Resource" {...field("resource")} />
+      <TextField name="Resource" hint="Also a setting or a principal" {...field("resource")} />
       <SelectField name="Result" options={RESULTS} {...field("result")} />
-      <TextField name="From" {...field("from")} />
-      <TextField name="Until" {...field("until")} />
+      <TextField name="From" hint="2026-12-24 18:30 UTC, or 2h ago" {...field("from")} />
+      <TextField name="Until" hint="A day such as 2026-12-24 is included" {...field("until")} />
       <button type="submit" class="primary">
         Search
       </button>
@@ -106,6 +106,7 @@ function Events({ query }: { query: Query }) {
   const search = useSearch(key, "fault" in request ? null : request);
   const events = useMemo(() => auditEvents(search.rows), [search.rows]);
   const gapNodes = new Set(events.filter(({ operation }) => operation === GAP).map(({ node }) => node));
+  const omissions = search.progress?.omissions ?? [];
   const hasMore = Boolean(search.progress?.remaining.length);
   const columns: Column<AuditEvent>[] = [
     { name: "Time", cell: (event) => time(Date.parse(event.time)) },
@@ -122,7 +123,7 @@ function Events({ query }: { query: Query }) {
     {
       name: "Resources",
       kind: "wide",
-      cell: (event) => <Text of={event.operation === GAP ? (event.error ?? "") : event.resources.join(", ")} />,
+      cell: (event) => <Text of={event.operation === GAP ? (event.error ?? "") : subjectsOf(event).join(", ")} />,
     },
     { name: "Result", cell: (event) => event.result },
   ];
@@ -131,7 +132,10 @@ function Events({ query }: { query: Query }) {
       <Filters query={query} repeat={() => ask(Date.now())} />
       {"fault" in request && <p role="alert">{request.fault}</p>}
       {search.error && <Trouble what="The search failed" error={search.error} again={search.goOn} />}
-      <Missing what="The events" of={[...gapNodes].map((node) => `node ${node} reported a gap, so check its log`)} />
+      <Missing
+        what="The events"
+        of={[...omissions, ...[...gapNodes].map((node) => `node ${node} reported a gap, so check its log`)]}
+      />
       {events.length > 0 && (
         <Table
           caption={counted(events.length, "audit event")}
@@ -147,8 +151,8 @@ function Events({ query }: { query: Query }) {
           Search older events
         </button>
       )}
-      {search.progress && !hasMore && events.length === 0 && (
-        <Empty title="No events match">The fields are case-sensitive.</Empty>
+      {search.progress?.end === "ALL_SEARCHED" && omissions.length === 0 && events.length === 0 && (
+        <Empty title="No events match">The fields are case-sensitive, and a time without a zone is UTC.</Empty>
       )}
       {shown && (
         <Dialog title={shown.operation} close={() => show(undefined)}>

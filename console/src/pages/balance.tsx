@@ -1,6 +1,6 @@
 // The replica moves that the balancer is making.
 import { call } from "../api/client.ts";
-import { usePoll } from "../api/poll.ts";
+import { current, usePoll } from "../api/poll.ts";
 import type { Balance, BalanceMove, StuckReplica } from "../api/proto.ts";
 import { counted, duration, list } from "../lib/format.ts";
 import { to } from "../lib/route.ts";
@@ -57,7 +57,7 @@ function Absent({ of }: { of: Balance["absent"] }) {
 
 export function Moves() {
   const known = usePoll("balance", (signal) => call("AdminDescribeBalance", {}, { signal }), 10_000);
-  const balance = known.data?.balance;
+  const balance = current(known)?.balance;
   if (!balance) return null;
   const { absent, drained, moves, stuck } = balance;
   if (absent.length + drained.length + moves.length + stuck.length === 0) return null;

@@ -1,7 +1,8 @@
 import { useState } from "preact/hooks";
 import { useDeletedTopics } from "../api/asked.ts";
 import { call } from "../api/client.ts";
-import { refresh } from "../api/poll.ts";
+import { useMay } from "../api/permissions.ts";
+import { current, refresh } from "../api/poll.ts";
 import type { DeletedTopicSummary } from "../api/proto.ts";
 import { counted, time } from "../lib/format.ts";
 import { ChangeButton, Confirm } from "../parts/inputs.tsx";
@@ -9,7 +10,8 @@ import { say } from "../parts/said.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 
 export function DeletedTopics({ filter }: { filter: string }) {
-  const { data } = useDeletedTopics();
+  const data = current(useDeletedTopics());
+  const mayCreateAny = useMay()("CREATE", "cluster");
   const [restoring, setRestoring] = useState<DeletedTopicSummary>();
   const [purging, setPurging] = useState<DeletedTopicSummary>();
   const rows = data?.topics.filter(({ name }) => name.toLowerCase().includes(filter)) ?? [];
@@ -27,8 +29,19 @@ export function DeletedTopics({ filter }: { filter: string }) {
       title: "Actions",
       cell: (topic) => (
         <>
-          <ChangeButton run={() => setRestoring(topic)}>Restore…</ChangeButton>{" "}
-          <ChangeButton run={() => setPurging(topic)}>Purge…</ChangeButton>
+          <ChangeButton
+            topic={topic.name}
+            needs={[
+              ["DELETE", "topic"],
+              [mayCreateAny ? "DESCRIBE" : "CREATE", "topic"],
+            ]}
+            run={() => setRestoring(topic)}
+          >
+            Restore…
+          </ChangeButton>{" "}
+          <ChangeButton topic={topic.name} needs={[["DELETE", "topic"]]} run={() => setPurging(topic)}>
+            Purge…
+          </ChangeButton>
         </>
       ),
     },

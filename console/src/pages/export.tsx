@@ -1,47 +1,90 @@
-// Saves the listed records as a file.
-import { useState } from "preact/hooks";
-import { asFailure, type Failure } from "../api/client.ts";
-import { CSV_HEAD, csvLine, inLogOrder, isTruncated, jsonLine } from "../lib/export.ts";
+// Saves all matches of a search as a file. The broker writes its text.
+import { useEffect, useRef, useState } from "preact/hooks";
+import { type ApiRequest, asFailure, Failure, isAbort, stream, TokenExpired } from "../api/client.ts";
+import type { FindProgress } from "../api/proto.ts";
 import { counted } from "../lib/format.ts";
-import type { Row } from "../lib/record.ts";
 import { save } from "../lib/save.ts";
+import { continued, joined } from "../lib/use_search.ts";
 import { Trouble } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
-import { wholeRecord } from "./record.tsx";
 
-const FORMATS = { jsonl: "JSON Lines", csv: "CSV" };
+const FORMATS = [
+  { name: "JSON Lines", extension: "jsonl", exportFormat: "EXPORT_FORMAT_JSON_LINES" },
+  { name: "CSV", extension: "csv", exportFormat: "EXPORT_FORMAT_CSV" },
+] as const;
 
-export function Export({ topic, rows }: { topic: string; rows: Row[] }) {
-  const [isBusy, busy] = useState(false);
-  const [error, fail] = useState<Failure>();
-  const run = async (format: string): Promise<void> => {
-    const lines: BlobPart[] = format === "csv" ? [CSV_HEAD] : [];
-    let truncated = 0;
-    for (const { partition, record: listed } of format === "csv" ? rows : inLogOrder(rows)) {
-      // A list holds only the beginning of a large record. Retention may have deleted it since.
-      const place = { topic, partition, offset: listed.offset };
-      const record = (isTruncated(listed) && (await wholeRecord(place, AbortSignal.timeout(30_000)))) || listed;
-      if (isTruncated(record)) truncated++;
-      lines.push(format === "csv" ? csvLine({ partition, record }) : jsonLine(topic, { partition, record }));
+/** Runs an export to its end, or throws. The parts are blobs, which a browser can move to its disk. */
+async function exported(
+  request: ApiRequest<"Find">,
+  signal: AbortSignal,
+  report: (progress: FindProgress) => void,
+): Promise<{ parts: Blob[]; progress: FindProgress }> {
+  const parts: Blob[] = [];
+  let progress: FindProgress | undefined;
+  for (;;) {
+    const start = progress;
+    // Text counts only once a progress covers it, because a continuation would repeat it.
+    let pending: string[] = [];
+    try {
+      for await (const response of stream("Find", continued(request, start), signal)) {
+        pending.push(response.text);
+        if (!response.progress) continue;
+        parts.push(new Blob(pending));
+        pending = [];
+        progress = joined(start, response.progress);
+        report(progress);
+      }
+    } catch (error) {
+      if (error instanceof TokenExpired && progress?.remaining.length) continue;
+      throw error;
     }
-    save(`${topic}.${format}`, lines);
-    say(`Exported ${counted(rows.length, "record")}${truncated ? `, ${truncated} of them truncated at 1 MiB` : ""}`);
-  };
-  const start = (format: string): void => {
-    busy(true);
+    if (progress?.end === "ALL_SEARCHED") return { parts, progress };
+    throw new Failure("UNKNOWN", "The broker's response ended early");
+  }
+}
+
+/** `name` is the file's name without an extension. */
+export function Export({ name, request }: { name: string; request: ApiRequest<"Find"> }) {
+  const [found, report] = useState<string>();
+  const [trouble, fail] = useState<{ what: string; error: Failure }>();
+  const running = useRef<AbortController | undefined>(undefined);
+  useEffect(() => () => running.current?.abort(), []);
+  const run = async ({ extension, exportFormat }: (typeof FORMATS)[number]): Promise<void> => {
+    const { limit: _limit, cutToBytes: _cut, ...selection } = request;
+    running.current = new AbortController();
+    report("0");
     fail(undefined);
-    run(format)
-      .catch((cause) => fail(asFailure(cause)))
-      .finally(() => busy(false));
+    try {
+      const whole = { ...selection, newestFirst: false, exportFormat };
+      const { parts, progress } = await exported(whole, running.current.signal, ({ found }) => report(found));
+      const records = counted(progress.found, "record");
+      const isComplete = progress.omissions.length === 0;
+      save(`${name}${isComplete ? "" : "-incomplete"}.${extension}`, parts);
+      if (isComplete) say(`Exported ${records}`);
+      else
+        fail({ what: `The export has only ${records}`, error: new Failure("UNKNOWN", progress.omissions.join("; ")) });
+    } catch (error) {
+      if (!isAbort(error)) fail({ what: "The export failed, and nothing was saved", error: asFailure(error) });
+    }
+    report(undefined);
   };
   return (
     <div class="export">
-      {error && <Trouble what="The export failed" error={error} />}
-      {Object.entries(FORMATS).map(([format, name]) => (
-        <button key={format} type="button" disabled={isBusy} onClick={() => start(format)}>
-          Export as {name}
-        </button>
-      ))}
+      {trouble && <Trouble {...trouble} />}
+      {found === undefined ? (
+        FORMATS.map((format) => (
+          <button key={format.name} type="button" onClick={() => run(format)}>
+            Export as {format.name}
+          </button>
+        ))
+      ) : (
+        <p class="progress" role="status">
+          Exporting… {counted(found, "record")} so far
+          <button type="button" onClick={() => running.current?.abort()}>
+            Cancel
+          </button>
+        </p>
+      )}
     </div>
   );
 }

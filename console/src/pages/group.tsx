@@ -20,8 +20,8 @@ import { Configs } from "../parts/configs.tsx";
 import { Dialog, Form } from "../parts/dialog.tsx";
 import { Title } from "../parts/frame.tsx";
 import { ChangeButton } from "../parts/inputs.tsx";
-import { causeTone, isLoss, unprocessedTitle } from "../parts/lag.tsx";
-import { Empty, QueryResult } from "../parts/notice.tsx";
+import { causeTone, Headline, isLoss, unprocessedTitle } from "../parts/lag.tsx";
+import { Empty, QueryResult, Warnings } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { Icon, Trend } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
@@ -30,6 +30,7 @@ import { Prose, Text } from "../parts/text.tsx";
 import { DeleteOffsetsButton } from "./delete_offsets.tsx";
 import { InFlight, Tasks } from "./group_work.tsx";
 import { GroupState } from "./groups.tsx";
+import { PauseButtons, PauseNotice } from "./pause.tsx";
 import { Reset } from "./reset.tsx";
 import { SkipButton } from "./skip.tsx";
 
@@ -52,55 +53,60 @@ export function Group({ path, query }: { path: string[]; query: Query }) {
     if (part === "in-flight" && part in tabs) return <InFlight of={group} />;
     if (part === "tasks" && part in tabs) return <Tasks of={group} />;
     if (part === "members") return <Members of={group} />;
-    if (part === "reset") return <Reset group={group} />;
+    if (part === "reset" && part in tabs) return <Reset group={group} />;
     if (part === "settings")
       return <Configs scope="ADMIN_CONFIG_SCOPE_GROUP" groupType={group.groupType} name={id} query={query} />;
     return <Lag group={group} query={query} />;
   };
+  const found = known.data && !rejection(known.data.error) ? known.data : undefined;
   return (
     <>
       <Title of={id} up={{ name: "Groups", path: ["groups"] }}>
-        {known.data && !rejection(known.data.error) && <GroupState of={known.data.state} />}
-        {may("DELETE", "group") && (
+        {found && <GroupState of={found.state} />}
+        {found && may("ALTER_CONFIGS", "group") && <PauseButtons group={found} />}
+        {found && may("DELETE", "group") && (
           <ChangeButton isQuiet run={() => startDeleting(true)}>
             Delete…
           </ChangeButton>
         )}
       </Title>
-      <Tabs names={tabs} open={part in tabs ? part : "lag"} path={["groups", id]} />
+      {found?.pause && <PauseNotice of={found.pause} />}
+      {found && <Tabs names={tabs} open={part in tabs ? part : "lag"} path={["groups", id]} />}
       <QueryResult of={known} what="The group">
         {(group) => {
           const error = rejection(group.error);
           return error ? <Empty title={error.message} /> : page(group);
         }}
       </QueryResult>
-      {isDeleting && <Delete group={id} members={known.data?.members.length ?? 0} close={() => startDeleting(false)} />}
+      {isDeleting && found && <Delete group={found} close={() => startDeleting(false)} />}
     </>
   );
 }
 
-function Delete({ group, members, close }: { group: string; members: number; close: () => void }) {
+function Delete({ group, close }: { group: DescribeGroupResponse; close: () => void }) {
+  const { groupId, members, deletionWarning } = group;
   const run = async (): Promise<void> => {
-    const { groups } = await call("AdminDeleteGroups", { groupIds: [group] }, { timeoutMs: 35_000 });
+    const { groups } = await call("AdminDeleteGroups", { groupIds: [groupId] }, { timeoutMs: 35_000 });
     const error = rejection(groups[0]?.error);
     if (error) throw error;
     refresh("group");
-    say(`Deleted group ${group}`);
+    say(`Deleted group ${groupId}`);
     go(to(["groups"]));
   };
   return (
     <Dialog title="Delete this group" close={close}>
       <Form
-        does="Delete"
+        does={deletionWarning ? "Delete anyway" : "Delete"}
         kind="danger"
-        waits={members > 0 ? `The group still has ${counted(members, "member")}` : ""}
+        waits={members.length > 0 ? `The group still has ${counted(members.length, "member")}` : ""}
         run={run}
         close={close}
       >
         <p>
-          This deletes the committed offsets of <Text of={group} />. Consumers that rejoin start at the position that
+          This deletes the committed offsets of <Text of={groupId} />. Consumers that rejoin start at the position that
           auto.offset.reset (in a share group, share.auto.offset.reset) selects.
         </p>
+        <Warnings of={deletionWarning ? [deletionWarning] : []} />
       </Form>
     </Dialog>
   );
@@ -182,7 +188,6 @@ const COLUMNS: Column<Row>[] = [
   {
     name: "delete",
     title: <span class="hidden">Delete offsets</span>,
-    from: "middle",
     cell: ({ groupId, topic, offersDeletion }) =>
       offersDeletion && <DeleteOffsetsButton groupId={groupId} topic={topic} />,
   },
@@ -195,7 +200,10 @@ const SHARE_COLUMNS = COLUMNS.filter(({ name }) => name !== "client" && name !==
 
 function Lag({ group, query }: { group: DescribeGroupResponse; query: Query }) {
   const { groupId } = group;
-  const lag = usePoll(`lag/${groupId}`, (signal) => call("DescribeGroupLag", { groupId }, { signal }));
+  // Without a new measurement, the sentence could be ten seconds older than the rows.
+  const lag = usePoll(`group/${groupId}/lag`, (signal) =>
+    call("DescribeGroupLag", { groupId, refresh: true }, { signal }),
+  );
   const members = new Map(group.members.map((member) => [member.memberId, member]));
   const isShare = group.groupType === "share";
   const measured = new Map(lag.data?.partitions.map((each) => [`${each.topic}/${each.partition}`, each]));
@@ -222,6 +230,7 @@ function Lag({ group, query }: { group: DescribeGroupResponse; query: Query }) {
           rows={rows}
           id={(row) => `${row.topic}/${row.partition}`}
           sort={query.sort}
+          stacks
         />
       )}
     </>
@@ -243,6 +252,12 @@ function Hour({ of }: { of: DescribeGroupLagResponse }) {
             ? "No lag"
             : "No record is known to be overdue"
           : `${counted(now.records, "record")} behind; the oldest has waited ${duration(now.seconds)}`}
+        {!isUpToDate && !of.diagnosis?.title && (
+          <>
+            {" "}
+            <Headline of={of} />
+          </>
+        )}
         {(!isUpToDate || of.trend !== "STEADY") && (
           <>
             {" "}
@@ -305,7 +320,7 @@ function Diagnosis({ groupId, of }: { groupId: string; of: LagDiagnosis }) {
         </p>
         <div class="buttons">
           {cause === "OPEN_TRANSACTION" && maySeeTransactions ? (
-            <a class="button" href={to(["transactions"])}>
+            <a class="button" href={to(["transactions"], { q: topic })}>
               Show transactions
             </a>
           ) : (

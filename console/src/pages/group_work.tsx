@@ -76,7 +76,6 @@ const IN_FLIGHT_COLUMNS: Column<Row>[] = [
   {
     name: "skip",
     title: <span class="hidden">Actions</span>,
-    from: "small",
     cell: ({ groupId, topic, partition }) => <SkipButton at={{ groupId, topic, partition }} />,
   },
 ];
@@ -90,6 +89,7 @@ export function InFlight({ of }: { of: DescribeGroupResponse }) {
     <Table
       caption={`${counted(rows.length, "partition")} with unfinished records`}
       columns={IN_FLIGHT_COLUMNS}
+      stacks
       rows={rows}
       id={(row) => `${row.topic}/${row.partition}`}
     />

@@ -1,5 +1,6 @@
 import { useGroupLags, useGroups } from "../api/asked.ts";
 import { useMay, useMayWithEvery } from "../api/permissions.ts";
+import { current } from "../api/poll.ts";
 import type { GroupSummary } from "../api/proto.ts";
 import { counted } from "../lib/format.ts";
 import { type Query, refine, to } from "../lib/route.ts";
@@ -26,7 +27,15 @@ function Coordinator({ id }: { id: number }) {
 }
 
 const COLUMNS: Column<GroupSummary & GroupWithLag>[] = [
-  ...LAG_COLUMNS,
+  ...LAG_COLUMNS.map((column) =>
+    column.name === "progress"
+      ? {
+          ...column,
+          cell: (group: GroupSummary & GroupWithLag) =>
+            group.note ? <State tone="none">{group.note}</State> : column.cell(group),
+        }
+      : column,
+  ),
   {
     name: "state",
     title: "State",
@@ -48,7 +57,7 @@ const COLUMNS: Column<GroupSummary & GroupWithLag>[] = [
 export function Groups({ query }: { query: Query }) {
   const known = useGroups();
   const measured = useGroupLags();
-  const lags = new Map(measured.data?.groups.map((lag) => [lag.groupId, lag]));
+  const lags = new Map(current(measured)?.groups.map((lag) => [lag.groupId, lag]));
   const wanted = (query.q ?? "").toLowerCase();
   return (
     <>
@@ -81,6 +90,7 @@ export function Groups({ query }: { query: Query }) {
                   rows={rows}
                   id={(group) => group.groupId}
                   sort={query.sort}
+                  stacks
                 />
               ) : (
                 <None typed={query.q} />

@@ -1,4 +1,6 @@
 import { useCluster } from "../api/asked.ts";
+import { useMay } from "../api/permissions.ts";
+import { current } from "../api/poll.ts";
 import type { AsideReplica, BrokerLogDirectory } from "../api/proto.ts";
 import { bytes, count, counted, time } from "../lib/format.ts";
 import type { Query } from "../lib/route.ts";
@@ -65,7 +67,8 @@ function Directories({ id }: { id: number }) {
 
 export function Node({ path, query }: { path: string[]; query: Query }) {
   const [id = "", part = "disks"] = path;
-  const broker = useCluster().data?.brokers.find(({ brokerId }) => String(brokerId) === id);
+  const seesSettings = useMay()("DESCRIBE_CONFIGS", "cluster") !== false;
+  const broker = current(useCluster())?.brokers.find(({ brokerId }) => String(brokerId) === id);
   return (
     <>
       <Title of={`Broker ${id}`} up={{ name: "Nodes", path: ["nodes"] }} />
@@ -83,7 +86,7 @@ export function Node({ path, query }: { path: string[]; query: Query }) {
         />
       )}
       <Tabs
-        names={{ disks: "Disks and clients", settings: "Settings" }}
+        names={{ disks: "Disks and clients", ...(seesSettings && { settings: "Settings" }) }}
         open={part === "settings" ? part : "disks"}
         path={["nodes", id]}
       />

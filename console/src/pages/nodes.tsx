@@ -1,10 +1,9 @@
 import { useState } from "preact/hooks";
 import { useCluster } from "../api/asked.ts";
-import { asFailure, call, type Failure } from "../api/client.ts";
-import { usePoll } from "../api/poll.ts";
+import { call } from "../api/client.ts";
+import { current, useOnce, usePoll } from "../api/poll.ts";
 import type { BrokerLogDirectory, BrokerNode, ControllerNode } from "../api/proto.ts";
-import { bytes, count, counted, ranges } from "../lib/format.ts";
-import { type AvailabilityLoss, afterStopOf } from "../lib/restart.ts";
+import { bytes, clock, count, counted, ranges } from "../lib/format.ts";
 import { to } from "../lib/route.ts";
 import { clientAddress, Title } from "../parts/frame.tsx";
 import { QueryResult, Trouble } from "../parts/notice.tsx";
@@ -15,12 +14,16 @@ import { Moves } from "./balance.tsx";
 import { Integrity } from "./integrity.tsx";
 
 function Condition({ of }: { of: BrokerNode }) {
+  const directories = current(useBroker(of.brokerId))?.logDirectories ?? [];
   if (of.fenced) return <State tone="bad">fenced</State>;
+  // A narrow table has no column for the disks.
+  if (directories.some(({ offline }) => offline)) return <State tone="bad">disk failed</State>;
+  if (directories.some(({ full }) => full)) return <State tone="bad">disk full</State>;
   return of.inControlledShutdown ? <State tone="warn">shutting down</State> : <State tone="ok">up</State>;
 }
 
 export const useBroker = (id: number) =>
-  usePoll(`broker/${id}`, (signal) => call("DescribeBroker", { brokerId: id }, { signal }), 10_000);
+  usePoll(`broker/${id}`, (signal) => call("DescribeBroker", { brokerId: id }, { signal }), 5_000);
 
 /** How full a directory's file system is. */
 export function Disk({ of }: { of: BrokerLogDirectory }) {
@@ -43,7 +46,7 @@ export function Disk({ of }: { of: BrokerLogDirectory }) {
 
 function Disks({ broker }: { broker: BrokerNode }) {
   const { data, error } = useBroker(broker.brokerId);
-  if (error && !data) return <span class="soft">not responding</span>;
+  if (error || broker.fenced) return <span class="soft">not responding</span>;
   return <>{data ? data.logDirectories.map((directory) => <Disk key={directory.path} of={directory} />) : "…"}</>;
 }
 
@@ -119,59 +122,51 @@ export function Nodes() {
   );
 }
 
-/** Loaded on request, because it needs every partition of the cluster. */
 function MayRestart({ brokers }: { brokers: BrokerNode[] }) {
-  const [asked, ask] = useState<{ id: number; losses?: AvailabilityLoss[]; error?: Failure }>();
-  const find = async (id: number): Promise<void> => {
-    ask({ id });
-    try {
-      const { topics } = await call("DescribeTopics", {}, { timeoutMs: 30_000 });
-      ask({ id, losses: afterStopOf(id, topics) });
-    } catch (error) {
-      ask({ id, error: asFailure(error) });
-    }
-  };
+  const [asked, ask] = useState<number>();
   return (
     <section class="restart">
       <h2>Is it safe to restart a broker?</h2>
       <p class="buttons">
         {brokers.map(({ brokerId, fenced }) => (
-          <button key={brokerId} type="button" disabled={fenced} onClick={() => find(brokerId)}>
+          <button
+            key={brokerId}
+            type="button"
+            disabled={fenced}
+            aria-pressed={brokerId === asked}
+            onClick={() => ask(brokerId)}
+          >
             Broker {brokerId}
           </button>
         ))}
       </p>
-      {asked?.error && <Trouble what="The check failed" error={asked.error} />}
-      {asked?.losses && <Verdict id={asked.id} losses={asked.losses} />}
+      {asked !== undefined && <Verdict key={asked} brokerId={asked} />}
     </section>
   );
 }
 
-function Verdict({ id, losses }: { id: number; losses: AvailabilityLoss[] }) {
-  if (losses.length === 0) {
-    return (
-      <p role="status">
-        <State tone="ok">Yes. Without broker {id}, every partition still has enough in-sync replicas.</State>
-      </p>
-    );
-  }
-  const partitions = losses.reduce((sum, loss) => sum + loss.partitions.length, 0);
+/** The broker's answer, which is asked for again while it is shown. An old one is never shown after a failure. */
+function Verdict({ brokerId }: { brokerId: number }) {
+  const { data, error, at } = useOnce((signal) => call("CheckRestart", { brokerId }, { signal }), 2_000);
+  if (error) return <Trouble what="There is no answer" error={error} />;
+  if (!data) return <p class="loading">Checking…</p>;
   return (
-    <div role="status">
-      <p>
-        <State tone="bad">
-          No. Without broker {id}, {counted(partitions, "partition")} would reject produce requests with acks=all.
-        </State>
-      </p>
-      <ul>
-        {losses.slice(0, 20).map(({ topic, partitions: numbers, isOffline }) => (
-          <li key={`${topic} ${isOffline}`}>
-            <a href={to(["topics", topic, "partitions"])}>{topic}</a> {ranges(numbers)}:{" "}
-            {isOffline ? "would be offline" : "would fall below min.insync.replicas"}
-          </li>
-        ))}
-      </ul>
-      {losses.length > 20 && <p>and {counted(losses.length - 20, "more topic")}</p>}
-    </div>
+    <>
+      <div role="status">
+        <p>
+          <State tone={data.safe ? "ok" : "bad"}>{data.summary}</State>
+        </p>
+        {data.obstacles.length > 0 && (
+          <ul>
+            {data.obstacles.map(({ topic, partitions, effect }) => (
+              <li key={`${topic} ${effect}`}>
+                <a href={to(["topics", topic, "partitions"])}>{topic}</a> {ranges(partitions)}: {effect}
+              </li>
+            ))}
+          </ul>
+        )}
+      </div>
+      <p class="soft">Checked at {clock(new Date(at))}.</p>
+    </>
   );
 }

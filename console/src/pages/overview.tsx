@@ -1,10 +1,11 @@
 import { useGroupLags, useHealth, useTopics } from "../api/asked.ts";
 import { useAllConnectors } from "../api/connect.ts";
 import { useMay } from "../api/permissions.ts";
+import { current } from "../api/poll.ts";
 import type { DescribeHealthResponse, GroupLagSummary, HealthProblem, TopicSummary } from "../api/proto.ts";
 import { connectTrouble, workingHeadline } from "../lib/connectors.ts";
 import { bytes, count, counted, perSecond } from "../lib/format.ts";
-import { headline, inOrder } from "../lib/health.ts";
+import { inOrder } from "../lib/health.ts";
 import { to, useRoute } from "../lib/route.ts";
 import { sizeOf } from "../lib/topic_summary.ts";
 import { ConnectProblems } from "../parts/connect_problems.tsx";
@@ -30,7 +31,7 @@ const hasCause = ({ diagnosis, unprocessed }: GroupLagSummary): boolean =>
 
 /** As in `ottla doctor`, a group that may be unused is listed, but does not change the headline. */
 const isBehind = ({ diagnosis }: GroupLagSummary): boolean =>
-  diagnosis !== undefined && !["NO_MEMBER", "CAUSE_UNKNOWN"].includes(diagnosis.cause);
+  diagnosis !== undefined && !["NO_MEMBER", "PAUSED", "CAUSE_UNKNOWN"].includes(diagnosis.cause);
 
 /** The end of the headline of a healthy cluster, or an empty string. */
 function groupTrouble(groups: GroupLagSummary[]): string {
@@ -40,7 +41,13 @@ function groupTrouble(groups: GroupLagSummary[]): string {
   };
   const losing = groups.filter(({ unprocessed }) => unprocessed.some(isLoss));
   return (
-    say(groups.filter(isBehind), "is behind", "are behind") || say(losing, "has lost records", "have lost records")
+    say(groups.filter(isBehind), "is behind", "are behind") ||
+    say(losing, "has lost records", "have lost records") ||
+    say(
+      groups.filter(({ diagnosis }) => diagnosis?.cause === "PAUSED"),
+      "is paused",
+      "are paused",
+    )
   );
 }
 
@@ -85,6 +92,7 @@ function GroupLags() {
                 columns={LAG_COLUMNS.map(({ by, ...unsorted }) => unsorted)}
                 rows={first.map((lag) => ({ groupId: lag.groupId, lag }))}
                 id={(row) => row.groupId}
+                stacks
               />
             </section>
           )
@@ -99,23 +107,24 @@ function ClusterOverview() {
   const topics = useTopics();
   const trouble = groupTrouble(useGroupLags().data?.groups ?? []);
   const connect = useAllConnectors();
-  const hasApplicationTrouble = health.data?.level === "OK" && (trouble !== "" || connectTrouble(connect ?? []) !== "");
+  const known = current(health);
+  const hasApplicationTrouble = known?.level === "OK" && (trouble !== "" || connectTrouble(connect ?? []) !== "");
   // The broker's summary of a healthy cluster counts internal topics, which the figures below do not.
   const title = (data: DescribeHealthResponse): string =>
-    data.level === "OK" ? workingHeadline(connect, trouble) : headline(data);
-  const tone = health.data ? toneOf(health.data.level) : "none";
+    data.level === "OK" ? workingHeadline(connect, trouble) : data.summary;
+  const tone = known ? toneOf(known.level) : "none";
   return (
     <>
       <div class={`health ${tone}`}>
         <Icon tone={hasApplicationTrouble ? "warn" : tone} />
-        <Title of={health.data ? title(health.data) : "Overview"} />
+        <Title of={known ? title(known) : health.error ? "The cluster's health is unknown." : "Overview"} />
       </div>
       <QueryResult of={health} what="The cluster's health">
         {(data) => (
           <>
             <Problems of={[...data.problemsByCause, ...data.notes]} />
             <ConnectProblems of={connect ?? []} />
-            <ClusterFigures of={data} topics={topics.data?.topics.filter(isOwn)} />
+            <ClusterFigures of={data} />
             <Missing of={data.unavailable} what="Statistics" />
           </>
         )}
@@ -236,15 +245,15 @@ function ProblemList({ of }: { of: HealthProblem[] }) {
   );
 }
 
-function ClusterFigures({ of, topics }: { of: DescribeHealthResponse; topics: TopicSummary[] | undefined }) {
+function ClusterFigures({ of }: { of: DescribeHealthResponse }) {
   const disk = of.fullestDisk;
   const used = disk && Number(disk.totalBytes) > 0 ? 1 - Number(disk.usableBytes) / Number(disk.totalBytes) : undefined;
   const figures: Figure[] = [
     ["Bytes in", perSecond(of.bytesInPerSecond, "bytes")],
     ["Bytes out", perSecond(of.bytesOutPerSecond, "bytes")],
     ["Size of all replicas", bytes(of.sizeBytes)],
-    ["Topics", topics ? count(topics.length) : "…", to(["topics"])],
-    ["Partitions", topics ? count(topics.reduce((sum, topic) => sum + topic.partitions, 0)) : "…"],
+    ["Topics", count(of.applicationTopics), to(["topics"])],
+    ["Partitions", count(of.applicationPartitions)],
     ["Brokers", `${of.brokers - of.fencedBrokers.length} of ${of.brokers}`, to(["nodes"])],
     ["Active controller", of.activeController < 0 ? "none" : String(of.activeController), to(["nodes"])],
   ];

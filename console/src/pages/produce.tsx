@@ -152,15 +152,31 @@ function Headers({ all, change }: { all: Header[]; change: (all: Header[]) => vo
   );
 }
 
+/** What has been entered for each topic, until the browser's tab is closed or reloaded. */
+const drafts = new Map<string, unknown>();
+
+/** Like `useState`, but the value is still there when the user comes back to the form. */
+function useDraft<T>(topic: TopicDescription, part: string, initial: T): [T, (value: T) => void] {
+  const key = `${topic.name}/${part}`;
+  const [value, set] = useState(drafts.has(key) ? (drafts.get(key) as T) : initial);
+  return [
+    value,
+    (next) => {
+      drafts.set(key, next);
+      set(next);
+    },
+  ];
+}
+
 export function Produce({ topic }: { topic: TopicDescription }) {
   const isReadOnly = useSession().data?.access === "read";
-  const [key, setKey] = useState<TypedValue>({ kind: "null", text: "" });
+  const [key, setKey] = useDraft<TypedValue>(topic, "key", { kind: "null", text: "" });
   const named = { key: topic.keySchema, value: topic.valueSchema };
   const subject = (name: "key" | "value"): string => named[name]?.subject ?? `${topic.name}-${name}`;
   const schemas = { key: useLatestVersion(subject("key")), value: useLatestVersion(subject("value")) };
   // Until the user chooses a kind, it follows the schema, which may arrive after the first keystroke.
-  const [entered, setEntered] = useState<Omit<TypedValue, "kind">>({ text: "" });
-  const [chosenKind, chooseKind] = useState<Kind>();
+  const [entered, setEntered] = useDraft<Omit<TypedValue, "kind">>(topic, "value", { text: "" });
+  const [chosenKind, chooseKind] = useDraft<Kind | undefined>(topic, "kind", undefined);
   const value: TypedValue = { ...entered, kind: chosenKind ?? (schemas.value.data ? "schema" : "text") };
   const setValue = ({ kind, ...rest }: TypedValue): void => {
     if (kind !== value.kind) chooseKind(kind);
@@ -168,9 +184,9 @@ export function Produce({ topic }: { topic: TopicDescription }) {
   };
   const isSchemaUnknown = !chosenKind && schemas.value.data === undefined;
   const loading = isSchemaUnknown && !schemas.value.error ? "Looking for the topic's schema" : "";
-  const [headers, setHeaders] = useState<Header[]>([]);
-  const [partition, setPartition] = useState("");
-  const [written, note] = useState<ProducedRecord[]>([]);
+  const [headers, setHeaders] = useDraft<Header[]>(topic, "headers", []);
+  const [partition, setPartition] = useDraft(topic, "partition", "");
+  const [written, note] = useDraft<ProducedRecord[]>(topic, `written/${topic.topicId}`, []);
   const fault = [key, value, ...headers].map((each) => encoded(each).fault).find(Boolean);
   const field = (name: string, typed: TypedValue) => {
     const { bytes } = encoded(typed);

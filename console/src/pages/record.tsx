@@ -1,19 +1,20 @@
 import { useState } from "preact/hooks";
 import { useSession, useTopics } from "../api/asked.ts";
-import { type ApiRequest, call, stream } from "../api/client.ts";
+import { type ApiRequest, asFailure, call, Failure, stream } from "../api/client.ts";
 import { useMay } from "../api/permissions.ts";
-import { usePoll } from "../api/poll.ts";
-import type { FetchedRecord } from "../api/proto.ts";
+import { useOnce } from "../api/poll.ts";
+import type { FetchedRecord, SearchProgress } from "../api/proto.ts";
 import { decode } from "../lib/decode.ts";
-import { time } from "../lib/format.ts";
+import { parseInt64, time } from "../lib/format.ts";
 import { coordinatorRecord } from "../lib/internal_topics.ts";
 import { bytesOf } from "../lib/record.ts";
 import { go, type Query, to } from "../lib/route.ts";
 import { Dialog, Field, Form } from "../parts/dialog.tsx";
-import { copy, QueryResult } from "../parts/notice.tsx";
+import { copy, QueryResult, Trouble } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { Text } from "../parts/text.tsx";
 import { Brief, Value } from "../parts/value.tsx";
+import { Outcome } from "./record_columns.tsx";
 import { isDeadLetter, isFailureHeader, RedriveButton } from "./redrive.tsx";
 
 interface PartitionRef {
@@ -22,22 +23,34 @@ interface PartitionRef {
   offset: string;
 }
 
+interface RecordRef extends PartitionRef {
+  topicId: string;
+}
+
 const WHOLE = 1024 * 1024;
 
-/** The first record that a search finds. */
+/** The first record that a search finds. It is undefined only if everything was searched. */
 async function first(request: ApiRequest<"Search">, signal: AbortSignal): Promise<FetchedRecord | undefined> {
+  let progress: SearchProgress | undefined;
   for await (const response of stream("Search", { ...request, limit: 1 }, signal)) {
     if (response.records[0]?.record) return response.records[0].record;
+    progress = response.progress ?? progress;
   }
-  return undefined;
+  if (progress?.end === "BUDGET_SPENT") return first({ ...request, ranges: progress.remaining }, signal);
+  if (progress?.end === "ALL_SEARCHED" && progress.unreadableBatches === "0") return undefined;
+  throw new Failure("UNKNOWN", "The broker could not read this part of the partition");
 }
 
 /** The record at an offset, decoded, with up to a megabyte of its key and of its value. */
-export function wholeRecord(
+export async function wholeRecord(
   { topic, partition, offset }: PartitionRef,
   signal: AbortSignal,
 ): Promise<FetchedRecord | undefined> {
-  const ranges = [{ partition, fromOffset: offset, untilOffset: String(BigInt(offset) + 1n) }];
+  const start = parseInt64(offset) ?? -1n;
+  if (start < 0n || parseInt64(String(start + 1n)) === null) throw new Error(`“${offset}” is not an offset`);
+  if (!(partition >= 0 && partition < 2 ** 31 && Number.isInteger(partition)))
+    throw new Error("The link names no partition");
+  const ranges = [{ partition, fromOffset: String(start), untilOffset: String(start + 1n) }];
   return first({ topic, ranges, cutToBytes: WHOLE, decode: true }, signal);
 }
 
@@ -45,25 +58,29 @@ export function wholeRecord(
 async function neighbour(
   { topic, partition, offset }: PartitionRef,
   step: "before" | "after",
+  query: Query,
 ): Promise<string | undefined> {
   const range =
     step === "before" ? { partition, untilOffset: offset } : { partition, fromOffset: String(BigInt(offset) + 1n) };
   const order = step === "before" ? "NEWEST_FIRST" : "OLDEST_FIRST";
-  const found = await first({ topic, ranges: [range], order, cutToBytes: 1 }, AbortSignal.timeout(15_000));
+  const isolation = query.uncommitted ? "READ_UNCOMMITTED" : "READ_COMMITTED";
+  const found = await first({ topic, ranges: [range], order, isolation, cutToBytes: 1 }, AbortSignal.timeout(15_000));
   return found?.offset;
 }
 
-export function OneRecord({ topic, partition, offset, query }: PartitionRef & { query: Query }) {
-  const place = { topic, partition, offset };
-  const known = usePoll(
-    `record/${topic}/${partition}/${offset}`,
-    async (signal) => ({ record: await wholeRecord(place, signal) }),
-    Number.POSITIVE_INFINITY,
-  );
+export function OneRecord({ query, ...place }: RecordRef & { query: Query }) {
+  const { topic, partition, offset } = place;
+  const known = useOnce(async (signal) => ({ record: await wholeRecord(place, signal) }));
+  const [failure, fail] = useState<Failure>();
   const move = async (step: "before" | "after"): Promise<void> => {
-    const next = await neighbour(place, step).catch(() => undefined);
-    if (next === undefined) say(`There is no record ${step} this one`);
-    else go(to(["topics", topic, "records", partition, next], query));
+    fail(undefined);
+    try {
+      const next = await neighbour(place, step, query);
+      if (next === undefined) say(`There is no ${query.uncommitted ? "" : "committed "}record ${step} this one`);
+      else go(to(["topics", topic, "records", partition, next], query));
+    } catch (error) {
+      fail(asFailure(error));
+    }
   };
   return (
     <aside class="record" aria-label="Record">
@@ -81,6 +98,7 @@ export function OneRecord({ topic, partition, offset, query }: PartitionRef & { 
           ✕
         </a>
       </header>
+      {failure && <Trouble what="The neighbouring record could not be looked up" error={failure} />}
       <QueryResult of={known} what="The record">
         {({ record }) => (record ? <Opened place={place} record={record} /> : <Absent move={move} />)}
       </QueryResult>
@@ -109,9 +127,9 @@ function downloadOf({ topic, partition, offset }: PartitionRef, part: "key" | "v
   return `api/record?${new URLSearchParams({ topic, partition: String(partition), offset, part })}`;
 }
 
-function Opened({ place, record }: { place: PartitionRef; record: FetchedRecord }) {
+function Opened({ place, record }: { place: RecordRef; record: FetchedRecord }) {
   const isReadOnly = useSession().data?.access === "read";
-  const mayWrite = useMay()("WRITE", "topic");
+  const mayResend = useMay()("WRITE", "topic") && record.outcome === "RECORD_OUTCOME_COMMITTED";
   const [isSending, send] = useState(false);
   const isInternal = place.topic.startsWith("__");
   const words = isInternal ? coordinatorRecord(place.topic, bytesOf(record.key), bytesOf(record.value)) : null;
@@ -119,21 +137,15 @@ function Opened({ place, record }: { place: PartitionRef; record: FetchedRecord 
     <>
       <div class="actions">
         <time>{time(record.timestampMs)}</time>
+        <Outcome of={record} />
         <button
           type="button"
           onClick={() => copy(location.href).then((done) => say(done ? "Link copied" : "Could not copy the link"))}
         >
           Copy link
         </button>
-        {mayWrite && isDeadLetter(record) && (
-          <RedriveButton
-            topic={place.topic}
-            ranges={[
-              { partition: place.partition, fromOffset: place.offset, untilOffset: String(BigInt(place.offset) + 1n) },
-            ]}
-          />
-        )}
-        {mayWrite && !isInternal && (
+        {mayResend && isDeadLetter(record) && <RedriveButton topic={place.topic} letter={place} />}
+        {mayResend && !isInternal && (
           <button type="button" disabled={isReadOnly} onClick={() => send(true)}>
             Resend…
           </button>
@@ -190,7 +202,7 @@ function Headers({ record }: { record: FetchedRecord }) {
   );
 }
 
-function Resend({ place, record, close }: { place: PartitionRef; record: FetchedRecord; close: () => void }) {
+function Resend({ place, record, close }: { place: RecordRef; record: FetchedRecord; close: () => void }) {
   const topics = useTopics().data?.topics ?? [];
   const [target, setTarget] = useState(isDeadLetter(record) ? "" : place.topic);
   const names = [...new Set(record.headers.map(({ key }) => key))];

@@ -8,6 +8,7 @@ import { type Query, to, toRecord } from "../lib/route.ts";
 import { preferences, setPreferences } from "../lib/settings.ts";
 import { oneLine, plain } from "../lib/text.ts";
 import { Dialog } from "../parts/dialog.tsx";
+import { State } from "../parts/state.tsx";
 import type { Column } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
 import { Brief } from "../parts/value.tsx";
@@ -61,12 +62,34 @@ function Rest({ topic, record, chosen }: { topic: string; record: FetchedRecord;
   );
 }
 
-export const recordColumns = (topic: string, query: Query, chosen: string[]): Column<Row>[] => [
+/** Marks a record that `read_committed` consumers do not get. */
+export function Outcome({ of: { outcome } }: { of: FetchedRecord }) {
+  if (outcome === "RECORD_OUTCOME_ABORTED") return <State tone="bad">aborted</State>;
+  return outcome === "RECORD_OUTCOME_UNKNOWN" ? <State tone="warn">not known to be committed</State> : null;
+}
+
+/** The columns of records from several topics. */
+export const timelineColumns = (): Column<Row>[] => [
+  {
+    name: "record",
+    title: "Record",
+    cell: ({ topic, partition, record }) => (
+      <a href={toRecord(topic, partition, record.offset)}>
+        {topic} <span class="hidden">partition </span>
+        <span class="partition">{partition}:</span>
+        {record.offset}
+      </a>
+    ),
+  },
+  ...recordColumns({}, []).slice(1),
+];
+
+export const recordColumns = (query: Query, chosen: string[]): Column<Row>[] => [
   {
     name: "offset",
     title: "Offset",
     kind: "number",
-    cell: ({ partition, record }) => (
+    cell: ({ topic, partition, record }) => (
       <a href={to(["topics", topic, "records", partition, record.offset], query)}>
         <span class="hidden">partition </span>
         <span class="partition">{partition}:</span>
@@ -91,13 +114,13 @@ export const recordColumns = (topic: string, query: Query, chosen: string[]): Co
       <span class="soft">{`${time(record.timestampMs)} `.replace(` ${zone(Date.now())} `, "")}</span>
     ),
   },
-  { name: "key", title: "Key", cell: ({ record }) => <Brief of={shownRecord(topic, record).key} /> },
+  { name: "key", title: "Key", cell: ({ topic, record }) => <Brief of={shownRecord(topic, record).key} /> },
   ...chosen.map(
     (name): Column<Row> => ({
       name,
       title: <Text of={fieldTitle(name)} />,
       from: "small",
-      cell: ({ record }) => {
+      cell: ({ topic, record }) => {
         const value = fieldsOf(topic, record).get(name);
         return value === undefined ? <Absent from={record} /> : <FieldValue value={value} />;
       },
@@ -107,7 +130,11 @@ export const recordColumns = (topic: string, query: Query, chosen: string[]): Co
     name: "value",
     title: chosen.some((name) => name.startsWith("json.")) ? "Other fields" : "Value",
     kind: "wide",
-    cell: ({ record }) => <Rest topic={topic} record={record} chosen={chosen} />,
+    cell: ({ topic, record }) => (
+      <>
+        <Outcome of={record} /> <Rest topic={topic} record={record} chosen={chosen} />
+      </>
+    ),
   },
   {
     name: "size",

@@ -4,15 +4,16 @@ import { useState } from "preact/hooks";
 import { useSession } from "../api/asked.ts";
 import { type ApiRequest, asFailure, call, type Failure, rejection } from "../api/client.ts";
 import { refresh } from "../api/poll.ts";
-import type { DescribeGroupResponse, GroupMember, ResetOffset } from "../api/proto.ts";
-import { count, parseRanges, time } from "../lib/format.ts";
+import type { DescribeGroupResponse, ResetGroupOffsetsResponse, ResetOffset } from "../api/proto.ts";
+import { asSentence, count, counted, parseInt64, parseRanges, time } from "../lib/format.ts";
 import { anHourAgo, parseMoment } from "../lib/moment.ts";
-import { Field, Form } from "../parts/dialog.tsx";
-import { TextField } from "../parts/inputs.tsx";
-import { Trouble } from "../parts/notice.tsx";
+import { Form, Rejection } from "../parts/dialog.tsx";
+import { SelectField, TextField } from "../parts/inputs.tsx";
+import { Warnings } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { type Column, Table } from "../parts/table.tsx";
-import { Text } from "../parts/text.tsx";
+import { Prose, Text } from "../parts/text.tsx";
+import { topicsOf } from "./pause.tsx";
 
 type Target = "earliest" | "latest" | "time" | "offset" | "shift";
 
@@ -23,8 +24,6 @@ const TARGETS: Record<Target, string> = {
   offset: "Specific offset",
   shift: "Shift by a number of records",
 };
-
-const TIMED_OUT = 7;
 
 type Where = Pick<ApiRequest<"ResetGroupOffsets">, "earliest" | "latest" | "timestampMs" | "offset" | "shiftBy">;
 
@@ -39,10 +38,14 @@ export function whereTo(target: Target, typed: string): Where | { fault: string 
       const ms = parseMoment(typed);
       return typeof ms === "number" ? { timestampMs: String(ms) } : ms;
     }
-    case "offset":
-      return /^\d{1,19}$/.test(typed) ? { offset: typed } : { fault: "Enter an offset of 0 or more" };
-    case "shift":
-      return /^-?\d{1,18}$/.test(typed) ? { shiftBy: typed } : { fault: "Enter a positive or negative integer" };
+    case "offset": {
+      const offset = parseInt64(typed) ?? -1n;
+      return offset >= 0n ? { offset: String(offset) } : { fault: "Enter an offset of 0 or more, below 2^63" };
+    }
+    case "shift": {
+      const shift = parseInt64(typed);
+      return shift === null ? { fault: "Enter a number of records, such as -100 or +5" } : { shiftBy: String(shift) };
+    }
   }
 }
 
@@ -62,72 +65,61 @@ const COLUMNS: Column<ResetOffset>[] = [
     kind: "number",
     cell: (row) => {
       const error = rejection(row.error);
-      return error ? <Text of={error.message} /> : (row.after ?? "none");
+      return error ? <Text class="reason" of={error.message} /> : (row.after ?? "none");
     },
   },
   { name: "difference", title: "Records", kind: "number", cell: difference },
 ];
 
-interface Plan {
-  offsets: ResetOffset[];
-  request: ApiRequest<"ResetGroupOffsets">;
-}
+type Outcome = { applied: ResetOffset[] } | { error: Failure };
 
 export function Reset({ group }: { group: DescribeGroupResponse }) {
+  const { groupId } = group;
   const isReadOnly = useSession().data?.access === "read";
   const [target, choose] = useState<Target>("earliest");
   const [typed, type] = useState("");
   const [chosenTopic, setTopic] = useState("");
   const [numbers, setNumbers] = useState("");
-  const [plan, setPlan] = useState<Plan>();
-  const [outcome, setOutcome] = useState<ResetOffset[]>();
-  const [doubt, setDoubt] = useState<Failure>();
-  const topics = [...new Set(group.offsets.map((each) => each.topic))];
-  const topic = topics.length === 1 ? topics[0] : chosenTopic;
-  const ofTopic = group.offsets.filter((each) => each.topic === topic).map(({ partition }) => partition);
-  const partitions = numbers.trim() ? (parseRanges(numbers) ?? []) : ofTopic;
-  const where =
-    topic && partitions.length === 0 ? { fault: "Enter partitions such as 0, 2-4" } : whereTo(target, typed);
-  const changed = (change: () => void): void => {
-    change();
-    setPlan(undefined);
-    setOutcome(undefined);
-    setDoubt(undefined);
-  };
+  const topics = topicsOf(group);
+  const topic = topics.length === 1 ? (topics[0] ?? "") : chosenTopic;
+  const partitions = topic && numbers.trim() ? parseRanges(numbers) : [];
+  const where = partitions === null ? { fault: "Enter partitions such as 0, 2-4" } : whereTo(target, typed);
+  // A result belongs to the form's contents when it was asked for, however late it arrives.
+  const contents = JSON.stringify([target, typed, topic, numbers]);
+  const [last, keep] = useState<{ contents: string; result: ResetGroupOffsetsResponse | Outcome }>();
+  const result = last?.contents === contents ? last.result : undefined;
 
-  const preview = async (): Promise<void> => {
-    if ("fault" in where) return;
-    const request = { groupId: group.groupId, ...where, ...(topic && { topics: [{ topic, partitions }] }) };
-    const response = await call("ResetGroupOffsets", { ...request, execute: false }, { timeoutMs: 35_000 });
+  const send = async (request: ApiRequest<"ResetGroupOffsets">): Promise<ResetGroupOffsetsResponse> => {
+    const response = await call("ResetGroupOffsets", { groupId, ...request }, { timeoutMs: 65_000 });
     const error = rejection(response.error);
     if (error) throw error;
-    setOutcome(undefined);
-    setPlan({ offsets: response.offsets, request });
+    return response;
   };
-
-  const execute = async (): Promise<void> => {
+  const preview = async (): Promise<void> => {
+    if ("fault" in where) return;
+    keep(undefined);
+    keep({
+      contents,
+      result: await send({ ...where, ...(topic && { topics: [{ topic, partitions: partitions ?? [] }] }) }),
+    });
+  };
+  // A plan is tried once. After any failure, only a new preview shows what is true.
+  const apply = async ({ plan, members }: ResetGroupOffsetsResponse): Promise<void> => {
     if (!plan) return;
     try {
-      const response = await call("ResetGroupOffsets", { ...plan.request, execute: true }, { timeoutMs: 65_000 });
-      const error = rejection(response.error);
-      if (error) throw error;
-      setPlan(undefined);
-      setOutcome(response.offsets);
-      say("The offsets were reset");
-    } catch (cause) {
-      const error = asFailure(cause);
-      // The reset may have been applied, and repeating a shift would move further, so reload the offsets.
-      if (!error.isSilence && error.kafka?.code !== TIMED_OUT && error.status !== "DEADLINE_EXCEEDED") throw error;
-      setPlan(undefined);
-      setDoubt(error);
+      const { offsets } = await send({ plan, removeMembers: members > 0, execute: true });
+      keep({ contents, result: { applied: offsets } });
+      const failed = offsets.map(({ error }) => rejection(error)).find(Boolean);
+      if (!failed) say("The offsets were reset");
+    } catch (error) {
+      keep({ contents, result: { error: asFailure(error) } });
     }
-    refresh(`group/${group.groupId}`);
+    refresh(`group/${groupId}`);
   };
 
-  if (group.members.length > 0) return <Busy members={group.members} />;
   return (
     <div class="reset">
-      <Form does="Preview" waits={"fault" in where ? where.fault : ""} run={preview}>
+      <Form does="Preview" isDryRun waits={"fault" in where ? where.fault : ""} run={preview}>
         <fieldset class="stack">
           <legend>Reset the committed offsets</legend>
           {Object.entries(TARGETS).map(([key, name]) => (
@@ -136,12 +128,10 @@ export function Reset({ group }: { group: DescribeGroupResponse }) {
                 type="radio"
                 name="target"
                 checked={target === key}
-                onChange={() =>
-                  changed(() => {
-                    choose(key as Target);
-                    type(key === "time" ? anHourAgo() : "");
-                  })
-                }
+                onChange={() => {
+                  choose(key as Target);
+                  type(key === "time" ? anHourAgo() : "");
+                }}
               />
               {name}
             </label>
@@ -152,52 +142,59 @@ export function Reset({ group }: { group: DescribeGroupResponse }) {
             name="Time"
             hint={"timestampMs" in where ? time(where.timestampMs ?? "") : ""}
             value={typed}
-            set={(text) => changed(() => type(text))}
+            set={type}
           />
         )}
         {(target === "offset" || target === "shift") && (
-          <Field name={target === "offset" ? "Offset" : "Records (negative to rewind)"}>
-            <input type="text" value={typed} onInput={(event) => changed(() => type(event.currentTarget.value))} />
-          </Field>
+          <TextField name={target === "offset" ? "Offset" : "Records (negative to rewind)"} value={typed} set={type} />
         )}
         {topics.length > 1 && (
-          <Field name="Topic">
-            <select value={topic} onChange={(event) => changed(() => setTopic(event.currentTarget.value))}>
-              <option value="">All topics</option>
-              {topics.map((name) => (
-                <option key={name}>{name}</option>
-              ))}
-            </select>
-          </Field>
-        )}
-        {topic && (
-          <TextField
-            name="Partitions"
-            hint="Such as 0, 2-4. Empty means all."
-            value={numbers}
-            set={(text) => changed(() => setNumbers(text))}
+          <SelectField
+            name="Topic"
+            options={{ "": "All topics", ...Object.fromEntries(topics.map((name) => [name, name])) }}
+            value={topic}
+            set={setTopic}
           />
         )}
+        {topics.length === 0 && (
+          <TextField name="Topic" hint="The group has no offsets yet." value={topic} set={setTopic} />
+        )}
+        {topic && (
+          <TextField name="Partitions" hint="Such as 0, 2-4. Empty means all." value={numbers} set={setNumbers} />
+        )}
       </Form>
-      {doubt && (
-        <Trouble
-          what="The reset may have been applied. Check the committed offsets on the Lag tab before you retry"
-          error={doubt}
-        />
-      )}
-      {outcome && <Offsets title="Applied offsets" of={outcome} />}
-      {plan && (
+      {result && "offsets" in result ? (
         <section>
-          <Offsets title="Planned offsets" of={plan.offsets} />
-          <Form
-            does="Apply these offsets"
-            kind="danger"
-            waits={isReadOnly ? "This console is read-only" : ""}
-            run={execute}
-          >
-            {null}
-          </Form>
+          {result.offsets.length > 0 && <Offsets title="Planned offsets" of={result.offsets} />}
+          <Warnings of={result.warnings} />
+          {result.plan ? (
+            <Form
+              does={
+                result.members > 0
+                  ? `Remove ${counted(result.members, "member")} and apply these offsets`
+                  : "Apply these offsets"
+              }
+              kind="danger"
+              waits={isReadOnly ? "This console is read-only" : ""}
+              run={() => apply(result)}
+            >
+              {result.members > 0 && (
+                <p>The consumers join again when they next poll, and continue at the new offsets.</p>
+              )}
+            </Form>
+          ) : (
+            <p class="fault" role="alert">
+              <b>This reset cannot be applied.</b> <Prose of={asSentence(result.refusal)} />
+            </p>
+          )}
         </section>
+      ) : (
+        result &&
+        ("applied" in result ? (
+          <Offsets title="Applied offsets" of={result.applied} />
+        ) : (
+          <Rejection of={result.error} />
+        ))
       )}
     </div>
   );
@@ -205,24 +202,4 @@ export function Reset({ group }: { group: DescribeGroupResponse }) {
 
 function Offsets({ title, of }: { title: string; of: ResetOffset[] }) {
   return <Table caption={title} columns={COLUMNS} rows={of} id={(row) => `${row.topic}/${row.partition}`} />;
-}
-
-function Busy({ members }: { members: GroupMember[] }) {
-  return (
-    <div class="empty">
-      <h2>Stop the group's consumers first</h2>
-      <p>
-        Offsets can be reset only while the group is empty. To pass a single record, use Skip on the Lag tab. These
-        members are active:
-      </p>
-      <ul>
-        {members.slice(0, 20).map((member) => (
-          <li key={member.memberId}>
-            <Text of={member.clientId || member.memberId} /> at <Text of={member.clientHost} />
-          </li>
-        ))}
-      </ul>
-      {members.length > 20 && <p>and {members.length - 20} more</p>}
-    </div>
-  );
 }

@@ -1,7 +1,7 @@
-// The filters that the user has saved for a topic, each with its columns.
+// The filters that the user has saved for a topic, each with its start, partitions and columns.
 import { useState } from "preact/hooks";
-import { refine } from "../lib/route.ts";
-import type { SavedFilter } from "../lib/saved.ts";
+import { advance, type Query } from "../lib/route.ts";
+import { type SavedFilter, selectionOf } from "../lib/saved.ts";
 import { plain } from "../lib/text.ts";
 import { Dialog, Form } from "../parts/dialog.tsx";
 import { TextField } from "../parts/inputs.tsx";
@@ -9,11 +9,15 @@ import { Text } from "../parts/text.tsx";
 
 interface SavedFiltersProps {
   filters: SavedFilter[];
-  current: Omit<SavedFilter, "name">;
+  query: Query;
+  cols: string;
   save: (filters: SavedFilter[]) => boolean;
 }
 
-export function SavedFilters({ filters, current, save }: SavedFiltersProps) {
+export function SavedFilters({ filters, query, cols: columns, save }: SavedFiltersProps) {
+  const current = { q: query.q ?? "", cols: columns, selection: selectionOf(query) };
+  const isCurrent = ({ q, selection }: Pick<SavedFilter, "q" | "selection">): boolean =>
+    JSON.stringify([q, selection]) === JSON.stringify([current.q, current.selection]);
   const [typed, type] = useState<string>();
   const close = (): void => type(undefined);
   const without = (name: string): SavedFilter[] => filters.filter((each) => each.name !== name);
@@ -25,13 +29,15 @@ export function SavedFilters({ filters, current, save }: SavedFiltersProps) {
   };
   return (
     <div class="saved">
-      {filters.map(({ name, q, cols }) => (
+      {filters.map(({ name, q, cols, selection }) => (
         <span key={name} class="chip">
           <button
             type="button"
             title={plain(q)}
-            aria-pressed={q === current.q}
-            onClick={() => refine(q === current.q ? { q: "", cols: "" } : { q, cols })}
+            aria-pressed={isCurrent({ q, selection })}
+            onClick={() =>
+              advance(isCurrent({ q, selection }) ? { q: "", cols: "", ...selectionOf({}) } : { q, cols, ...selection })
+            }
           >
             <Text of={name} />
           </button>
@@ -40,7 +46,7 @@ export function SavedFilters({ filters, current, save }: SavedFiltersProps) {
           </button>
         </span>
       ))}
-      {current.q && !filters.some(({ q, cols }) => q === current.q && cols === current.cols) && (
+      {current.q && !filters.some((each) => isCurrent(each) && each.cols === current.cols) && (
         <button type="button" onClick={() => type("")}>
           Save this filter…
         </button>
@@ -51,7 +57,7 @@ export function SavedFilters({ filters, current, save }: SavedFiltersProps) {
             <Text class="code" of={current.q} />
             <TextField
               name="Name"
-              hint="This browser keeps the filter and its columns. To share them, send the page's link."
+              hint="This browser keeps the filter with its start, partitions and columns. To share them, send the page's link."
               value={typed}
               set={type}
             />

@@ -3,7 +3,7 @@ import { type Query, to } from "../lib/route.ts";
 import { Configs } from "../parts/configs.tsx";
 import { Title } from "../parts/frame.tsx";
 
-/** The configuration of the serving broker. Changes set the cluster default; per-broker values are on its page. */
+/** The cluster-wide defaults. A broker's own values are on its page. */
 export function Settings({ query }: { query: Query }) {
   const brokers = useCluster().data?.brokers ?? [];
   const session = useSession().data;
@@ -11,8 +11,8 @@ export function Settings({ query }: { query: Query }) {
     <>
       <Title of="Settings" />
       <p class="soft">
-        These are the effective settings of broker {session?.brokerId ?? "…"}. A change here sets the cluster-wide
-        default, which applies to every broker without its own override.{" "}
+        These values apply to every broker without its own override. Values from a configuration file are those of
+        broker {session?.brokerId ?? "…"}.{" "}
         {brokers.map(({ brokerId }, at) => (
           <>
             {at === 0 ? "Per-broker settings: " : ", "}
@@ -22,14 +22,7 @@ export function Settings({ query }: { query: Query }) {
           </>
         ))}
       </p>
-      {session && (
-        <Configs
-          scope="ADMIN_CONFIG_SCOPE_BROKER"
-          name={String(session.brokerId)}
-          changes={{ scope: "ADMIN_CONFIG_SCOPE_CLUSTER", name: "" }}
-          query={query}
-        />
-      )}
+      <Configs scope="ADMIN_CONFIG_SCOPE_CLUSTER" name="" query={query} />
     </>
   );
 }

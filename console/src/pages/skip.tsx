@@ -6,9 +6,10 @@ import { refresh, useOnce } from "../api/poll.ts";
 import type { SkipRecordResponse } from "../api/proto.ts";
 import { counted } from "../lib/format.ts";
 import { shownRecord } from "../lib/record.ts";
+import { toRecord } from "../lib/route.ts";
 import { Dialog, Form } from "../parts/dialog.tsx";
 import { ChangeButton } from "../parts/inputs.tsx";
-import { QueryResult } from "../parts/notice.tsx";
+import { QueryResult, Warnings } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { Text } from "../parts/text.tsx";
 import { Brief } from "../parts/value.tsx";
@@ -55,35 +56,50 @@ function Skip({ at, close }: { at: Position; close: () => void }) {
   const run = async (offset: string, removeMembers: boolean): Promise<void> => {
     await skip({ offset, removeMembers, execute: true });
     refresh("group");
-    refresh("lag");
+    refresh("lags");
     say(`Skipped offset ${offset} of ${at.topic} ${at.partition}`);
     close();
   };
   return (
     <Dialog title="Skip one record" close={close}>
       <QueryResult of={plan} what="The record to skip">
-        {({ offset, members, deadLetter, value }) => (
-          <Form does={`Skip offset ${offset}`} kind="danger" run={() => run(offset, members > 0)} close={close}>
-            <p>
-              Group <Text of={at.groupId} /> will not process offset {offset} of {at.topic}, partition {at.partition}.
-              The record stays in the topic{deadLetter && ", and goes to the group's dead-letter topic"}.
-            </p>
-            {value && (
-              <p class="bytes-shown">
-                <Brief of={{ ...value, text: value.text.slice(0, 400) }} />
-              </p>
-            )}
-            <p>
-              This is the group's first unfinished record. A consumer that works in batches may be failing on a later
-              one, so compare the offset with its log.
-            </p>
-            {members > 0 && (
+        {({ offset, members, deadLetter, value, warnings, nextCommittedOffset }) => (
+          <>
+            <Form does={`Skip offset ${offset}`} kind="danger" run={() => run(offset, members > 0)} close={close}>
               <p>
-                <b>This removes the group's {counted(members, "member")}.</b> Consumers join again when they next poll,
-                and repeat what they have not committed.
+                Group <Text of={at.groupId} /> will not process offset {offset} of {at.topic}, partition {at.partition}.
+                The record stays in the topic{deadLetter && ", and goes to the group's dead-letter topic"}.
               </p>
+              {value && (
+                <p class="bytes-shown">
+                  <Brief of={{ ...value, text: value.text.slice(0, 400) }} />
+                </p>
+              )}
+              <p>
+                This is the group's first unfinished record. A consumer that works in batches may be failing on a later
+                one, so compare the offset with its log.
+              </p>
+              <Warnings of={warnings} />
+              {members > 0 && (
+                <p>
+                  <b>This removes the group's {counted(members, "member")}.</b> Consumers join again when they next
+                  poll, and repeat what they have not committed.
+                </p>
+              )}
+            </Form>
+            {nextCommittedOffset !== undefined && (
+              <Form
+                does={`Skip offset ${nextCommittedOffset} instead`}
+                kind="plain"
+                run={() => run(nextCommittedOffset, members > 0)}
+              >
+                <p class="soft">
+                  A consumer with read_committed never gets offset {offset}. Its next record is{" "}
+                  <a href={toRecord(at.topic, at.partition, nextCommittedOffset)}>offset {nextCommittedOffset}</a>.
+                </p>
+              </Form>
             )}
-          </Form>
+          </>
         )}
       </QueryResult>
     </Dialog>

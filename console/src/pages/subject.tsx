@@ -181,7 +181,7 @@ export function Subject({ subject, query }: { subject: string; query: Query }) {
   return (
     <>
       <Title of={subject} up={{ name: "Schemas", path: ["schemas"] }}>
-        {latest && (
+        {latest && versions.data && (
           <>
             {may("WRITE", "topic") && <ChangeButton run={() => open("register")}>New version…</ChangeButton>}
             {may("ALTER_CONFIGS", "topic") && <ChangeButton run={() => open("level")}>Compatibility…</ChangeButton>}

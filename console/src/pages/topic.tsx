@@ -5,12 +5,10 @@ import { call, Failure, rejection } from "../api/client.ts";
 import { useMay } from "../api/permissions.ts";
 import { refresh } from "../api/poll.ts";
 import type { TopicDescription, TopicSummary } from "../api/proto.ts";
-import { counted, duration, ranges } from "../lib/format.ts";
+import { asSentence, counted, duration, ranges } from "../lib/format.ts";
 import { go, type Query, to } from "../lib/route.ts";
 import { conditionOf } from "../lib/topic_summary.ts";
-import { forgetLastSearch } from "../lib/use_search.ts";
 import { Configs } from "../parts/configs.tsx";
-import { Dialog, Field, Form } from "../parts/dialog.tsx";
 import { Title } from "../parts/frame.tsx";
 import { ChangeButton, Confirm } from "../parts/inputs.tsx";
 import { Empty, QueryResult } from "../parts/notice.tsx";
@@ -18,6 +16,7 @@ import { say } from "../parts/said.tsx";
 import { State } from "../parts/state.tsx";
 import { Tabs } from "../parts/tabs.tsx";
 import { Activity, TopicGroups } from "./activity.tsx";
+import { Connections, TopicUsers, useMayListClients } from "./connections.tsx";
 import { Produce } from "./produce.tsx";
 import { Records } from "./records.tsx";
 import { TieredPartitions } from "./tiered_topics.tsx";
@@ -30,30 +29,34 @@ export function Topic({ path, query }: { path: string[]; query: Query }) {
   const known = useTopic(name);
   const mirror = useMirror(name);
   const may = useMay({ topic: name });
+  const seesClients = useMayListClients(name) !== false;
   const tabs = {
     ...(may("READ", "topic") !== false && { records: "Records" }),
     activity: "Activity",
     groups: "Groups",
+    ...(seesClients && { clients: "Clients" }),
     partitions: "Partitions",
     ...(may("DESCRIBE_CONFIGS", "topic") !== false && { settings: "Settings" }),
     ...(may("WRITE", "topic") !== false && !mirror && { produce: "Produce" }),
   };
   const tab = asked in tabs ? asked : "records" in tabs ? "records" : "activity";
-  const exists = known.data !== undefined && !rejection(known.data.error);
-  const [isDeleting, startDeleting] = useState(false);
-  const [isEmptying, startEmptying] = useState(false);
+  const found = known.data && !rejection(known.data.error) ? known.data : undefined;
+  // A dialog keeps the topic that it was opened for. The broker refuses if another one has taken its name.
+  const [toDelete, startDeleting] = useState<TopicDescription>();
+  const [toEmpty, startEmptying] = useState<TopicDescription>();
   // Counts the attempts to empty the topic, after each of which the records are loaded again.
   const [emptied, setEmptied] = useState(0);
-  const empty = async (): Promise<void> => {
-    const { partitions } = await call("EmptyTopic", { topic: name }, { timeoutMs: 65_000 }).finally(() => {
-      forgetLastSearch();
+  const empty = async (topicId: string): Promise<void> => {
+    const { partitions } = await call("EmptyTopic", { topic: name, topicId }, { timeoutMs: 65_000 }).finally(() => {
       refresh();
       setEmptied((times) => times + 1);
     });
     const failed = partitions.filter(({ error }) => rejection(error));
-    if (failed.length > 0) {
+    const [first] = failed;
+    if (first) {
       const numbers = ranges(failed.map(({ partition }) => partition));
-      throw new Failure("KAFKA", `Partitions not emptied: ${numbers}. Reason: ${rejection(failed[0]?.error)?.message}`);
+      const which = failed.length === 1 ? `partition ${numbers} was` : `partitions ${numbers} were`;
+      throw new Failure("KAFKA", asSentence(`${which} not emptied: ${first.error?.message}`), first.error);
     }
     say(`Deleted all records of ${name}`);
   };
@@ -69,33 +72,35 @@ export function Topic({ path, query }: { path: string[]; query: Query }) {
     }
     if (tab === "activity") return <Activity topic={name} />;
     if (tab === "groups") return <TopicGroups topic={name} query={query} />;
+    if (tab === "clients") return <Connections topic={name} query={query} />;
     if (tab === "settings") return <Configs scope="ADMIN_CONFIG_SCOPE_TOPIC" name={name} query={query} />;
     if (tab === "produce") return <Produce topic={topic} />;
-    return <Records key={emptied} topic={topic} path={path.slice(2)} query={query} />;
+    return <Records key={`${topic.topicId}/${emptied}`} topic={topic} path={path.slice(2)} query={query} />;
   };
   return (
     <>
       <Title of={name} up={{ name: "Topics", path: ["topics"] }}>
-        {may("DELETE", "topic") && (
+        {found && may("DELETE", "topic") && (
           <>
-            {!mirror && (
-              <ChangeButton isQuiet run={() => startEmptying(true)}>
+            {!found.cannotEmpty && (
+              <ChangeButton isQuiet run={() => startEmptying(found)}>
                 Empty…
               </ChangeButton>
             )}
-            <ChangeButton isQuiet run={() => startDeleting(true)}>
+            <ChangeButton isQuiet run={() => startDeleting(found)}>
               Delete…
             </ChangeButton>
           </>
         )}
       </Title>
-      {exists && known.data && <Summary topic={known.data} />}
-      {may("READ", "topic") === false && exists && (
+      {found && <Summary topic={found} />}
+      {found && <TopicUsers topic={name} />}
+      {may("READ", "topic") === false && found && (
         <p class="buttons soft">To see the records, you need the READ permission on this topic.</p>
       )}
       {mirror && <MirrorNotice of={mirror} />}
-      {exists && <IcebergTable topic={name} />}
-      <Tabs names={tabs} open={tab} path={["topics", name]} />
+      {found && <IcebergTable topic={name} />}
+      {found && <Tabs names={tabs} open={tab} path={["topics", name]} />}
       <QueryResult of={known} what={`Topic ${name}`}>
         {(topic) => {
           const error = rejection(topic?.error);
@@ -103,20 +108,19 @@ export function Topic({ path, query }: { path: string[]; query: Query }) {
           return error ? <Empty title={error.message} /> : page(topic);
         }}
       </QueryResult>
-      {isEmptying && (
+      {toEmpty && (
         <Confirm
           title={`Empty ${name}`}
           does="Delete all records"
           name={name}
-          run={empty}
-          close={() => startEmptying(false)}
+          details={<TopicUsers topic={name} />}
+          run={() => empty(toEmpty.topicId)}
+          close={() => startEmptying(undefined)}
         >
           All records will be deleted permanently. The topic, its settings and the groups' offsets stay.
         </Confirm>
       )}
-      {isDeleting && (
-        <Delete topic={name} partitions={known.data?.partitions.length} close={() => startDeleting(false)} />
-      )}
+      {toDelete && <Delete of={toDelete} close={() => startDeleting(undefined)} />}
     </>
   );
 }
@@ -143,44 +147,30 @@ function Gone({ name }: { name: string }) {
   );
 }
 
-function Delete({ topic, partitions, close }: { topic: string; partitions: number | undefined; close: () => void }) {
-  const [typed, type] = useState("");
+function Delete({ of: { name, topicId, partitions }, close }: { of: TopicDescription; close: () => void }) {
   const periodMs = Number(useDeletedTopics().data?.undeletePeriodMs ?? 0);
-  const isRestorable = periodMs > 0 && !["__consumer_offsets", "__transaction_state"].includes(topic);
+  const isRestorable = periodMs > 0 && !["__consumer_offsets", "__transaction_state"].includes(name);
   const run = async (): Promise<void> => {
-    const { topics } = await call("AdminDeleteTopics", { names: [topic] }, { timeoutMs: 35_000 });
+    const { topics } = await call("AdminDeleteTopics", { names: [name], topicIds: [topicId] }, { timeoutMs: 35_000 });
     const error = rejection(topics[0]?.error);
     if (error) throw error;
     if (topics.length === 0) throw new Failure("UNKNOWN", "The broker's response has no result for this topic");
-    refresh("topics");
-    say(`Deleted topic ${topic}`);
+    refresh("topic");
+    say(`Deleted topic ${name}`);
     go(to(["topics"]));
   };
   return (
-    <Dialog title={`Delete ${topic}`} close={close}>
-      <Form
-        does={isRestorable ? "Delete topic" : "Delete permanently"}
-        kind="danger"
-        waits={typed === topic ? "" : "The name does not match yet"}
-        run={run}
-        close={close}
-      >
-        <p>
-          All records {partitions !== undefined && `in ${counted(partitions, "partition")} `}will be deleted from every
-          broker.
-          {isRestorable &&
-            ` You can restore the topic on the Topics page within ${duration(periodMs / 1000)}, unless a disk runs low.`}
-        </p>
-        <Field name={`Type ${topic} to confirm`}>
-          <input
-            type="text"
-            value={typed}
-            autocomplete="off"
-            spellcheck={false}
-            onInput={(event) => type(event.currentTarget.value)}
-          />
-        </Field>
-      </Form>
-    </Dialog>
+    <Confirm
+      title={`Delete ${name}`}
+      does={isRestorable ? "Delete topic" : "Delete permanently"}
+      name={name}
+      details={<TopicUsers topic={name} />}
+      run={run}
+      close={close}
+    >
+      All records in {counted(partitions.length, "partition")} will be deleted from every broker.
+      {isRestorable &&
+        ` You can restore the topic on the Topics page within ${duration(periodMs / 1000)}, unless a disk runs low.`}
+    </Confirm>
   );
 }

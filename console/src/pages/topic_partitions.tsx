@@ -110,7 +110,7 @@ export function useOffsets(topic: TopicDescription): PollState<Offsets> {
     { topic: topic.name, partition, earliest: {} },
     { topic: topic.name, partition, latest: {} },
   ]);
-  return usePoll(`offsets/${topic.name}/${queries.length}`, async (signal) =>
+  return usePoll(`offsets/${topic.topicId}/${queries.length}`, async (signal) =>
     offsetsOf((await call("AdminListOffsets", { queries }, { signal })).answers),
   );
 }

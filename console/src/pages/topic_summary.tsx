@@ -2,6 +2,7 @@
 import { useTopics } from "../api/asked.ts";
 import { call } from "../api/client.ts";
 import { useMay, usePollIf } from "../api/permissions.ts";
+import { current } from "../api/poll.ts";
 import type { TopicDescription } from "../api/proto.ts";
 import { TYPE_NAMES, useLatestVersion } from "../api/registry.ts";
 import { bytes, count, perSecond } from "../lib/format.ts";
@@ -23,10 +24,10 @@ export function Summary({ topic }: { topic: TopicDescription }) {
     15_000,
   );
   const settings = Object.fromEntries(described.data?.configs.map((each) => [each.name, each.value]) ?? []);
-  const listed = useTopics().data?.topics.find((each) => each.name === name);
-  const records = retainedOffsets(useOffsets(topic).data);
+  const listed = current(useTopics())?.topics.find((each) => each.name === name);
+  const records = retainedOffsets(current(useOffsets(topic)));
   const schema = useLatestVersion(topic.valueSchema?.subject ?? `${name}-value`).data;
-  const groups = useActivity(name).data?.groups;
+  const groups = current(useActivity(name))?.groups;
   const lag = groups?.reduce((sum, group) => sum + BigInt(group.lagRecords), 0n);
   const delay = settings["ottla.delivery.delay.ms"] ?? "0";
   const bound = settings["cleanup.policy"]?.includes("compact") ? "at most " : "";

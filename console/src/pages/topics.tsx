@@ -150,7 +150,7 @@ export function Topics({ query }: { query: Query }) {
         }}
       </QueryResult>
       <DeletedTopics filter={wanted} />
-      {query.new && !isReadOnly && <Create close={() => refine({ new: "" })} />}
+      {query.new && !isReadOnly && mayCreate !== false && <Create close={() => refine({ new: "" })} />}
     </>
   );
 }

@@ -17,11 +17,14 @@ import { say } from "../parts/said.tsx";
 import { type Column, Table } from "../parts/table.tsx";
 import { Text } from "../parts/text.tsx";
 
+const partitionsOf = ({ partitions: topics }: Pick<TransactionSummary, "partitions">): string =>
+  topics.map(({ topic, partitions }) => `${topic} ${ranges(partitions)}`).join("; ");
+
 const COLUMNS: Column<TransactionSummary>[] = [
   {
     name: "id",
     title: "Transactional id",
-    kind: "wide",
+    kind: "name",
     by: (row) => row.transactionalId,
     cell: (row) => (
       <a href={to(["transactions", row.transactionalId])}>
@@ -30,6 +33,14 @@ const COLUMNS: Column<TransactionSummary>[] = [
     ),
   },
   { name: "state", title: "State", by: (row) => row.state, cell: (row) => row.state },
+  {
+    name: "age",
+    title: "Open for",
+    kind: "number",
+    by: (row) => Number(row.openMs ?? -1),
+    cell: (row) => (row.openMs === undefined ? "–" : duration(Number(row.openMs) / 1000)),
+  },
+  { name: "partitions", title: "Partitions", kind: "name", cell: partitionsOf },
   { name: "producer", title: "Producer id", kind: "number", from: "middle", cell: (row) => row.producerId },
   { name: "coordinator", title: "Coordinator", kind: "number", from: "middle", cell: (row) => row.coordinator },
 ];
@@ -44,8 +55,8 @@ export function Transactions({ query }: { query: Query }) {
       <div class="tools">
         <input
           type="search"
-          aria-label="Filter transactions by id or state"
-          placeholder="Id or state"
+          aria-label="Filter transactions by id, state or topic"
+          placeholder="Id, state or topic"
           value={query.q ?? ""}
           onInput={(event) => refine({ q: event.currentTarget.value })}
         />
@@ -53,7 +64,7 @@ export function Transactions({ query }: { query: Query }) {
       <QueryResult of={known} what="Transactions">
         {({ transactions, unavailable }) => {
           const rows = transactions.filter((row) =>
-            `${row.transactionalId} ${row.state}`.toLowerCase().includes(wanted),
+            `${row.transactionalId} ${row.state} ${partitionsOf(row)}`.toLowerCase().includes(wanted),
           );
           return (
             <>
@@ -66,7 +77,8 @@ export function Transactions({ query }: { query: Query }) {
                   columns={COLUMNS}
                   rows={rows}
                   id={(row) => row.transactionalId}
-                  sort={query.sort ?? "id"}
+                  sort={query.sort ?? "-age"}
+                  stacks
                 />
               )}
             </>
@@ -79,8 +91,8 @@ export function Transactions({ query }: { query: Query }) {
 
 async function abort(request: AbortTransactionRequest): Promise<void> {
   const error = rejection((await call("AbortTransaction", request, { timeoutMs: 35_000 })).error);
-  if (error) throw error;
   refresh("transactions");
+  if (error) throw error;
   say("Aborted the transaction");
 }
 
@@ -91,7 +103,14 @@ function Hanging() {
     { name: "Partition", kind: "wide", cell: (row) => `${row.topic}-${row.partition}` },
     { name: "First offset", kind: "number", from: "middle", cell: (row) => count(row.firstOffset) },
     { name: "Open for", kind: "number", cell: (row) => duration(Number(row.openMs) / 1000) },
-    { name: "Actions", cell: (row) => <ChangeButton run={() => choose(row)}>Abort…</ChangeButton> },
+    {
+      name: "Actions",
+      cell: (row) => (
+        <ChangeButton needs={[["ALTER", "cluster"]]} run={() => choose(row)}>
+          Abort…
+        </ChangeButton>
+      ),
+    },
   ];
   return (
     <QueryResult of={known} what="Hanging transactions">
@@ -131,23 +150,29 @@ export function Transaction({ id }: { id: string }) {
   const known = usePoll(`transactions/id/${id}`, (signal) =>
     call("DescribeTransaction", { transactionalId: id }, { signal }),
   );
-  const [isAborting, setAborting] = useState(false);
+  // The dialog keeps the transaction that it was opened for, because the producer may begin another one.
+  const [chosen, choose] = useState<DescribeTransactionResponse>();
   return (
     <>
       <Title of={id} up={{ name: "Transactions", path: ["transactions"] }}>
-        {known.data?.state === "Ongoing" && <ChangeButton run={() => setAborting(true)}>Abort…</ChangeButton>}
+        {known.data?.state === "Ongoing" && (
+          <ChangeButton needs={[["ALTER", "cluster"]]} run={() => choose(known.data)}>
+            Abort…
+          </ChangeButton>
+        )}
       </Title>
       <QueryResult of={known} what="The transaction">
         {(data) => <Details of={data} />}
       </QueryResult>
-      {isAborting && (
+      {chosen?.startedMs && (
         <Confirm
           title="Abort the open transaction"
           does="Abort"
-          run={() => abort({ transactionalId: id })}
-          close={() => setAborting(false)}
+          run={() => abort({ transactionalId: id, startedMs: chosen.startedMs ?? "0" })}
+          close={() => choose(undefined)}
         >
-          Consumers with read_committed will skip its records, and its producer cannot commit it.
+          This aborts the transaction that began at {time(chosen.startedMs)}, and fences its producer. Consumers with
+          read_committed will skip its records.
         </Confirm>
       )}
     </>

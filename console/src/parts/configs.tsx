@@ -1,17 +1,19 @@
 // The configuration of a topic, group, broker or the cluster, with each key's value, source and description.
 
+import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { useSession } from "../api/asked.ts";
-import { asFailure, call, type Failure, isAbort, rejection } from "../api/client.ts";
-import { useMay } from "../api/permissions.ts";
+import { type ApiRequest, asFailure, call, type Failure, isAbort, rejection } from "../api/client.ts";
 import { refresh, usePoll } from "../api/poll.ts";
 import type { AdminConfigScope, ConfigDescription } from "../api/proto.ts";
-import { counted } from "../lib/format.ts";
-import { type Query, refine } from "../lib/route.ts";
+import { useReview } from "../api/review.ts";
+import { asSentence, counted } from "../lib/format.ts";
+import { type Query, refine, to } from "../lib/route.ts";
 import { appliesTo, byImportance, bySubject } from "../lib/setting_groups.ts";
-import { toKafka, unitHint, withUnit } from "../lib/units.ts";
+import { bareNumberInWords, toKafka, unitHint, withUnit } from "../lib/units.ts";
 import { Dialog, Field, Form, Rejection } from "./dialog.tsx";
-import { Empty, QueryResult } from "./notice.tsx";
+import { TextField } from "./inputs.tsx";
+import { Empty, QueryResult, Warnings } from "./notice.tsx";
 import { say } from "./said.tsx";
 import { Prose, Text } from "./text.tsx";
 
@@ -41,19 +43,19 @@ interface ConfigResource {
 
 interface ConfigsProps extends ConfigResource {
   query: Query;
-  /** The resource that changes apply to, if it differs from the one displayed. */
-  changes?: ConfigResource;
   /** Hides the keys for other types of groups, unless this group overrides them. */
   groupType?: string;
 }
 
-export function Configs({ scope, name, query, groupType, changes = { scope, name } }: ConfigsProps) {
+export function Configs({ scope, name, query, groupType }: ConfigsProps) {
   const isReadOnly = useSession().data?.access === "read";
   const resource =
     scope === "ADMIN_CONFIG_SCOPE_TOPIC" ? "topic" : scope === "ADMIN_CONFIG_SCOPE_GROUP" ? "group" : "cluster";
-  const mayChange = useMay({ [resource]: name })("ALTER_CONFIGS", resource);
-  const key = `configs/${scope}/${name}`;
-  const known = usePoll(key, (signal) => call("DescribeConfigs", { scope, name }, { signal }), 15_000);
+  const load = (signal: AbortSignal) =>
+    scope === "ADMIN_CONFIG_SCOPE_CLUSTER"
+      ? call("DescribeClusterDefaults", {}, { signal })
+      : call("DescribeConfigs", { scope, name }, { signal });
+  const known = usePoll(`configs/${scope}/${name}`, load, 15_000);
   const [edited, edit] = useState<ConfigDescription>();
   const wanted = (query.q ?? "").toLowerCase();
   const fits = (config: ConfigDescription): boolean =>
@@ -85,7 +87,7 @@ export function Configs({ scope, name, query, groupType, changes = { scope, name
           if (error) return <Empty title={error.message} />;
           const rows = data.configs.filter(fits);
           if (rows.length === 0) return <Empty title="No matching settings" />;
-          const change = isReadOnly || !mayChange ? undefined : edit;
+          const change = isReadOnly ? undefined : edit;
           if (resource === "group") return <List rows={rows} edit={change} />;
           return (resource === "topic" ? byImportance(rows) : bySubject(rows)).map(([subject, settings], at) => {
             const changed = settings.filter(({ source }) => source !== "DEFAULT_CONFIG").length;
@@ -108,7 +110,7 @@ export function Configs({ scope, name, query, groupType, changes = { scope, name
           });
         }}
       </QueryResult>
-      {edited && <Edit {...changes} config={edited} close={() => edit(undefined)} />}
+      {edited && <Edit scope={scope} name={name} config={edited} close={() => edit(undefined)} />}
     </>
   );
 }
@@ -144,16 +146,21 @@ function List({ rows, edit }: { rows: ConfigDescription[]; edit: ((config: Confi
               <th scope="row">
                 <code>{config.name}</code>
                 <small>
-                  <Prose of={config.documentation} />
+                  <Prose of={config.documentation} /> {edit && config.cannotChange}
                 </small>
               </th>
               <td>
                 <ShownValue of={config} />
-                {edit && !config.readOnly && (
+                {edit && !config.cannotChange && (
                   <button type="button" onClick={() => edit(config)} aria-label={`Change ${config.name}`}>
                     Change
                   </button>
                 )}
+                {config.overridingBrokers.map((id) => (
+                  <small key={id}>
+                    <a href={to(["nodes", id, "settings"], { q: config.name })}>Broker {id} has its own value</a>
+                  </small>
+                ))}
               </td>
               <td class="from-middle">{SOURCES[config.source] ?? config.source}</td>
             </tr>
@@ -194,44 +201,98 @@ function useValidation(
   return failure;
 }
 
-function Edit({ scope, name, config, close }: ConfigResource & { config: ConfigDescription; close: () => void }) {
-  const initial = withUnit(config.name, config.value);
-  const example = unitHint(config.name);
-  const [value, type] = useState(initial);
-  const validation = useValidation({ scope, name }, config.name, value, value !== initial);
-  const invalid = validation?.isPolicyViolation ? "Enter a value that the policy allows" : validation?.message;
-  const alter = async (change: { set?: Record<string, string>; delete?: string[] }): Promise<void> => {
-    const error = rejection((await call("AdminAlterConfigs", { scope, name, ...change })).error);
+interface ChangeProps {
+  change: () => ApiRequest<"AdminAlterConfigs">;
+  /** What the user has entered. */
+  contents: string;
+  does: string;
+  kind?: "plain";
+  waits?: string;
+  /** What the user types to accept a loss of records. */
+  confirmation: string;
+  done: string;
+  close: () => void;
+  children: ComponentChildren;
+}
+
+/** A form for one change. It shows the broker's review first, if that has a warning or a loss of records. */
+function ChangeForm({ change, contents, does, kind, waits, confirmation, done, close, children }: ChangeProps) {
+  const { shown, submit } = useReview(contents);
+  const [typed, type] = useState("");
+  const apply = async (plannedOn: string): Promise<void> => {
+    type("");
+    const error = rejection((await call("AdminAlterConfigs", { ...change(), plannedOn }, { timeoutMs: 35_000 })).error);
     if (error) throw error;
     refresh("configs/");
-    say(change.set ? `Set ${config.name} to ${value}` : `Removed the override of ${config.name}`);
+    say(done);
     close();
   };
+  const loss = shown?.dataLoss;
   return (
-    <Dialog title={config.name} close={close}>
+    <Form
+      does={loss ? `${does} and delete records` : shown ? `${does} anyway` : does}
+      kind={loss ? "danger" : (kind ?? "primary")}
+      waits={waits || (loss && typed !== confirmation ? "The name does not match yet" : "")}
+      run={() => submit({ configs: change() }, apply)}
+      {...(!kind && { close })}
+    >
+      {children}
+      <Warnings of={shown?.warnings ?? []} />
+      {loss && (
+        <>
+          <p class="fault" role="alert">
+            <Text of={asSentence(loss)} />
+          </p>
+          <TextField name={`Type ${confirmation} to confirm`} value={typed} set={type} />
+        </>
+      )}
+    </Form>
+  );
+}
+
+function Edit({ scope, name, config, close }: ConfigResource & { config: ConfigDescription; close: () => void }) {
+  const key = config.name;
+  const initial = withUnit(key, config.value);
+  const example = unitHint(key);
+  const [value, type] = useState(initial);
+  const validation = useValidation({ scope, name }, key, value, value !== initial);
+  const invalid = validation?.isPolicyViolation ? "Enter a value that is allowed" : validation?.message;
+  const meaning = bareNumberInWords(key, value);
+  const common = { confirmation: scope === "ADMIN_CONFIG_SCOPE_TOPIC" ? name : key, close };
+  return (
+    <Dialog title={key} close={close}>
       <p>
         <Prose of={config.documentation} />
       </p>
-      <Form
+      <ChangeForm
+        {...common}
         does="Save"
+        contents={value}
         waits={value === initial ? "The value is unchanged" : (invalid ?? "")}
-        run={() => alter({ set: { [config.name]: toKafka(config.name, value) } })}
-        close={close}
+        change={() => ({ scope, name, set: { [key]: toKafka(key, value) } })}
+        done={`Set ${key} to ${meaning || value}`}
       >
         <Field
           name="Value"
-          hint={`${example && `A number, or ${example}. `}Current source: ${SOURCES[config.source] ?? config.source}`}
+          hint={`${meaning && `That is ${meaning}. `}${example && `Enter ${example}. `}Current source: ${SOURCES[config.source] ?? config.source}`}
         >
           <input type="text" value={value} spellcheck={false} onInput={(event) => type(event.currentTarget.value)} />
         </Field>
         {validation?.isPolicyViolation && <Rejection of={validation} />}
-      </Form>
+      </ChangeForm>
       {config.source === OWN[scope] && (
-        <Form does="Remove the override" kind="plain" run={() => alter({ delete: [config.name] })}>
+        <ChangeForm
+          {...common}
+          does="Remove the override"
+          kind="plain"
+          contents=""
+          change={() => ({ scope, name, delete: [key] })}
+          done={`Removed the override of ${key}`}
+        >
           <p class="soft">
             Without this override, the setting inherits its value from the next level or uses its default.
           </p>
-        </Form>
+        </ChangeForm>
       )}
     </Dialog>
   );

@@ -38,31 +38,42 @@ interface FormProps {
   /** The reason why the form cannot be submitted yet; empty if it can. */
   waits?: string;
   kind?: "primary" | "danger" | "plain";
+  /** The request changes nothing, so its failure leaves no doubt. */
+  isDryRun?: boolean;
   run: () => Promise<void>;
   close?: () => void;
   children: ComponentChildren;
 }
 
+/** The second click of a double click must neither repeat a request nor confirm what the first has just shown. */
+const DOUBLE_CLICK_MS = 600;
+
 /** A form that submits one request at a time and shows its error. */
-export function Form({ does, waits, kind = "primary", run, close, children }: FormProps) {
+export function Form({ does, waits, kind = "primary", isDryRun, run, close, children }: FormProps) {
   const [error, fail] = useState<Failure>();
   const [isBusy, busy] = useState(false);
+  // Two events may arrive before the state is rendered.
+  const isSubmitting = useRef(false);
   const submit = async (event: Event): Promise<void> => {
     event.preventDefault();
-    if (isBusy || waits) return;
+    if (isSubmitting.current || waits) return;
+    isSubmitting.current = true;
     busy(true);
     fail(undefined);
+    const doubleClick = new Promise((resolve) => setTimeout(resolve, isDryRun ? 0 : DOUBLE_CLICK_MS));
     try {
       await run();
+      await doubleClick;
     } catch (cause) {
       fail(asFailure(cause));
     }
+    isSubmitting.current = false;
     busy(false);
   };
   return (
     <form onSubmit={submit}>
       {children}
-      {error && <Rejection of={error} />}
+      {error && <Rejection of={error} isDryRun={Boolean(isDryRun)} />}
       <footer>
         {waits && <span class="soft">{waits}</span>}
         {close && (
@@ -79,10 +90,11 @@ export function Form({ does, waits, kind = "primary", run, close, children }: Fo
 }
 
 /** Why a form's request failed. */
-export function Rejection({ of }: { of: Failure }) {
-  return (
-    <Trouble what={of.isPolicyViolation ? "A topic policy does not allow this" : "The request failed"} error={of} />
-  );
+export function Rejection({ of, isDryRun }: { of: Failure; isDryRun?: boolean }) {
+  if (of.isUncertain && !isDryRun) {
+    return <Trouble what="The outcome is unknown, so check it before you try again" error={of} />;
+  }
+  return <Trouble what={of.isPolicyViolation ? "The cluster does not allow this" : "The request failed"} error={of} />;
 }
 
 interface FieldProps {

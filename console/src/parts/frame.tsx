@@ -6,7 +6,6 @@ import { useCluster, useHealth, useSession } from "../api/asked.ts";
 import type { Failure } from "../api/client.ts";
 import { usePermissionsError } from "../api/permissions.ts";
 import { signedIn } from "../api/transport.ts";
-import { headline } from "../lib/health.ts";
 import { to } from "../lib/route.ts";
 import { plain } from "../lib/text.ts";
 import { Bar } from "./bar.tsx";
@@ -23,13 +22,13 @@ function Health({ isOverview }: { isOverview: boolean }) {
   const others = useOthers();
   // The identity provider may not accept the other brokers as redirect addresses.
   if (error?.isSilence) return <Unreachable error={error} others={signedIn ? [] : others} />;
-  const isWorthSaying = data && data.level !== "OK" && !isOverview;
+  const isWorthSaying = data && !healthError && data.level !== "OK" && !isOverview;
   return (
     <div role="status">
       {isWorthSaying && (
         <a class={`alarm ${toneOf(data.level)}`} href={to([])}>
           <Icon tone={toneOf(data.level)} />
-          <Text of={headline(data)} />
+          <Text of={data.summary} />
         </a>
       )}
     </div>
@@ -52,10 +51,10 @@ function useOthers(): Other[] {
 
 function Unreachable({ error, others }: { error: Failure; others: Other[] }) {
   return (
-    <div class="alarm bad" role="alert">
+    <div class="alarm bad unreachable" role="alert">
       <Icon tone="bad" />
       <span>
-        <Text of={error.message} />. The data on this page may be stale. {others.length > 0 && "Open this page on "}
+        <Text of={error.message} />. This page is no longer updated. {others.length > 0 && "Open this page on "}
         {others.map(({ id, address }, at) => (
           <>
             {at > 0 && ", "}

@@ -6,11 +6,8 @@ import { State, type Tone, Trend } from "./state.tsx";
 import type { Column } from "./table.tsx";
 import { Text } from "./text.tsx";
 
-/** The time lag up to which the broker, too, considers a group to keep up. */
-const MAX_HEALTHY_SECONDS = 15;
-
 export function causeTone({ cause }: LagDiagnosis): Tone {
-  if (cause === "CAUSE_UNKNOWN") return "none";
+  if (cause === "CAUSE_UNKNOWN" || cause === "PAUSED") return "none";
   return cause === "STUCK_PARTITION" || cause === "OPEN_TRANSACTION" ? "bad" : "warn";
 }
 
@@ -25,24 +22,20 @@ export const isLoss = ({ reason }: UnprocessedRecords): boolean => reason !== "a
 
 function Progress({ of }: { of: GroupLagSummary }) {
   const [worst] = of.unprocessed;
-  if (!worst) return <Cause of={of} />;
+  if (!worst) return <Headline of={of} />;
   return (
     <>
       <State tone={isLoss(worst) ? "bad" : "warn"}>{unprocessedTitle(worst)}</State>{" "}
-      {of.diagnosis?.title && <Cause of={of} />}
+      {of.diagnosis?.title && <Headline of={of} />}
     </>
   );
 }
 
-function Cause({ of }: { of: GroupLagSummary }) {
-  if (of.diagnosis?.status) return <State tone="none">{of.diagnosis.status}</State>;
-  if (!of.diagnosis || (!of.diagnosis.title && of.seconds <= MAX_HEALTHY_SECONDS))
-    return <State tone="ok">keeping up</State>;
-  return of.diagnosis.title ? (
-    <State tone={causeTone(of.diagnosis)}>{of.diagnosis.title}</State>
-  ) : (
-    <State tone="none">behind</State>
-  );
+/** The group's condition in the coordinator's words. A coordinator of the previous release has none. */
+export function Headline({ of: { headline, diagnosis } }: { of: Pick<GroupLagSummary, "headline" | "diagnosis"> }) {
+  if (!headline) return null;
+  const tone = headline.needsAttention ? (diagnosis ? causeTone(diagnosis) : "warn") : headline.keepsUp ? "ok" : "none";
+  return <State tone={tone}>{headline.text}</State>;
 }
 
 export interface GroupWithLag {

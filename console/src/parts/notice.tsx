@@ -2,9 +2,9 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { Failure } from "../api/client.ts";
 import type { PollState } from "../api/poll.ts";
-import { duration } from "../lib/format.ts";
+import { asSentence, duration } from "../lib/format.ts";
 import { Icon } from "./state.tsx";
-import { Text } from "./text.tsx";
+import { Prose, Text } from "./text.tsx";
 
 /** An error message, with a retry button if one applies. */
 export function Trouble({ what, error, again }: { what: string; error: Failure; again?: () => void }) {
@@ -36,7 +36,7 @@ function useAge(since: number): number {
 function Stale({ since, error }: { since: number; error: Failure }) {
   const age = useAge(since);
   return (
-    <p class="stale">
+    <p class={error.isSilence ? "stale silent" : "stale"}>
       <Icon tone="warn" />
       <span>
         Last updated {duration(Math.max(1, age))} ago. <Text of={error.message} />.
@@ -83,6 +83,22 @@ export function Missing({ of, what }: { of: string[]; what: string }) {
         ))}
       </span>
     </div>
+  );
+}
+
+/** What the broker warns of. It writes them as the command line prints them, without a capital and a full stop. */
+export function Warnings({ of }: { of: string[] }) {
+  return (
+    <>
+      {of.map((warning) => (
+        <p key={warning} class="stale" role="status">
+          <Icon tone="warn" />
+          <span>
+            <Prose of={asSentence(warning)} />
+          </span>
+        </p>
+      ))}
+    </>
   );
 }
 

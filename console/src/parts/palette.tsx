@@ -24,8 +24,13 @@ export function rank(name: string, typed: string): number {
 function useTargets(typed: string): Target[] {
   const topics = useTopics().data?.topics ?? [];
   const groups = useGroups().data?.groups ?? [];
+  const places = usePlaces();
+  const tabs = places.flatMap(({ path, tabs = {} }) =>
+    Object.entries(tabs).map(([tab, name]) => ({ name, kind: "page", address: to([...path, tab]) })),
+  );
   const all: Target[] = [
-    ...usePlaces().map(({ name, path }) => ({ name, kind: "page", address: to(path) })),
+    ...places.map(({ name, path }) => ({ name, kind: "page", address: to(path) })),
+    ...tabs,
     { name: "Your account", kind: "page", address: to(["account"]) },
     ...topics.map(({ name }) => ({ name, kind: "topic", address: to(["topics", name]) })),
     ...groups.map(({ groupId }) => ({ name: groupId, kind: "group", address: to(["groups", groupId]) })),

@@ -1,12 +1,15 @@
 // A live stream that outlasts its access token, without missing or repeating a record.
 import { type ApiRequest, call, stream, TokenExpired } from "../api/client.ts";
 import type { FetchResponse } from "../api/proto.ts";
+import { parseRanges } from "../lib/format.ts";
 
-async function partitionsOf({ topic = "", partitions }: ApiRequest<"Fetch">, signal: AbortSignal): Promise<number[]> {
-  const listed = partitions?.length
-    ? partitions
-    : (await call("DescribeTopics", { names: [topic] }, { signal })).topics[0]?.partitions;
-  return (listed ?? []).map(({ partition }) => partition ?? 0);
+async function partitionsOf(
+  { topic = "", partitionList }: ApiRequest<"Fetch">,
+  signal: AbortSignal,
+): Promise<number[]> {
+  if (partitionList) return parseRanges(partitionList) ?? [];
+  const { topics } = await call("DescribeTopics", { names: [topic] }, { signal });
+  return topics[0]?.partitions.map(({ partition }) => partition) ?? [];
 }
 
 /** `request` must start at the latest offsets. */
@@ -16,6 +19,7 @@ export async function* follow(request: ApiRequest<"Fetch">, signal: AbortSignal)
     topic: request.topic ?? "",
     partition,
     latest: {},
+    readCommitted: request.isolation === "READ_COMMITTED",
   }));
   const { answers } = await call("AdminListOffsets", { queries }, { signal, timeoutMs: 60_000 });
   const positions = new Map(answers.map(({ partition, offset }) => [partition, offset]));
@@ -36,6 +40,6 @@ export async function* follow(request: ApiRequest<"Fetch">, signal: AbortSignal)
     } catch (error) {
       if (!(error instanceof TokenExpired)) throw error;
     }
-    next = { ...request, partitions: (await partitionsOf(request, signal)).map(resumed) };
+    next = { ...request, partitionList: "", partitions: (await partitionsOf(request, signal)).map(resumed) };
   }
 }
