@@ -52,7 +52,7 @@ def test_a_finished_job_a_reader_without_a_group_and_an_http_writer_are_named(te
         assert len(cache.consume(3, TIMEOUT)) == 3
         wait_for("the job's end", lambda: team.rows("clients", "--client-id=nightly")[0]["connections"] == 0)
         rows = {row["client"].partition("/")[0]: row for row in team.rows("clients", "--topic=orders")}
-        assert {name: row["user"] for name, row in rows.items()} == dict.fromkeys(["nightly", "cache", "python-requests"], "alice")
+        assert {name: row["user"] for name, row in rows.items()} == dict.fromkeys(["nightly", "cache", "ottla-console"], "alice")
         assert 20_000 < rows["nightly"]["topics"][0]["bytes_in"] < 20_300 < rows["cache"]["topics"][0]["bytes_out"] + 300
         assert rows["cache"]["software"].startswith("confluent-kafka-python") and rows["cache"]["written_seconds_ago"] is None
         assert [row["user"] for row in team.rows("clients", "--topic=orders", "--by=user")] == ["alice"]
@@ -105,9 +105,9 @@ def test_a_busy_producer_is_disconnected_and_shown_as_throttled(team: TeamCluste
         before = min(connected_seconds())
         assert before > 2 and [row["client"] for row in team.rows("clients", "disconnect", "--user=alice", "--topic=load")] == ["busy"]
         wait_for("new connections", lambda: max(connected_seconds(), default=before) < before)
-        team.ottla("quotas", "set", "--client-id=busy", "producer_byte_rate=10000")
+        team.ottla("quotas", "set", "--client=busy", "producer_byte_rate=10000")
         wait_for("the throttle", lambda: team.rows("clients", "--topic=load")[0]["throttled"])
-        team.ottla("quotas", "set", "--client-id=busy", "producer_byte_rate=100000000")
+        team.ottla("quotas", "set", "--client=busy", "producer_byte_rate=100000000")
     assert sum(row["end_offset"] for row in team.rows("topics", "describe", "load")) == sent.result()
 
 

@@ -278,7 +278,7 @@ def test_a_confirmed_plan_is_applied_exactly_or_not_at_all(cluster: Cluster) -> 
         missing = reset(earliest={}, topics=[{"topic": "planned", "partitions": [0, 99]}])
         assert "plan" not in missing and "planned-99" in missing["refusal"]
         earliest = reset(earliest={})["plan"]
-        ottla(cluster, "topics empty planned --yes")
+        ottla(cluster, "topics delete-records planned --all --yes")
         assert "has been deleted" in reset(plan=earliest, execute=True)["error"]["message"]
         ottla(cluster, "topics delete planned")
         ottla(cluster, f"topics create planned --partitions {PARTITIONS}")

@@ -33,7 +33,7 @@ pub struct ClientsArgs {
     #[arg(long, global = true, value_parser = NonEmptyStringValueParser::new())]
     user: Option<String>,
     /// Only the clients with this client id.
-    #[arg(long, global = true, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, alias = "client", global = true, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     client_id: Option<String>,
     /// Only the clients at this IP address.
     #[arg(long, global = true, value_name = "ADDRESS")]
