@@ -1,5 +1,6 @@
 """Commands report lost output, incomplete results, changes that match nothing, and settings that cannot work."""
 
+import json
 import os
 import shlex
 import subprocess
@@ -142,6 +143,43 @@ def test_a_setting_that_cannot_work_gets_a_warning(cluster: Cluster) -> None:
     ]:
         done = run(cluster, line)
         assert done.returncode == 0 and warning in done.stderr and "unless" not in done.stderr, done
+
+
+def test_the_broker_warns_of_lost_records_and_of_names_that_match_nobody(cluster: Cluster) -> None:
+    cluster.create("shortened", [1])
+    (cluster.root / "password").write_text("a long password")
+    for line, warning in [
+        ("configs alter --topic shortened --set retention.ms=30", "deletes the records that are older than 30 milliseconds"),
+        ("configs alter --cluster --set log.retention.bytes=1GiB --dry-run", "each partition that exceeds 1GiB"),
+        ("quotas set --user User:pay producer_byte_rate=1MiB", 'as in "pay"'),
+        (f"users set-password User:bob --password-file {cluster.root / 'password'}", "did you mean bob?"),
+    ]:
+        done = run(cluster, line)
+        assert done.returncode == 0 and warning in done.stderr, done
+
+
+def test_the_only_broker_may_not_restart(cluster: Cluster) -> None:
+    done = run(cluster, "brokers check-restart 1")
+    assert done.returncode == 1 and "would be offline" in done.stderr and "orders" in done.stdout, done
+
+
+def test_an_abort_with_a_start_time_spares_a_later_transaction(cluster: Cluster) -> None:
+    cluster.create("spared", [1])
+    producer = Producer({"bootstrap.servers": cluster.bootstrap, "transactional.id": "spared"})
+    producer.init_transactions(TIMEOUT)
+
+    def begin() -> str:
+        producer.begin_transaction()
+        producer.produce("spared", b"value")
+        producer.flush(TIMEOUT)
+        return json.loads(cluster.ottla("transactions", "describe", "spared", "--output=json").stdout)[0]["open_since"]
+
+    first = begin()
+    producer.commit_transaction(TIMEOUT)
+    second = begin()
+    done = run(cluster, f"transactions abort --transactional-id spared --open-since '{first}'")
+    assert done.returncode == 1 and "nothing was aborted" in done.stderr, done
+    assert run(cluster, f"transactions abort --transactional-id spared --open-since '{second}'").returncode == 0
 
 
 def test_the_broker_logs_a_setting_that_cannot_work(cluster: Cluster) -> None:

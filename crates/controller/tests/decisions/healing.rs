@@ -716,3 +716,23 @@ proptest! {
         prop_assert_eq!(world.stuck(), []);
     }
 }
+
+#[test]
+fn a_second_outage_is_reported_with_its_own_duration() {
+    let mut world = World::new(&[1, 2, 3, 4], THREE_RACKS).without_evenness();
+    world.tick(0);
+    world.cluster.fence(3);
+    world.tick(1);
+    world.tick(DELAY / 8);
+    world.rejoin(3);
+    world.tick(1);
+    world.cluster.fence(3);
+    world.tick(1);
+    world.tick(5);
+    let report = world.balancer.report(world.cluster.view(), world.now);
+    assert_eq!(report.absent[0].for_ms, 5);
+    assert!(
+        report.absent[0].recovery_in_ms < Some(DELAY - DELAY / 8),
+        "both outages count for the rebuild"
+    );
+}

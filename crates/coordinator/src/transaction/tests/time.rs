@@ -109,3 +109,25 @@ fn unused_ids_expire_but_open_transactions_do_not() {
         Ok(ProducerIdAndEpoch::first(FRESH))
     );
 }
+
+#[test]
+fn an_operators_abort_spares_a_later_transaction() {
+    let abort = |started_ms| TransactionRequest::Abort {
+        transactional_id: super::bench::id(),
+        started_ms,
+    };
+    let (mut bench, mine) = open(TransactionFeatureLevel::EpochPerTransaction);
+    let first = bench.describe().started_ms;
+    let next = bench.producer(end(mine, Commit, V2)).expect("commits");
+    bench.settle();
+    assert_eq!(bench.ask(abort(first)), Err(ErrorCode::InvalidTxnState));
+
+    bench.pass(1_000);
+    bench.ask(add(next, &[0])).expect("joins");
+    assert_eq!(bench.ask(abort(first)), Err(ErrorCode::InvalidTxnState));
+    assert_eq!(bench.status(), TransactionStatus::Ongoing);
+
+    let second = bench.describe().started_ms;
+    bench.ask(abort(second)).expect("aborts");
+    assert_eq!(bench.status(), TransactionStatus::PrepareAbort);
+}
