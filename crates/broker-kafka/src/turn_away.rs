@@ -4,18 +4,22 @@
 //! with the new primary's brokers, and no other request is carried out. Such a request soon closes its connection: if both
 //! clusters have the same broker ids, most clients would keep the connection to the old broker with the leader's id.
 //!
-//! Only clients that were connected beforehand are redirected, because a tool that is pointed at this cluster must not change the
-//! other one. A producer with `acks=0` is neither held nor redirected, because it loses whatever it writes to an open connection.
+//! A tool that is pointed at this cluster must not change the other one. So only clients that were connected to some broker beforehand
+//! are redirected, and none that only administers the cluster. A producer with `acks=0` is neither held nor redirected, because it
+//! loses whatever it writes to an open connection.
 //! Such clients get no response, not even to ApiVersions, and nobody does if the new primary cannot be asked. A client that can
 //! reach none of the brokers it knows may then resolve its bootstrap servers again.
 
 use std::time::Duration;
 
-use broker::clients::caller::ClientConnection;
+use broker::clients::caller::{CallerIdentity, ClientConnection};
+use broker::context::BrokerContext;
 use broker::metric_names;
+use broker::mirroring::ClientName;
 use broker::serving_node::ServingNode;
 use metadata::configs::{TURNED_AWAY_KEY, TurnedAway};
 use protocol::ApiKey;
+use protocol::grpc::v1::ClientRole;
 use server::listener::SniffedStream;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
@@ -50,6 +54,8 @@ pub(super) enum Intent {
     Introduction,
     /// It wants to know which broker leads a partition, or coordinates a group or a transaction.
     Discovery,
+    /// It wants the brokers without any topic, as admin clients do before they change something.
+    BrokerList,
     /// It wants to push its metrics, which idle clients do too.
     Telemetry,
     /// It has a request that [`refusals`] can answer.
@@ -84,8 +90,6 @@ enum Phase {
     HoldingUnknown,
     Redirecting,
     Closing,
-    /// Another broker may know the client and redirect it, so its attempt does not show that it has stayed behind.
-    ClosingUnknown,
 }
 
 /// The requests that a connection has started.
@@ -115,14 +119,16 @@ impl History {
                 !self.is_redirected && self.first_refusal.is_none_or(|at| at.elapsed() < REFUSAL_PERIOD)
             }
             // The close makes Java and librdkafka ask for metadata. kafka-go would miss a turn if its connection for that were closed.
+            // A connection that has just had a response stays open, because kafka-python prefers it for its next Metadata request.
             (Phase::Redirecting, Intent::Idle) => {
-                !self.has_worked || (self.first_refusal.is_some() && !self.is_redirected)
+                !self.has_worked || self.first_refusal.is_some() || self.is_redirected
             }
-            (Phase::Closing | Phase::ClosingUnknown, _)
+            (Phase::Closing, _)
             | (_, Intent::Telemetry | Intent::Refusable | Intent::Work)
-            | (Phase::Holding | Phase::HoldingUnknown, Intent::Discovery)
+            | (Phase::Holding | Phase::HoldingUnknown, Intent::Discovery | Intent::BrokerList)
+            | (Phase::Redirecting, Intent::BrokerList)
             | (Phase::HoldingUnknown, Intent::Introduction) => false,
-            (_, Intent::Idle | Intent::Introduction | Intent::Discovery) => true,
+            (_, Intent::Idle | Intent::Introduction | Intent::Discovery | Intent::BrokerList) => true,
         }
     }
 }
@@ -138,10 +144,13 @@ pub(super) struct TurnAwayGate {
     client_id: Option<Box<[u8]>>,
     /// Whether the first request was ApiVersions.
     has_asked_versions: bool,
-    /// Whether the connection was in use while the gate was open, and [`Self::note_moving`] has not yet reported that.
+    /// Whether the connection was in use while the gate was open.
     was_admitted: bool,
-    /// Whether the connection has sent a Produce request with `acks=0`.
-    lacks_acks: bool,
+    role: ClientRole,
+    /// The role that [`Self::note_moving`] has reported since the gate closed.
+    noted_role: Option<ClientRole>,
+    /// Whether the last request that has arrived is a Metadata request without topics.
+    wants_broker_list: bool,
     history: History,
 }
 
@@ -159,7 +168,9 @@ impl TurnAwayGate {
             client_id: None,
             has_asked_versions: false,
             was_admitted: false,
-            lacks_acks: false,
+            role: ClientRole::Idle,
+            noted_role: None,
+            wants_broker_list: false,
             history: History::default(),
         }
     }
@@ -180,17 +191,28 @@ impl TurnAwayGate {
 
     /// Notes a request that has arrived, and may never start.
     pub(super) fn note_request(&mut self, request: &ValidatedRequestFrame) {
-        self.lacks_acks |= request.api.key == ApiKey::Produce && has_no_acks(request.version, &request.body);
+        let (api, version) = (request.api.key, request.version);
+        self.role = self.role.max(role_of(api, version, &request.body));
+        self.wants_broker_list = api == ApiKey::Metadata && has_no_topics(version, &request.body);
     }
 
     /// Tells the broker about the client once the gate has closed, so that its later connections are recognized.
     pub(super) fn note_moving(&mut self, node: &ServingNode, client: &ClientConnection) {
-        if let ServingNode::Broker(broker) = node
-            && (std::mem::take(&mut self.was_admitted) || self.lacks_acks)
+        if let (ServingNode::Broker(broker), CallerIdentity::Client(principal)) = (node, &client.identity)
+            && (self.was_admitted || self.role == ClientRole::LacksAcks)
+            && self.noted_role.replace(self.role) != Some(self.role)
         {
-            let client_id = self.client_id.as_deref().unwrap_or_default();
-            let clients = broker.connections.turned_away();
-            clients.note_moving(client_id, client.address.ip(), self.lacks_acks, Instant::now());
+            broker
+                .mirrors
+                .note_moving(self.name(client, principal.as_str()), self.role);
+        }
+    }
+
+    fn name<'a>(&'a self, client: &ClientConnection, principal: &'a str) -> ClientName<'a> {
+        ClientName {
+            client_id: self.client_id.as_deref().unwrap_or_default(),
+            host: client.address.ip(),
+            principal,
         }
     }
 
@@ -215,7 +237,9 @@ impl TurnAwayGate {
         }
         // Until its first request, the connection may be a mirror link's.
         let (is_closed, is_used) = (self.current.affects_all_requests(), self.client_id.is_some());
-        self.was_admitted |= is_used && !is_closed;
+        if is_used && !is_closed {
+            (self.was_admitted, self.noted_role) = (true, None);
+        }
         is_closed && is_used
     }
 
@@ -248,40 +272,56 @@ impl TurnAwayGate {
         let ServingNode::Broker(broker) = node else {
             return true;
         };
-        let mut phase = self.phase(node, client).await;
-        if intent.is_work() || (phase == Phase::Closing && intent != Intent::Idle) {
-            let client_id = self.client_id.as_deref().unwrap_or_default();
-            let clients = broker.connections.turned_away();
-            if clients.add(client_id, client.address.ip(), principal, Instant::now()) {
-                let client_id = String::from_utf8_lossy(client_id);
-                tracing::info!(peer = %client.address, ?client_id, "turning Kafka clients away, because {TURNED_AWAY_KEY} is set");
-            }
+        let intent = match intent {
+            Intent::Discovery if self.wants_broker_list => Intent::BrokerList,
+            other => other,
+        };
+        if intent.is_work() {
+            list_as_turned_away(broker, self.name(client, principal));
         }
+        let mut phase = self.phase(broker, client, principal).await;
         if matches!(phase, Phase::Holding | Phase::HoldingUnknown) && !self.history.may_go_on(phase, intent) {
             let _ = timeout(MAX_HOLD, self.changed()).await;
-            phase = self.phase(node, client).await;
+            phase = self.phase(broker, client, principal).await;
         } else if phase == Phase::Redirecting && intent.is_work() && self.history == History::default() {
             sleep(RETURN_DELAY).await;
+        }
+        let name = self.name(client, principal);
+        match (phase, intent) {
+            (Phase::Redirecting, Intent::BrokerList) => {
+                if broker.mirrors.moving_role(name) == Some(ClientRole::EmbeddedAdmin) {
+                    return true;
+                }
+                // A producer without topics asks again at once. It is only idle, and its next record makes it name a topic.
+                sleep(RETURN_DELAY).await;
+            }
+            (Phase::Closing, _) if intent != Intent::Idle => list_as_turned_away(broker, name),
+            _ => {}
         }
         self.history.may_go_on(phase, intent)
     }
 
-    async fn phase(&mut self, node: &ServingNode, client: &ClientConnection) -> Phase {
-        let (true, ServingNode::Broker(broker)) = (self.is_closed(), node) else {
+    async fn phase(&mut self, broker: &BrokerContext, client: &ClientConnection, principal: &str) -> Phase {
+        if !self.is_closed() {
             return Phase::Serving;
-        };
-        let client_id = self.client_id.as_deref().unwrap_or_default();
-        let clients = broker.connections.turned_away();
-        let known = clients.moving(client_id, client.address.ip(), Instant::now());
-        if self.lacks_acks || known.is_some_and(|known| known.lacks_acks) {
+        }
+        if self.role == ClientRole::LacksAcks {
             return Phase::Closing;
         }
-        match (self.is_leaving(), known.is_some()) {
-            (false, true) => Phase::Holding,
-            (false, false) => Phase::HoldingUnknown,
-            (true, _) if !broker.mirrors.can_redirect(&client.listener).await => Phase::Closing,
-            (true, true) => Phase::Redirecting,
-            (true, false) => Phase::ClosingUnknown,
+        if self.is_leaving() {
+            if !broker.mirrors.can_redirect(&client.listener).await {
+                return Phase::Closing;
+            }
+            broker.mirrors.fetch_moving_clients().await;
+        }
+        match (
+            self.is_leaving(),
+            broker.mirrors.moving_role(self.name(client, principal)),
+        ) {
+            (_, Some(ClientRole::LacksAcks)) | (true, None | Some(ClientRole::Tool)) => Phase::Closing,
+            (true, Some(_)) => Phase::Redirecting,
+            (false, Some(_)) => Phase::Holding,
+            (false, None) => Phase::HoldingUnknown,
         }
     }
 
@@ -292,12 +332,56 @@ impl TurnAwayGate {
         // franz-go takes an orderly close before its first response for a wrong security protocol, and fails its records. KafkaJS,
         // which reconnects without ApiVersions, forgets a broker only after an orderly close. A producer with `acks=0` may never
         // read, so only a reset stops its writes.
-        if !self.lacks_acks && (has_responses || !self.has_asked_versions) {
+        if self.role != ClientRole::LacksAcks && (has_responses || !self.has_asked_versions) {
             close_after_responses(stream).await;
         } else {
             let _ = socket2::SockRef::from(stream.socket()).set_linger(Some(Duration::ZERO));
         }
     }
+}
+
+/// Lists a client for the switchover, which names those that never arrive at the new primary.
+fn list_as_turned_away(broker: &BrokerContext, client: ClientName<'_>) {
+    let clients = broker.connections.turned_away();
+    if clients.add(client.client_id, client.host, client.principal, Instant::now()) {
+        let client_id = String::from_utf8_lossy(client.client_id);
+        tracing::info!(host = %client.host, ?client_id, "turning Kafka clients away, because {TURNED_AWAY_KEY} is set");
+    }
+}
+
+/// What a request shows about its client.
+fn role_of(api: ApiKey, version: i16, body: &[u8]) -> ClientRole {
+    match api {
+        ApiKey::Produce if has_no_acks(version, body) => ClientRole::LacksAcks,
+        ApiKey::Produce
+        | ApiKey::InitProducerId
+        | ApiKey::AddPartitionsToTxn
+        | ApiKey::AddOffsetsToTxn
+        | ApiKey::TxnOffsetCommit
+        | ApiKey::EndTxn
+        | ApiKey::Fetch
+        | ApiKey::ShareFetch
+        | ApiKey::ShareAcknowledge
+        | ApiKey::JoinGroup
+        | ApiKey::SyncGroup
+        | ApiKey::Heartbeat
+        | ApiKey::ConsumerGroupHeartbeat
+        | ApiKey::ShareGroupHeartbeat
+        | ApiKey::StreamsGroupHeartbeat => ClientRole::Application,
+        // Consumers and tools both send these.
+        ApiKey::ListOffsets
+        | ApiKey::OffsetForLeaderEpoch
+        | ApiKey::OffsetFetch
+        | ApiKey::OffsetCommit
+        | ApiKey::LeaveGroup => ClientRole::Idle,
+        _ if Intent::of(api).is_work() => ClientRole::Tool,
+        _ => ClientRole::Idle,
+    }
+}
+
+/// Whether the body of a Metadata request begins with an empty list of topics. In version 0, that means all topics.
+fn has_no_topics(version: i16, body: &[u8]) -> bool {
+    matches!((version, body), (1..=8, [0, 0, 0, 0, ..]) | (9.., [1, ..]))
 }
 
 /// The client id of a request. It is in the same place in every header version, also those that this broker does not know.
@@ -316,7 +400,7 @@ fn has_no_acks(version: i16, body: &[u8]) -> bool {
 
 /// Ends the stream, and discards requests until the client closes too. Closing a socket with unread requests would reset the
 /// connection and could destroy the last responses. A producer without idempotence would then write their records again.
-async fn close_after_responses(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
+pub(super) async fn close_after_responses(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
     let closing = async {
         stream.shutdown().await?;
         tokio::io::copy(stream, &mut tokio::io::sink()).await
@@ -362,9 +446,18 @@ mod tests {
     }
 
     fn allowed(history: History, phase: Phase) -> Vec<Intent> {
-        use Intent::{Discovery, Idle, Introduction, Refusable, Telemetry, Work};
+        use Intent::{BrokerList, Discovery, Idle, Introduction, Refusable, Telemetry, Work};
 
-        let intents = [Idle, Introduction, Discovery, Telemetry, Refusable, Work].into_iter();
+        let intents = [
+            Idle,
+            Introduction,
+            Discovery,
+            BrokerList,
+            Telemetry,
+            Refusable,
+            Work,
+        ]
+        .into_iter();
         intents
             .filter(|intent| history.may_go_on(phase, *intent))
             .collect()
@@ -381,7 +474,10 @@ mod tests {
             [Idle, Introduction, Discovery, Refusable]
         );
         history.note(Refusable, false);
-        assert_eq!(allowed(history, Phase::Serving), [Idle, Introduction, Discovery]);
+        assert_eq!(
+            allowed(history, Phase::Serving),
+            [Idle, Introduction, Discovery, Intent::BrokerList]
+        );
         assert_eq!(allowed(history, Phase::Holding), [Idle, Introduction]);
         assert_eq!(
             allowed(history, Phase::Redirecting),
@@ -389,7 +485,6 @@ mod tests {
         );
         assert_eq!(allowed(history, Phase::HoldingUnknown), [Idle]);
         assert_eq!(allowed(history, Phase::Closing), []);
-        assert_eq!(allowed(history, Phase::ClosingUnknown), []);
     }
 
     #[test]
@@ -421,7 +516,10 @@ mod tests {
         );
         let mut redirected = refused;
         redirected.note(Discovery, true);
-        assert_eq!(allowed(redirected, Phase::Redirecting), [Introduction, Discovery]);
+        assert_eq!(
+            allowed(redirected, Phase::Redirecting),
+            [Idle, Introduction, Discovery]
+        );
         tokio::time::advance(REFUSAL_PERIOD).await;
         assert_eq!(
             allowed(refused, Phase::Redirecting),

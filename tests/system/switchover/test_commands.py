@@ -10,11 +10,10 @@ from collections.abc import Iterator
 
 import pytest
 from confluent_kafka import Consumer, Producer
-from kafka.protocol.metadata import MetadataRequest
 from kafka.protocol.producer import ProduceRequest
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
-from support import wire
+from support import kafka_requests, wire
 from support.site import CLIENT_LOG
 from support.waiting import TIMEOUT, wait_for
 from switchover.applications import WITH_HOSTS, Application
@@ -36,7 +35,7 @@ def pair() -> Iterator[ClusterPair]:
 def named_hosts(cluster: Cluster) -> list[str]:
     """The brokers that the cluster names on a new connection."""
     try:
-        response = wire.send(cluster.address, MetadataRequest(version=4, topics=[], allow_auto_topic_creation=False))
+        response = wire.send(cluster.address, kafka_requests.metadata())
     except ConnectionResetError:
         return []
     return [broker.host for broker in response.brokers] if response else []
@@ -63,7 +62,7 @@ def test_clients_move_although_their_name_changes_before_the_promotion(pair: Clu
 
         # Only a client that is connected at this step is redirected, and `named_hosts` has the same client id.
         with wire.Connection(pair.primary.address) as connection:
-            connection.ask(MetadataRequest(version=4, topics=[], allow_auto_topic_creation=False))
+            connection.ask(kafka_requests.metadata())
             kill_reversal_after(pair, "the source makes clients wait")
         pair.point_name_at(pair.standby)
         early = Producer({"bootstrap.servers": pair.standby.address, "logger": CLIENT_LOG})
@@ -114,6 +113,23 @@ def test_clients_that_never_look_up_their_name_again_move_and_one_that_cannot_lo
         clients.stop()
         assert clients.catch_up(), clients.failures
         clients.check_logs()
+
+
+def test_every_broker_redirects_a_client_that_one_of_them_knows_and_names_one_that_none_knows() -> None:
+    with cluster_pair(brokers=2) as pair:
+        old, new = pair.primary, pair.standby
+        old.create("t")
+        pair.create_link()
+        with wire.Connection(old.address) as connection:
+            connection.ask(kafka_requests.metadata())
+            pair.run("reverse", "--move-clients")
+        other_broker = f"{old.hosts[2]}:{old.plain_port}"
+        assert {broker.host for broker in wire.send(other_broker, kafka_requests.metadata(["t"])).brokers} == set(new.hosts.values())
+
+        request = kafka_requests.metadata(["t"])
+        request.with_header(correlation_id=1, client_id="latecomer")
+        assert wire.exchange(other_broker, request.encode(header=True)) is None
+        assert 'stayed behind: client "latecomer"' in pair.run("reverse", "--move-clients", "--client-timeout", 0, status=3)
 
 
 @pytest.mark.slow

@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 from confluent_kafka import KafkaException
-from confluent_kafka.admin import AdminClient
+from confluent_kafka.admin import AdminClient, NewTopic
 from kafka.protocol.consumer import FetchRequest, HeartbeatRequest, OffsetCommitRequest
 from kafka.protocol.metadata import ApiVersionsRequest, FindCoordinatorRequest, MetadataRequest
+from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 
 from support import kafka_requests, wire
 from support.site import Site
-from support.waiting import TIMEOUT
 
 NOT_LEADER, NOT_COORDINATOR = 6, 16
 KEY = "ottla.clients.turned.away"
@@ -26,15 +26,24 @@ def connected(site: Site) -> Iterator[None]:
         yield
 
 
+@contextmanager
+def logged_in(site: Site, user: str) -> Iterator[wire.Connection]:
+    with wire.Connection(site.sasl_address) as connection:
+        connection.ask(SaslHandshakeRequest(version=1, mechanism="PLAIN"))
+        assert connection.ask(SaslAuthenticateRequest(version=1, auth_bytes=f"\0{user}\0{user}".encode())).error_code == 0
+        yield connection
+
+
 @pytest.fixture(scope="class")
 def sites() -> Iterator[tuple[Site, Site]]:
     """The old primary and the new one."""
-    with Site(users=["shop"]) as east, Site(users=["shop"]) as west:
+    with Site(users=["shop", "operator"]) as east, Site(users=["shop", "operator"]) as west:
         for topic in ("orders", "salaries"):
             east.create(topic)
         east.ottla("acls", "add", "--principal", "User:shop", "--topic", "orders", "--operation", "describe")
         west.link(east)
-        with connected(east):
+        with connected(east), logged_in(east, "shop") as shop:
+            shop.ask(metadata(9))
             assert "warning: some clients" not in west.turn("reverse", east, "--move-clients")
         yield east, west
 
@@ -60,11 +69,20 @@ class TestFormerPrimary:
 
     def test_a_client_gets_its_own_listener_and_only_the_topics_that_it_may_describe(self, sites: tuple[Site, Site]) -> None:
         east, west = sites
-        listed = AdminClient(east.client("shop") | {"client.id": "system-test"}).list_topics(timeout=TIMEOUT)
-        assert [broker.port for broker in listed.brokers.values()] == [port(west.sasl_address)]
-        assert list(listed.topics) == ["orders"]
+        with logged_in(east, "shop") as connection:
+            listed = connection.ask(kafka_requests.metadata())
+        assert [broker.port for broker in listed.brokers] == [port(west.sasl_address)]
+        assert [topic.name for topic in listed.topics] == ["orders"]
 
-    def test_metadata_behind_refused_records_is_answered_before_the_connection_ends(self, sites: tuple[Site, Site]) -> None:
+    def test_another_user_with_the_same_client_id_and_host_is_not_redirected(self, sites: tuple[Site, Site]) -> None:
+        with logged_in(sites[0], "operator") as connection, pytest.raises(ConnectionError):
+            connection.ask(metadata(9))
+
+    @pytest.mark.parametrize("version", [1, 8, 9, 13])
+    def test_the_list_of_brokers_alone_is_not_redirected(self, sites: tuple[Site, Site], version: int) -> None:
+        assert wire.send(sites[0].address, MetadataRequest(version=version, topics=[])) is None
+
+    def test_metadata_behind_refused_records_is_answered_and_only_the_next_records_end_the_connection(self, sites: tuple[Site, Site]) -> None:
         east, west = sites
         produce = kafka_requests.produce("orders", {0: kafka_requests.batch([(b"key", b"value")])})
         with wire.Connection(east.address) as connection:
@@ -73,8 +91,9 @@ class TestFormerPrimary:
             *refused, named = (request.header.get_response_class().decode(connection.read_frame(), header=True) for request in requests)
             assert [response.responses[0].partition_responses[0].error_code for response in refused] == [NOT_LEADER] * 2
             assert named.brokers[0].port == port(west.address)
+            assert connection.ask(metadata(9)).brokers[0].port == port(west.address)
             with pytest.raises(ConnectionError):
-                connection.read_frame()
+                connection.ask(produce)
         assert west.read("orders") == []
 
     def test_a_consumer_is_told_that_neither_its_leader_nor_its_coordinator_is_here(self, sites: tuple[Site, Site]) -> None:
@@ -87,15 +106,27 @@ class TestFormerPrimary:
         response = wire.send(east.address, OffsetCommitRequest(version=5, group_id="g", topics=[offsets]))
         assert response.topics[0].partitions[0].error_code == NOT_COORDINATOR
 
-    def test_a_tool_that_connects_later_does_not_reach_the_new_primary(self, sites: tuple[Site, Site]) -> None:
+    @pytest.mark.parametrize("client_id", ["tool", "system-test"], ids=["its own client id", "the id of a moved client"])
+    def test_a_tool_that_connects_later_does_not_reach_the_new_primary(self, sites: tuple[Site, Site], client_id: str) -> None:
         east, west = sites
-        request = metadata(9)
-        request.with_header(correlation_id=1, client_id="tool")
-        assert wire.exchange(east.address, request.encode(header=True)) is None
-        tool = AdminClient(east.client() | {"client.id": "tool"})
+        tool = AdminClient(east.client() | {"client.id": client_id})
         with pytest.raises(KafkaException):
             tool.delete_topics(["salaries"], request_timeout=2)["salaries"].result()
         assert "salaries" in west.topics()
+
+
+def test_a_tool_that_was_connected_stays_with_the_old_primary() -> None:
+    with Site() as east, Site() as west:
+        tool = AdminClient(east.client() | {"client.id": "tool"})
+        tool.create_topics([NewTopic("orders", 1, 1)])["orders"].result()
+        west.link(east)
+        peer = ["--peer-bootstrap-server", east.address, "--reverse-servers", west.address]
+        assert "now runs on the peer" in west.mirror("reverse", *peer, "--move-clients", "--client-timeout", 0, succeeds=None)
+        with pytest.raises(KafkaException):
+            tool.list_topics(timeout=2)
+        with pytest.raises(KafkaException):
+            tool.delete_topics(["orders"], request_timeout=2)["orders"].result()
+        assert "orders" in west.topics()
 
 
 def test_a_producer_without_acknowledgements_is_reset_instead_of_held() -> None:

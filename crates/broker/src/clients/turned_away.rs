@@ -1,8 +1,6 @@
-//! The clients that `ottla.clients.turned.away` has kept from working, so that a switchover can name those that have not moved,
-//! and the clients that were connected when it took effect, which alone are redirected.
+//! The clients that `ottla.clients.turned.away` has kept from working, so that a switchover can name those that have not moved.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,18 +17,6 @@ use super::connections::MAX_LISTED_CLIENTS;
 const MEMORY: Duration = Duration::from_secs(600);
 /// The shortest time between two log lines, and between two searches for expired clients in a full list.
 const QUIET_INTERVAL: Duration = Duration::from_secs(60);
-/// How long a client that was connected is remembered. A tool that later has the same client id and host would be taken for it.
-const MOVE_PERIOD: Duration = Duration::from_secs(3600);
-/// The most such clients that are remembered. The others move by their bootstrap name.
-const MAX_MOVING: usize = 100_000;
-
-/// A client that was connected when the broker stopped serving.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MovingClient {
-    /// Whether it produces with `acks=0`.
-    pub lacks_acks: bool,
-    until: Instant,
-}
 
 /// A bounded list for all listeners. Clones share the state.
 #[derive(Clone, Debug, Default)]
@@ -41,9 +27,6 @@ struct ClientTable {
     /// The last time for each client id, host and principal.
     clients: BTreeMap<(String, IpAddr, String), Instant>,
     quiet_until: Option<Instant>,
-    /// The key is the hash of the client id and the host, because a client id may be long.
-    moving: BTreeMap<u64, MovingClient>,
-    hasher: RandomState,
 }
 
 impl TurnedAwayClients {
@@ -59,34 +42,11 @@ impl TurnedAwayClients {
         if is_due {
             table.quiet_until = Some(now + QUIET_INTERVAL);
             table.clients.retain(|_, last| now < *last + MEMORY);
-            table.moving.retain(|_, client| now < client.until);
         }
         if table.clients.len() < MAX_LISTED_CLIENTS || table.clients.contains_key(&key) {
             table.clients.insert(key, now);
         }
         is_due
-    }
-
-    /// Remembers a client that must move. It counts as lacking acknowledgements if any of its connections does.
-    pub fn note_moving(&self, client_id: &[u8], host: IpAddr, lacks_acks: bool, now: Instant) {
-        let mut table = self.0.lock();
-        let key = table.hasher.hash_one((client_id, host));
-        let before = table.moving.get(&key).copied();
-        if before.is_some() || table.moving.len() < MAX_MOVING {
-            let client = MovingClient {
-                lacks_acks: lacks_acks
-                    || before.is_some_and(|client| client.lacks_acks && now < client.until),
-                until: now + MOVE_PERIOD,
-            };
-            table.moving.insert(key, client);
-        }
-    }
-
-    /// What [`Self::note_moving`] has recently been told about a client.
-    pub fn moving(&self, client_id: &[u8], host: IpAddr, now: Instant) -> Option<MovingClient> {
-        let table = self.0.lock();
-        let client = table.moving.get(&table.hasher.hash_one((client_id, host)));
-        client.copied().filter(|client| now < client.until)
     }
 
     pub(crate) fn clients(&self, broker: BrokerId, now: Instant) -> Vec<ConnectedClient> {
@@ -116,20 +76,6 @@ mod tests {
         let logged = [0, 1, 59, 60, 61]
             .map(|seconds| table.add(b"app", HOST, "", start + Duration::from_secs(seconds)));
         assert_eq!(logged, [true, false, false, true, false]);
-    }
-
-    #[test]
-    fn a_moving_client_is_known_by_its_id_and_host_for_a_limited_time() {
-        let (table, start) = (TurnedAwayClients::default(), Instant::now());
-        let lacks_acks = |id: &[u8], host, now| table.moving(id, host, now).map(|client| client.lacks_acks);
-        table.note_moving(b"app", HOST, false, start);
-        assert_eq!(lacks_acks(b"app", HOST, start), Some(false));
-        assert_eq!(lacks_acks(b"tool", HOST, start), None);
-        assert_eq!(lacks_acks(b"app", IpAddr::from([10, 0, 0, 1]), start), None);
-        table.note_moving(b"app", HOST, true, start);
-        table.note_moving(b"app", HOST, false, start);
-        assert_eq!(lacks_acks(b"app", HOST, start), Some(true));
-        assert_eq!(lacks_acks(b"app", HOST, start + MOVE_PERIOD), None);
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod inspect;
 mod kafka_share_state;
 mod leader_duties;
 mod link;
+mod moving_clients;
 mod promoted_offsets;
 mod promotion;
 mod protection;
@@ -42,6 +43,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::link::RunningLink;
+pub use self::moving_clients::ClientName;
 pub use self::redirects::RedirectError;
 use crate::control_plane::controller_client::{ControllerClient, ControllerError};
 use crate::control_plane::session::MetadataImageStore;
@@ -76,6 +78,7 @@ pub struct MirrorManager {
     broker: MirrorDependencies,
     links: Mutex<BTreeMap<String, Arc<RunningLink>>>,
     redirects: redirects::RedirectState,
+    moving: moving_clients::MovingClients,
 }
 
 /// Why an operation on a mirror link failed.
@@ -106,6 +109,7 @@ impl MirrorManager {
             broker,
             links: Mutex::default(),
             redirects: redirects::RedirectState::default(),
+            moving: moving_clients::MovingClients::default(),
         });
         supervision::spawn_restarting(
             "mirrored share state",

@@ -13,11 +13,12 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{BrokerId, MetadataResponse};
 use kafka_protocol::protocol::StrBytes;
 use protocol::ErrorCode;
+use protocol::grpc::v1::MovingClient;
 use security::acl::{Operation, ResourceType};
 
 use crate::mirroring::RedirectError;
 use crate::service::access::AuthorizationGrant;
-use crate::service::{CallerScopedBrokerService, TopicRef};
+use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult, TopicRef};
 
 /// A request's unknown tagged fields, or a response's.
 type TaggedFields = BTreeMap<i32, Bytes>;
@@ -37,6 +38,13 @@ impl CallerScopedBrokerService {
             Some((name, tag.fields()))
         });
         named.unwrap_or_else(|| (self.listener(), TaggedFields::new()))
+    }
+
+    /// The clients that this broker knows to have been connected when the cluster stopped serving.
+    pub fn moving_clients(&self) -> ServiceResult<Vec<MovingClient>> {
+        let allowed = self.authorize_cluster(Operation::Describe);
+        let grant = allowed.map_err(|_| ServiceError::NotAuthorizedTo("describe the cluster"))?;
+        Ok(self.broker(grant).mirrors.moving_clients())
     }
 
     /// The new primary's brokers, and those of its topics that the caller wants and may describe.

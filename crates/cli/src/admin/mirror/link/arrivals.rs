@@ -1,7 +1,7 @@
 //! Waits for the old primary's clients to connect to the new one, and names those that do not.
 //!
-//! A client has stayed behind if the old primary has refused it work, and it has not logged in here. One that has asked for nothing
-//! is only idle.
+//! A client has stayed behind if the old primary has refused it work or a redirection, and it has not logged in here. One that has
+//! asked for nothing is only idle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
@@ -93,7 +93,7 @@ impl MoveClientsArgs {
         } else {
             eprint_line!(
                 "the peer sends its connected Kafka clients here; point their bootstrap name at this cluster now, because new \
-                 clients and producers with acks=0 are only turned away"
+                 clients, admin clients and producers with acks=0 are only turned away"
             );
         }
         if is_old {
@@ -139,7 +139,8 @@ impl MoveClientsArgs {
         }
         eprint_line!(
             "the switchover stands, and this cluster is the primary, but not all clients have been seen here within {} s; unless \
-             they have ended, check that they can reach its brokers, trust its certificates and log in, or restart them",
+             they have ended, check that they can reach its brokers, trust its certificates and log in, or restart them. New \
+             clients, admin clients and producers with acks=0 come only once their bootstrap name leads here",
             self.client_timeout
         );
         ExitCode::from(CLIENTS_STAYED_BEHIND)
