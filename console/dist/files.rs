@@ -1,28 +1,28 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-XC4EIVTJ.js",
+        path: "console/app-SLSRQBTY.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-XC4EIVTJ.js"),
+        content: include_bytes!("app-SLSRQBTY.js"),
     },
     ConsoleFile {
-        path: "console/chunk-GAX4IVD4.js",
+        path: "console/chunk-53XWYYOW.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("chunk-GAX4IVD4.js"),
+        content: include_bytes!("chunk-53XWYYOW.js"),
     },
     ConsoleFile {
-        path: "console/chunk-LEXGEGFB.js",
+        path: "console/chunk-LRVFBV4F.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("chunk-LEXGEGFB.js"),
+        content: include_bytes!("chunk-LRVFBV4F.js"),
     },
     ConsoleFile {
-        path: "console/chunk-XZ3HRCDJ.js",
+        path: "console/chunk-R2FVP3CC.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("chunk-XZ3HRCDJ.js"),
+        content: include_bytes!("chunk-R2FVP3CC.js"),
     },
     ConsoleFile {
         path: "console/icon.svg",
@@ -37,10 +37,10 @@
         content: include_bytes!("index.html"),
     },
     ConsoleFile {
-        path: "console/lag_chart-G7ZKL4WH.js",
+        path: "console/lag_chart-I3FXZHY6.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("lag_chart-G7ZKL4WH.js"),
+        content: include_bytes!("lag_chart-I3FXZHY6.js"),
     },
     ConsoleFile {
         path: "console/licences.txt",
@@ -49,16 +49,16 @@
         content: include_bytes!("licences.txt"),
     },
     ConsoleFile {
-        path: "console/other_pages-64JAAEPA.js",
+        path: "console/other_pages-GUFCS22H.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("other_pages-64JAAEPA.js"),
+        content: include_bytes!("other_pages-GUFCS22H.js"),
     },
     ConsoleFile {
-        path: "console/start-L3ZXTTVZ.js",
+        path: "console/start-RI33IX4A.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("start-L3ZXTTVZ.js"),
+        content: include_bytes!("start-RI33IX4A.js"),
     },
     ConsoleFile {
         path: "console/start.js",
@@ -67,9 +67,9 @@
         content: include_bytes!("start.js"),
     },
     ConsoleFile {
-        path: "console/style-DLFI3WRY.css",
+        path: "console/style-B6U6ZR4N.css",
         media_type: "text/css; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("style-DLFI3WRY.css"),
+        content: include_bytes!("style-B6U6ZR4N.css"),
     },
 ]

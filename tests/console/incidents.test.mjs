@@ -149,6 +149,7 @@ describe("the broker decides", () => {
       await look(page, "skip");
       await button(page, "Skip offset 0").click();
       await page.getByText("Skipped offset 0").waitFor();
+      await page.getByText("5 records behind").waitFor({ timeout: 5_000 });
     });
     assert.deepEqual(await committed("reader"), ["1"]);
   });
@@ -394,7 +395,7 @@ describe("what is confirmed is carried out, or nothing", () => {
 describe("a result is complete, or says that it is not", () => {
   test("an export has all matches, unaltered, and no aborted record", async () => {
     await createTopic("places", 3);
-    const indented = '{\n  "lon":\n-73.98, "name": "ACME;-12.50"\n}';
+    const indented = JSON.stringify({ name: "ACME", position: [-73.98, 40.75] }, null, 2);
     for (let at = 0; at < 10; at++) await produce("places", numbered(1_000, (next) => (next % 3 ? "other" : indented)));
     await open("/topics/places?q=ACME", async (page) => {
       await page.getByText(", 50 found").waitFor();
@@ -481,6 +482,24 @@ describe("no page is a dead end", () => {
       await button(page, "Send all back…").click();
       await page.getByText("There is nothing to send").waitFor();
     });
+  });
+
+  test("a new group that is stuck on its first record does not keep up, and can skip it", async (t) => {
+    await createTopic("tasks");
+    await produce("tasks", ["poison", "fine"], { timestampMs: String(Date.now() - 600_000) });
+    const consumer = kafka("stuck-1").consumer({ groupId: "newcomer", heartbeatInterval: 300, maxWaitTimeInMs: 200 });
+    t.after(() => consumer.disconnect());
+    await consumer.subscribe({ topics: ["tasks"], fromBeginning: true });
+    await consumer.run({ autoCommit: false, eachMessage: async () => undefined });
+    await open("/groups/newcomer", async (page) => {
+      await page.getByText("2 records behind").waitFor();
+      assert.equal(await page.getByText("keeping up").count(), 0);
+      await picture(page, "incident-newcomer");
+      await button(page, "Skip a record of tasks 0").click();
+      await button(page, "Skip offset 0").click();
+      await page.getByText("Skipped offset 0").waitFor();
+    });
+    assert.deepEqual(await committed("newcomer"), ["1"]);
   });
 
   test("a compacted topic offers no Empty, and a policy answers in the typed unit", async () => {

@@ -27,15 +27,7 @@ function Coordinator({ id }: { id: number }) {
 }
 
 const COLUMNS: Column<GroupSummary & GroupWithLag>[] = [
-  ...LAG_COLUMNS.map((column) =>
-    column.name === "progress"
-      ? {
-          ...column,
-          cell: (group: GroupSummary & GroupWithLag) =>
-            group.note ? <State tone="none">{group.note}</State> : column.cell(group),
-        }
-      : column,
-  ),
+  ...LAG_COLUMNS,
   {
     name: "state",
     title: "State",

@@ -18,7 +18,7 @@ import { ColumnChooser, recordColumns } from "./record_columns.tsx";
 import { isDeadLetter, RedriveButton } from "./redrive.tsx";
 import { SavedFilters } from "./saved_filters.tsx";
 import { SearchForm } from "./search_form.tsx";
-import { End, Notes, Omissions, Progress } from "./search_results.tsx";
+import { Counts, End, Notes, Omissions, Progress } from "./search_results.tsx";
 import { useOffsets } from "./topic_partitions.tsx";
 
 interface RecordsProps {
@@ -114,6 +114,7 @@ export function Records({ topic, path, query }: RecordsProps) {
           />
         )}
       </div>
+      <Counts of={search.counts} query={query} />
     </>
   );
 }

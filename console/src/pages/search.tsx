@@ -11,7 +11,7 @@ import { Table } from "../parts/table.tsx";
 import { Export } from "./export.tsx";
 import { timelineColumns } from "./record_columns.tsx";
 import { SearchForm } from "./search_form.tsx";
-import { End, Notes, Omissions, Progress } from "./search_results.tsx";
+import { Counts, End, Notes, Omissions, Progress } from "./search_results.tsx";
 
 /** A regular expression may contain commas, so it ends only at a space. */
 export const topicPatterns = (typed: string): string[] => typed.match(/\^\S*|[^\s,]+/g) ?? [];
@@ -54,6 +54,7 @@ export function SearchPage({ query }: { query: Query }) {
           </div>
         </div>
       )}
+      <Counts of={search.counts} query={query} />
     </>
   );
 }

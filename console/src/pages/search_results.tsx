@@ -52,7 +52,7 @@ export const Omissions = ({ of }: { of: Search }) => <Missing what="The results"
 /** The list's footer: a button to continue, or the reason why the list is empty. */
 export function End({ of, query, children }: { of: Search; query: Query; children?: ComponentChildren }) {
   if (of.isRunning || of.error || !of.progress) return null;
-  if (of.counts?.rows.length) return <Counts of={of.counts} query={query} />;
+  if (of.counts?.rows.length) return null;
   if (of.progress.remaining.length > 0) {
     const next = !query.from || query.from === "newest" ? "Older records" : "Newer records";
     return (
@@ -69,7 +69,8 @@ export function End({ of, query, children }: { of: Search; query: Query; childre
   return children && !isNarrowed ? children : <Empty title="No matching records" />;
 }
 
-function Counts({ of, query }: { of: RecordCounts; query: Query }) {
+export function Counts({ of, query }: { of: RecordCounts | undefined; query: Query }) {
+  if (!of?.rows.length) return null;
   const narrow = (filter: string): void => advance({ count: "", q: query.q ? `(${query.q}) and ${filter}` : filter });
   const columns: Column<ValueCount>[] = [
     {

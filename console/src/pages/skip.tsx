@@ -94,7 +94,7 @@ function Skip({ at, close }: { at: Position; close: () => void }) {
                 run={() => run(nextCommittedOffset, members > 0)}
               >
                 <p class="soft">
-                  A consumer with read_committed never gets offset {offset}. Its next record is{" "}
+                  The next committed record is{" "}
                   <a href={toRecord(at.topic, at.partition, nextCommittedOffset)}>offset {nextCommittedOffset}</a>.
                 </p>
               </Form>

@@ -8,7 +8,7 @@ import { bytes, counted } from "../lib/format.ts";
 import { missingReplicas } from "../lib/replicas.ts";
 import { type Query, to } from "../lib/route.ts";
 import { Dialog, Field, Form } from "../parts/dialog.tsx";
-import { QueryResult } from "../parts/notice.tsx";
+import { Command, QueryResult } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { State } from "../parts/state.tsx";
 import { type Column, Table } from "../parts/table.tsx";
@@ -201,8 +201,9 @@ function Add({ topic, close }: { topic: TopicDescription; close: () => void }) {
       <Form does="Add" waits={Number(total) > now ? "" : `Enter a number greater than ${now}`} run={run} close={close}>
         <p>
           New records may go to a different partition than earlier records with the same key. You cannot reduce the
-          number of partitions later.
+          number of partitions later. To keep the order of each key, copy the topic instead:
         </p>
+        <Command>{`ottla topics copy ${topic.name} NEW --partitions ${total}`}</Command>
         <Field name="Total number of partitions">
           <input type="number" min={now + 1} value={total} onInput={(event) => set(event.currentTarget.value)} />
         </Field>

@@ -6,6 +6,7 @@ import { useCluster, useHealth, useSession } from "../api/asked.ts";
 import type { Failure } from "../api/client.ts";
 import { usePermissionsError } from "../api/permissions.ts";
 import { signedIn } from "../api/transport.ts";
+import { clock } from "../lib/format.ts";
 import { to } from "../lib/route.ts";
 import { plain } from "../lib/text.ts";
 import { Bar } from "./bar.tsx";
@@ -16,12 +17,12 @@ import { Text } from "./text.tsx";
 
 /** A health banner for pages other than the overview, shown only while there is a problem. */
 function Health({ isOverview }: { isOverview: boolean }) {
-  const { data, error: healthError } = useHealth();
+  const { data, error: healthError, at } = useHealth();
   const permissionsError = usePermissionsError();
   const error = data ? healthError : (healthError ?? permissionsError);
   const others = useOthers();
   // The identity provider may not accept the other brokers as redirect addresses.
-  if (error?.isSilence) return <Unreachable error={error} others={signedIn ? [] : others} />;
+  if (error?.isSilence) return <Unreachable error={error} since={at} others={signedIn ? [] : others} />;
   const isWorthSaying = data && !healthError && data.level !== "OK" && !isOverview;
   return (
     <div role="status">
@@ -49,12 +50,13 @@ function useOthers(): Other[] {
     .filter(({ address }) => address && address !== location.host);
 }
 
-function Unreachable({ error, others }: { error: Failure; others: Other[] }) {
+function Unreachable({ error, since, others }: { error: Failure; since: number; others: Other[] }) {
   return (
     <div class="alarm bad unreachable" role="alert">
       <Icon tone="bad" />
       <span>
-        <Text of={error.message} />. This page is no longer updated. {others.length > 0 && "Open this page on "}
+        <Text of={error.message} />. This page is no longer updated
+        {since > 0 && `, and shows the state of ${clock(new Date(since))}`}. {others.length > 0 && "Open this page on "}
         {others.map(({ id, address }, at) => (
           <>
             {at > 0 && ", "}

@@ -40,6 +40,8 @@ export function Headline({ of: { headline, diagnosis } }: { of: Pick<GroupLagSum
 
 export interface GroupWithLag {
   groupId: string;
+  /** What the group is for, if it is no ordinary one, or that it is paused. */
+  note?: string;
   lag?: GroupLagSummary | undefined;
 }
 
@@ -49,10 +51,13 @@ export const LAG_COLUMNS: Column<GroupWithLag>[] = [
     title: "Group",
     kind: "wide",
     by: ({ groupId }) => groupId,
-    cell: ({ groupId }) => (
-      <a href={to(["groups", groupId])}>
-        <Text of={groupId} />
-      </a>
+    cell: ({ groupId, note }) => (
+      <>
+        <a href={to(["groups", groupId])}>
+          <Text of={groupId} />
+        </a>{" "}
+        {note && <span class="badge">{note}</span>}
+      </>
     ),
   },
   {

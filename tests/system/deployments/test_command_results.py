@@ -168,18 +168,18 @@ def test_an_abort_with_a_start_time_spares_a_later_transaction(cluster: Cluster)
     producer = Producer({"bootstrap.servers": cluster.bootstrap, "transactional.id": "spared"})
     producer.init_transactions(TIMEOUT)
 
-    def begin() -> str:
+    def begin() -> int:
         producer.begin_transaction()
         producer.produce("spared", b"value")
         producer.flush(TIMEOUT)
-        return json.loads(cluster.ottla("transactions", "describe", "spared", "--output=json").stdout)[0]["open_since"]
+        return json.loads(cluster.ottla("transactions", "describe", "spared", "--output=json").stdout)[0]["started_ms"]
 
     first = begin()
     producer.commit_transaction(TIMEOUT)
     second = begin()
-    done = run(cluster, f"transactions abort --transactional-id spared --open-since '{first}'")
+    done = run(cluster, f"transactions abort --transactional-id spared --started-ms {first}")
     assert done.returncode == 1 and "nothing was aborted" in done.stderr, done
-    assert run(cluster, f"transactions abort --transactional-id spared --open-since '{second}'").returncode == 0
+    assert run(cluster, f"transactions abort --transactional-id spared --started-ms {second}").returncode == 0
 
 
 def test_the_broker_logs_a_setting_that_cannot_work(cluster: Cluster) -> None:

@@ -71,9 +71,9 @@ struct AbortTransactionArgs {
         required_unless_present = "topic"
     )]
     transactional_id: Option<String>,
-    /// Abort only the transaction that began at this time, as shown by describe, and not a later one of the same id.
-    #[arg(long, value_name = "TIME", requires = "transactional_id", value_parser = timestamp::time)]
-    open_since: Option<i64>,
+    /// Abort only the transaction with this "started ms" from describe, and not a later one of the same id.
+    #[arg(long, value_name = "MS", requires = "transactional_id")]
+    started_ms: Option<i64>,
     /// The topic of the hanging transaction.
     #[arg(long, requires = "partition", requires = "start_offset")]
     topic: Option<String>,
@@ -139,6 +139,7 @@ fn describe(target: &ConnectionArgs, ids: Vec<String>) -> anyhow::Result<ExitCod
             "timeout ms",
             "open since",
             "partitions",
+            "started ms",
         ]);
         for transactional_id in ids {
             let request = DescribeTransactionRequest {
@@ -159,6 +160,7 @@ fn describe(target: &ConnectionArgs, ids: Vec<String>) -> anyhow::Result<ExitCod
                 found.timeout_ms.into(),
                 found.started_ms.map(timestamp::format).into(),
                 or_none(assigned(&found.partitions)),
+                found.started_ms.into(),
             ]);
         }
         rows.print_if_any(target.output);
@@ -233,7 +235,7 @@ impl AbortTransactionArgs {
         target.run(async |mut client| {
             let request = AbortTransactionRequest {
                 transaction: Some(transaction),
-                started_ms: self.open_since,
+                started_ms: self.started_ms,
             };
             let reply = response_of(client.abort_transaction(request).await)?;
             check(reply.error.as_ref())?;
