@@ -202,6 +202,8 @@ async fn run(
     let mut gate_changed = pin!(gate.changed());
     let mut revocation = authenticator.as_ref().map(SaslAuthenticator::revocation);
     let mut is_long_poll = false;
+    // The Fetch request that is in flight.
+    let mut open_fetch = None;
     // Why no further request can be read. The connection ends with this result once the requests in flight are done.
     let mut end_of_requests = None;
     // Whether a write has shown that the client is gone. The socket may still hold requests that it sent before.
@@ -231,6 +233,15 @@ async fn run(
         }
         // A JoinGroup would wait for members that have left.
         let drops_poll = is_turned_away && is_long_poll && gate.is_leaving() && !in_flight.is_empty();
+        // A Fetch is refused instead. KafkaJS follows that at once, but a closed connection only after two of its fetch intervals.
+        if drops_poll
+            && held.is_none()
+            && let Some(fetch) = open_fetch.take()
+        {
+            in_flight.clear();
+            (held, bytes_in_flight) = (Some(RequestOrUnsupportedApiVersions::Request(fetch)), 0);
+            continue;
+        }
         if drops_poll || (is_turned_away && in_flight.is_empty()) {
             let (mut intent, bytes) = match &held {
                 None => (Intent::Idle, 0),
@@ -290,6 +301,7 @@ async fn run(
                     is_fetch = matches!(checked.api.key, ApiKey::Fetch | ApiKey::ShareFetch);
                     is_long_poll = !gate.is_leaving()
                         && (is_fetch || matches!(checked.api.key, ApiKey::JoinGroup | ApiKey::SyncGroup));
+                    open_fetch = (checked.api.key == ApiKey::Fetch).then(|| checked.clone());
                     has_responses |= checked.api.key != ApiKey::ApiVersions;
                     // A mirror link's own client id follows the one with which it introduces itself.
                     if let (None, ServingNode::Broker(broker)) = (&listed, &node)
@@ -322,6 +334,7 @@ async fn run(
             Some(served) = OptionFuture::from(in_flight.front_mut().map(InFlightRequest::outcome)) => {
                 let (outcome, failure) = take_finished(served, &mut in_flight, &mut bytes_in_flight);
                 let RequestOutcome { response, throttle_time } = outcome;
+                open_fetch = None;
                 if !only_produce && failure.is_none() {
                     // A long poll may have begun before the metadata became stale.
                     node.confirm_metadata().await;

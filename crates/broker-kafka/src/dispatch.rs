@@ -73,7 +73,7 @@ pub(crate) type ResponseFuture =
     Pin<Box<dyn Future<Output = Result<Option<EncodedResponse>, FatalRequestError>> + Send>>;
 
 /// A request frame whose header has been parsed and whose body has valid lengths and counts.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ValidatedRequestFrame {
     pub(crate) api: &'static KafkaApi,
     pub(crate) version: i16,

@@ -129,7 +129,8 @@ class DefaultClients(Program):
         """Call it after `stop`. The primary must have each record once."""
         for topic, partitions in TOPICS.items():
             stored = Counter(int(value) for values in self.pair.primary.read(f"{self.name}-{topic}", partitions) for value in values)
-            assert stored == Counter(range(len(self.sent[topic]))), f"{self.name}-{topic}"
+            sent = Counter(range(len(self.sent[topic])))
+            assert stored == sent, f"{self.name}-{topic} lacks {list(sent - stored)} and repeats {list(stored - sent)}"
 
 
 HEADER = f"{'':<14}" + "".join(f"{title:>12}" for title in ("write 1", "write 12", "write idle", "read 1", "read 12", "failed"))

@@ -10,6 +10,7 @@ import pytest
 from kafka.protocol.metadata import MetadataRequest
 
 from support import wire
+from support.waiting import wait_for
 from switchover.clusters import Cluster, ClusterPair, cluster_pair
 from switchover.default_clients import HEADER, LIBRARIES, DefaultClients
 
@@ -63,6 +64,8 @@ def test_plaintext_clients_follow_two_reversals_of_a_link_that_uses_another_list
         clients = start(pair, stack, LIBRARIES, is_secured=False)
         pair.create_link()
         for title in ("plaintext", "plaintext, back to the first cluster"):
+            # A classic group would wait for the members that it still has in that cluster.
+            wait_for("the standby's sessions to end", lambda: "Stable" not in pair.standby.ottla("groups", "list"))
             # Clients ignore metadata with a lower epoch than they know. The second reversal goes to a cluster that had lower ones.
             known = leader_epoch(pair.primary, "java-4-one")
             switch_over(pair, clients, title)

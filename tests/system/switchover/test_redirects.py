@@ -115,6 +115,19 @@ class TestFormerPrimary:
         assert "salaries" in west.topics()
 
 
+def test_a_fetch_that_waits_for_records_is_refused_instead_of_dropped() -> None:
+    with Site() as east, Site() as west:
+        east.create("orders")
+        west.link(east)
+        fetch = kafka_requests.fetch("orders", {0: 0}, wait_ms=600_000)
+        with wire.Connection(east.address) as connection:
+            connection.socket.sendall(wire.frame(fetch))
+            peer = ["--peer-bootstrap-server", east.address, "--reverse-servers", west.address]
+            west.mirror("reverse", *peer, "--move-clients", "--client-timeout", 0, succeeds=None)
+            response = fetch.header.get_response_class().decode(connection.read_frame(), header=True)
+        assert response.responses[0].partitions[0].error_code == NOT_LEADER
+
+
 def test_a_tool_that_was_connected_stays_with_the_old_primary() -> None:
     with Site() as east, Site() as west:
         tool = AdminClient(east.client() | {"client.id": "tool"})
