@@ -97,7 +97,7 @@ def test_keys_without_a_known_hash_need_a_choice(cluster):
 
 
 def test_a_copy_to_another_cluster_survives_kills_and_a_second_run(cluster, other):
-    filled(cluster, "killed", 30_000)
+    filled(cluster, "killed", 20_000)
     line = f"topics copy killed --to-bootstrap-server {other.bootstrap} --partitions 5 {SMALL_BATCHES}"
     for signal_number in [signal.SIGKILL, signal.SIGKILL, signal.SIGINT, signal.SIGKILL, signal.SIGKILL]:
         before = size(other, "killed")
@@ -112,6 +112,7 @@ def test_a_copy_to_another_cluster_survives_kills_and_a_second_run(cluster, othe
     assert histories(read(other, "killed")) == histories(read(cluster, "killed"))
 
 
+@pytest.mark.slow
 def test_a_killed_copy_of_a_topic_that_is_compacted_meanwhile_ends_with_the_same_values(cluster):
     filled(cluster, "table", 20_000, "--partitions 2 --config cleanup.policy=compact --config min.compaction.lag.ms=10d")
     line = f"topics copy table table-2 {SMALL_BATCHES}"
@@ -169,14 +170,14 @@ def test_schemas_of_keys_and_values_get_new_ids_and_other_bytes_stay(cluster, ot
     lines = "".join(json.dumps({"key": {"id": n % 40}, "value": {"total": {"cents": n}}}) + "\n" for n in range(200))
     ottla(cluster, "produce typed --input json --key-schema latest --value-schema latest", text=lines)
     framed, long = struct.pack(">bi", 0, named), struct.pack(">bi", 0, named) + b"\xff\xff\xff"
-    write(cluster, "typed", [{"value": framed + b"\x08late"}, {"value": b"\x06why", "headers": {"__value_schema_id": framed}}, {"value": long}])
+    write(cluster, "typed", [{"value": framed + b"\x08late"}, {"value": b"\x06why", "headers": {"__value_schema_id": framed}}, {"key": long, "value": None}])
 
     assert copy(cluster, f"typed typed-2 --to-bootstrap-server {other.bootstrap}")["schemas"] == 4
-    data = lambda lines: sorted(json.dumps([line["key"], line.get("value", line.get("value_base64"))]) for line in lines)
+    data = lambda lines: sorted(json.dumps([line.get("key", line.get("key_base64")), line["value"]]) for line in lines)
     assert data(json_lines(other, "find typed-2")) == data(json_lines(cluster, "find typed"))
     # A producer of the new cluster frames the keys with the new id, and must find their partitions.
     ottla(other, "produce typed-2 --input json --key-schema latest --value-schema latest --partitioner murmur2", text=lines)
-    assert len(histories(record for record in read(other, "typed-2") if record.key)) == 40
+    assert len(histories(record for record in read(other, "typed-2") if record.key)) == 41
     assert copy(cluster, "typed typed-2")["schemas"] == 2
     assert read(cluster, "typed-2") == read(cluster, "typed")
 

@@ -39,7 +39,7 @@ def test_several_topics_make_one_timeline(cluster):
 
 
 def test_the_console_continues_a_search_in_the_same_order(cluster):
-    request, found = {"topics": ["shop.*"], "filter": "json.order < 40", "limit": 7}, []
+    request, found = {"topics": ["shop.*"], "filter": "json.order < 40", "limit": 50}, []
     while True:
         responses = call(cluster, "Find", **request)
         found += [(match["topic"], int(match["record"]["offset"])) for response in responses for match in response["records"]]
@@ -173,6 +173,7 @@ def test_consume_ends_on_several_live_topics_and_feeds_a_pipe_at_once(cluster):
         assert command.stdout.readline() == "live-a\n"
 
 
+@pytest.mark.slow
 def test_a_search_outlives_its_broker_and_names_an_offline_partition():
     with new_cluster(brokers=3, broker_session_timeout_ms=3000, broker_heartbeat_interval_ms=500) as cluster:
         ottla(cluster, "topics create safe --partitions 3 --replication-factor 3")

@@ -53,7 +53,7 @@ class Shop:
 
     def bill(self):
         settings = {"enable_auto_commit": True, "auto_commit_interval_ms": 100, "heartbeat_interval_ms": 200, "auto_offset_reset": "earliest"}
-        with consumer(self.cluster, "billing", client_id="billing", log_level=0, **settings) as client:
+        with consumer(self.cluster, "billing", client_id="billing", **settings) as client:
             client.subscribe(["orders"])
             while not self.stop_reading.is_set():
                 self.received.update(record.value() for record in client.consume(500, 0.05) if not record.error())
@@ -76,7 +76,7 @@ def test_an_incident_is_handled_with_one_tool():
         cleanup.callback(shop.stop_writing.set)
         cleanup.callback(shop.stop_reading.set)
         writing, billing = pool.submit(shop.write), pool.submit(shop.bill)
-        wait_for("traffic", lambda: avro(shop.schema_id, WANTED + 20) in shop.received or writing.done() or billing.done())
+        wait_for("traffic", lambda: avro(shop.schema_id, WANTED + 20) in shop.received or any(job.done() and job.result() for job in (writing, billing)))
 
         print("\n# What happened to the order?")
         found = show(f"find orders,payments,shipments 'json.order = {WANTED}' --since 1h")

@@ -3,8 +3,6 @@
 //! The ACLs are compared rule by rule, because a user's groups and addresses are unknown. A difference that might matter
 //! counts as one.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Context, bail};
 use protocol::TopicName;
 use protocol::grpc::v1::{
@@ -51,7 +49,7 @@ pub(super) async fn check(
     };
     let (of_source, mut of_copy) = both.await.with_context(|| {
         format!(
-            "cannot tell whether {name} is more open than {}: that needs Describe on the cluster. Without --acls, \
+            "cannot tell whether the copy is more open than {}: that needs Describe on the cluster. Without --acls, \
              --allow-wider-access copies anyway",
             source.name
         )
@@ -69,7 +67,7 @@ pub(super) async fn check(
         }
     }
     let operations = if is_new { &OPERATIONS[..] } else { &OPERATIONS[..1] };
-    let gains = Vec::from_iter(gains(&of_source, &of_copy, operations, from.id != to.id));
+    let gains = gains(&of_source, &of_copy, operations, from.id != to.id);
     if !gains.is_empty() && !args.allow_wider_access {
         let more = if gains.len() > MAX_NAMED { ", and more" } else { "" };
         let acls = if args.acls {
@@ -78,7 +76,7 @@ pub(super) async fn check(
             "--acls gives it the source's ACLs, "
         };
         bail!(
-            "{name} would be more open than {}: {}{more}. {acls}`ottla acls` changes the others, and --allow-wider-access copies anyway",
+            "the copy would be more open than {}: {}{more}. {acls}`ottla acls` changes the others, and --allow-wider-access copies anyway",
             source.name,
             gains[..gains.len().min(MAX_NAMED)].join(", ")
         );
@@ -160,7 +158,7 @@ impl TopicAccess {
                 rules.push(Clients(Principal::WILDCARD, "*"));
             }
             "DENY" if compares_logins && self.caller != Principal::ANONYMOUS => {
-                rules.push(Clients(Principal::ANONYMOUS, "*"))
+                rules.push(Clients(Principal::ANONYMOUS, "*"));
             }
             _ => {}
         }
@@ -187,14 +185,14 @@ impl Clients<'_> {
     }
 }
 
-/// Who may do something with the copy but perhaps not with the source. The caller has to write the copy, and is left out.
+/// Some of those who may use the copy but perhaps not the source, readers first. The caller has to write the copy, and is left out.
 fn gains(
     source: &TopicAccess,
     copy: &TopicAccess,
     operations: &[&str],
     compares_logins: bool,
-) -> BTreeSet<String> {
-    let mut gains = BTreeSet::new();
+) -> Vec<String> {
+    let mut gains = Vec::new();
     for operation in operations {
         let [allowed_before, denied_before, allowed, denied] = [
             (source, "ALLOW"),
@@ -218,10 +216,13 @@ fn gains(
                 } else {
                     format!(" from {host}")
                 };
-                gains.insert(format!(
+                let gain = format!(
                     "{principal}{host} could {}",
                     operation.to_lowercase().replace('_', " ")
-                ));
+                );
+                if gains.len() <= MAX_NAMED && !gains.contains(&gain) {
+                    gains.push(gain);
+                }
             }
         }
     }
@@ -254,7 +255,7 @@ mod tests {
     }
 
     fn readers(source: &TopicAccess, copy: &TopicAccess) -> String {
-        Vec::from_iter(gains(source, copy, &["READ"], true)).join(", ")
+        gains(source, copy, &["READ"], true).join(", ")
     }
 
     #[test]

@@ -269,6 +269,7 @@ impl Job<'_> {
             eprint_line!("ottla: interrupted; the same command continues the copy");
             return Ok(ExitCode::from(INTERRUPTED));
         }
+        self.name_newer_records(writer.checkpoint()).await;
         settings::name_deferred(self);
         for problem in &outcome.problems {
             eprint_line!("ottla: {problem}");
@@ -340,7 +341,9 @@ impl Job<'_> {
                     None => Ok(()),
                 }
             };
-            let (written, read) = futures::future::join(write, stop.run_until_cancelled(reader.next())).await;
+            let (written, read) =
+                futures::future::join(Box::pin(write), stop.run_until_cancelled(Box::pin(reader.next())))
+                    .await;
             written?;
             match read.transpose()? {
                 Some(Some(chunk)) => ready = Some(chunk),
@@ -354,6 +357,26 @@ impl Job<'_> {
                     units::bytes(writer.bytes)
                 )
             });
+        }
+    }
+
+    /// Says if the source has records that came too late, or that an open transaction or a delivery delay has held back.
+    async fn name_newer_records(&self, checkpoint: &Checkpoint) {
+        let (Ok(ends), Ok(partitions)) = (
+            self.from.end_offsets(self.source).await,
+            self.args.selected_partitions(self.source),
+        ) else {
+            return;
+        };
+        let newer = partitions
+            .into_iter()
+            .map(|partition| (ends[partition as usize] - checkpoint.next[partition as usize]).max(0));
+        if let newer @ 1.. = newer.sum::<i64>().unsigned_abs() {
+            eprint_line!(
+                "ottla: {} has {} more offsets, which are new or held back; the same command copies them",
+                self.source.name,
+                units::count(newer)
+            );
         }
     }
 

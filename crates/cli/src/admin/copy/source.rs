@@ -200,15 +200,6 @@ impl<'a, 'r> ChunkReader<'a, 'r> {
         {
             ends[range.partition as usize] = range.until_offset();
         }
-        // The filter's hints were printed before anything was created.
-        for note in matches
-            .progress()
-            .notes
-            .iter()
-            .filter(|note| !note.starts_with("the filter"))
-        {
-            eprint_line!("ottla: note: {note}; the same command copies them later");
-        }
         Ok(Self {
             records,
             matches,

@@ -22,7 +22,10 @@ const READ_LIMITS: FetchLimits = FetchLimits {
 
 pub(super) struct ChunkWriter<'a> {
     job: &'a Job<'a>,
+    /// It has the client id of mirror links, with which it also reads records that wait for a delivery delay.
     client: KafkaClient,
+    /// It has a client id of its own, by which `ottla clients` and quotas know the copy.
+    producer: KafkaClient,
     store: CheckpointStore<'a>,
     checkpoint: Checkpoint,
     /// What this run has written. The bytes are counted before compression.
@@ -36,9 +39,13 @@ impl<'a> ChunkWriter<'a> {
         store: CheckpointStore<'a>,
         checkpoint: Checkpoint,
     ) -> anyhow::Result<Self> {
+        let client = job.to.target.kafka_client()?;
+        let mut settings = client.settings().clone();
+        settings.client_id = settings.client_id.replace("ottla-mirror", "ottla-copy");
         Ok(Self {
             job,
-            client: job.to.target.kafka_client()?,
+            client,
+            producer: KafkaClient::new(settings),
             store,
             checkpoint,
             records: 0,
@@ -65,7 +72,7 @@ impl<'a> ChunkWriter<'a> {
         checkpoint.producer = Some(match checkpoint.producer {
             // Brokers reserve the highest epoch.
             Some((id, epoch)) if epoch < i16::MAX - 1 => (id, epoch + 1),
-            _ => (self.client.new_producer_id().await?.get(), 0),
+            _ => (self.producer.new_producer_id().await?.get(), 0),
         });
         self.store.save(checkpoint).await?;
         self.produce(chunk).await
@@ -116,7 +123,7 @@ impl<'a> ChunkWriter<'a> {
             .iter()
             .map(|(&index, batch)| (self.partition(index), batch.build(producer, limit)));
         let batches: BTreeMap<_, _> = batches.collect();
-        for (partition, result) in self.client.produce(&batches).await? {
+        for (partition, result) in self.producer.produce(&batches).await? {
             let index = partition.partition.get();
             let base_offset = result.map_err(|error| {
                 let advice = match error.error_code() {

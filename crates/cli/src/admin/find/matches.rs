@@ -65,7 +65,7 @@ impl<'a> Matches<'a> {
             };
             let (deadline, _) = *self
                 .retry_limit
-                .get_or_insert((Instant::now() + RETRY.0, self.progress.scanned));
+                .get_or_insert_with(|| (Instant::now() + RETRY.0, self.progress.scanned));
             if !is_temporary(&status) || Instant::now() >= deadline {
                 bail!("{}", status.message());
             }

@@ -113,7 +113,7 @@ impl FindArgs {
             self.check_last_word(&channel).await?;
             let mut matches = Matches::begin(&target, channel, request).await?;
             let is_closed = |error: &io::Error| error.kind() == ErrorKind::BrokenPipe;
-            let is_interrupted = match self.print(&mut matches).await {
+            let is_interrupted = match Box::pin(self.print(&mut matches)).await {
                 // The reader has seen enough, as `head` does.
                 Err(error) if error.downcast_ref().is_some_and(is_closed) => return Ok(ExitCode::SUCCESS),
                 printed => printed?,
