@@ -80,7 +80,8 @@ def live(target: Target, partitions: int) -> Measure:
         with target.open("/api/ottla.v1.Records/Fetch", {"topic": topic}) as stream:
 
             def write_and_read() -> float:
-                target.http(f"/topics/{topic}", {"records": [{"value": "AA=="}]})
+                # The other partitions stay idle. A partition's first record would also pay for its first sync.
+                target.http(f"/topics/{topic}/partitions/0", {"records": [{"value": "AA=="}]})
                 next(line for line in stream if b'"records"' in line)
                 return 1
 

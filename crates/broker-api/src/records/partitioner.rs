@@ -22,16 +22,18 @@ impl Partitioner {
     /// The partition for all keyless records of one request. It rotates over the partitions that have a leader, or over
     /// all partitions if none has one.
     pub(super) fn next(&self, topic: &Topic) -> PartitionIndex {
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
-        let led: Vec<PartitionIndex> = topic
-            .partitions
-            .iter()
-            .filter(|(_, partition)| partition.leader.is_some())
-            .map(|(index, _)| *index)
-            .collect();
-        if led.is_empty() {
-            return PartitionIndex((turn % topic.partitions.len().max(1) as u32) as i32);
-        }
-        led[turn as usize % led.len()]
+        let count = topic.partitions.len().max(1) as u32;
+        let take_turn = || PartitionIndex((self.turn.fetch_add(1, Ordering::Relaxed) % count) as i32);
+        let is_led = |index: &PartitionIndex| {
+            topic
+                .partitions
+                .get(index)
+                .is_some_and(|state| state.leader.is_some())
+        };
+        // Other requests take turns meanwhile, so the turns may miss the only partition with a leader.
+        let mut candidates = (0..count)
+            .map(|_| take_turn())
+            .chain(topic.partitions.keys().copied());
+        candidates.find(is_led).unwrap_or_else(take_turn)
     }
 }
