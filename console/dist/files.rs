@@ -1,16 +1,16 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-SLSRQBTY.js",
+        path: "console/app-DLB6GEX6.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-SLSRQBTY.js"),
+        content: include_bytes!("app-DLB6GEX6.js"),
     },
     ConsoleFile {
-        path: "console/chunk-53XWYYOW.js",
+        path: "console/chunk-AM7OG5PR.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("chunk-53XWYYOW.js"),
+        content: include_bytes!("chunk-AM7OG5PR.js"),
     },
     ConsoleFile {
         path: "console/chunk-LRVFBV4F.js",
@@ -49,10 +49,10 @@
         content: include_bytes!("licences.txt"),
     },
     ConsoleFile {
-        path: "console/other_pages-GUFCS22H.js",
+        path: "console/other_pages-NSWWRED2.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("other_pages-GUFCS22H.js"),
+        content: include_bytes!("other_pages-NSWWRED2.js"),
     },
     ConsoleFile {
         path: "console/start-RI33IX4A.js",

@@ -1,7 +1,6 @@
 import { render } from "preact";
 import { asFailure } from "./api/client.ts";
 import { useMay } from "./api/permissions.ts";
-import { usePoll } from "./api/poll.ts";
 import { NO_PASSWORD_DIALOG } from "./api/transport.ts";
 import { PLACES } from "./lib/places.ts";
 import { type Route, useRoute } from "./lib/route.ts";
@@ -12,6 +11,7 @@ import { Topic } from "./pages/topic.tsx";
 import { Topics } from "./pages/topics.tsx";
 import { AskForAccess } from "./parts/empty.tsx";
 import { Frame, Title } from "./parts/frame.tsx";
+import { Lazy } from "./parts/lazy.tsx";
 import { Empty, Trouble } from "./parts/notice.tsx";
 
 function Page() {
@@ -45,10 +45,7 @@ function Page() {
 }
 
 function LazyPage(route: Route) {
-  const { data, error } = usePoll("other pages", () => import("./other_pages.tsx"), Number.POSITIVE_INFINITY);
-  if (data) return <data.OtherPage {...route} />;
-  // After an upgrade, the broker no longer has this version's files.
-  return error ? <Trouble what="The page could not be loaded" error={error} again={() => location.reload()} /> : null;
+  return <Lazy>{({ OtherPage }) => <OtherPage {...route} />}</Lazy>;
 }
 
 function App() {

@@ -18,6 +18,10 @@ import { Transaction, Transactions } from "./pages/transactions.tsx";
 import { Title } from "./parts/frame.tsx";
 import { Empty } from "./parts/notice.tsx";
 
+// The tabs of a topic that few visits need.
+export { Produce } from "./pages/produce.tsx";
+export { Configs } from "./parts/configs.tsx";
+
 export function OtherPage({ path, query }: Route) {
   const [place, name] = path;
   const rest = path.slice(1);

@@ -79,6 +79,22 @@ async function transactional(t, transactionalId) {
   };
 }
 
+/** Reads a topic in a group until the test ends. Returns the list to which the values are added. */
+async function consume(t, clientId, groupId, topic, autoCommit = true) {
+  let isWanted = true;
+  const retry = { restartOnFailure: async () => isWanted };
+  const consumer = kafka(clientId).consumer({ groupId, heartbeatInterval: 300, maxWaitTimeInMs: 200, retry });
+  // KafkaJS may never finish a disconnect that begins while it reconnects. Its connections then end with the cluster.
+  t.after(() => {
+    isWanted = false;
+    consumer.disconnect().catch(() => undefined);
+  });
+  const seen = [];
+  await consumer.subscribe({ topics: [topic], fromBeginning: true });
+  await consumer.run({ autoCommit, eachMessage: async ({ message }) => void seen.push(String(message.value)) });
+  return seen;
+}
+
 /** Writes dead letters as Kafka Connect does. */
 function deadLetters(topic, origin, values) {
   const headers = [
@@ -358,11 +374,7 @@ describe("what is confirmed is carried out, or nothing", () => {
   test("a running consumer is seen, paused, rewound, resumed and disconnected", async (t) => {
     await createTopic("jobs");
     await produce("jobs", ["1", "2"]);
-    const seen = [];
-    const consumer = kafka("worker-1").consumer({ groupId: "workers", heartbeatInterval: 300, maxWaitTimeInMs: 200 });
-    t.after(() => consumer.disconnect());
-    await consumer.subscribe({ topics: ["jobs"], fromBeginning: true });
-    await consumer.run({ eachMessage: async ({ message }) => void seen.push(String(message.value)) });
+    const seen = await consume(t, "worker-1", "workers", "jobs");
     await until(async () => (await committed("workers"))[0] === "2");
     await open("/groups/workers/reset", async (page) => {
       await button(page, "Pause…").click();
@@ -389,6 +401,8 @@ describe("what is confirmed is carried out, or nothing", () => {
       await button(page, "Disconnect").click();
       await page.getByText(/^Closed [1-9]\d* connection/).waitFor();
     });
+    await produce("jobs", ["4"]);
+    await until(() => seen.includes("4"));
   });
 });
 
@@ -487,10 +501,7 @@ describe("no page is a dead end", () => {
   test("a new group that is stuck on its first record does not keep up, and can skip it", async (t) => {
     await createTopic("tasks");
     await produce("tasks", ["poison", "fine"], { timestampMs: String(Date.now() - 600_000) });
-    const consumer = kafka("stuck-1").consumer({ groupId: "newcomer", heartbeatInterval: 300, maxWaitTimeInMs: 200 });
-    t.after(() => consumer.disconnect());
-    await consumer.subscribe({ topics: ["tasks"], fromBeginning: true });
-    await consumer.run({ autoCommit: false, eachMessage: async () => undefined });
+    await consume(t, "stuck-1", "newcomer", "tasks", false);
     await open("/groups/newcomer", async (page) => {
       await page.getByText("2 records behind").waitFor();
       assert.equal(await page.getByText("keeping up").count(), 0);

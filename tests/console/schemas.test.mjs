@@ -60,7 +60,7 @@ test("an Avro record is found by a field, and exported", async () => {
     assert.deepEqual(JSON.parse(line).value, { id: 37, customer: { city: "Kyoto" }, total: 70.47, note: null });
     const consumed = ottla("consume", "payments", "-o", "beginning", "--exit", "--decode", "--output", "json");
     assert.ok(consumed.includes(line), "the export has the format of ottla consume");
-    assert.match(await exported(page, "CSV"), /,"'=1\+1",text,"\{""id"":37,.*",avro,"",no\r\n$/);
+    assert.match(await exported(page, "CSV"), /,"'=1\+1",text,"\{""id"":37,.*",json,"","payments",committed\r\n$/);
   });
 });
 

@@ -8,16 +8,15 @@ import type { TopicDescription, TopicSummary } from "../api/proto.ts";
 import { asSentence, counted, duration, ranges } from "../lib/format.ts";
 import { go, type Query, to } from "../lib/route.ts";
 import { conditionOf } from "../lib/topic_summary.ts";
-import { Configs } from "../parts/configs.tsx";
 import { Title } from "../parts/frame.tsx";
 import { ChangeButton, Confirm } from "../parts/inputs.tsx";
+import { Lazy } from "../parts/lazy.tsx";
 import { Empty, QueryResult } from "../parts/notice.tsx";
 import { say } from "../parts/said.tsx";
 import { State } from "../parts/state.tsx";
 import { Tabs } from "../parts/tabs.tsx";
 import { Activity, TopicGroups } from "./activity.tsx";
 import { Connections, TopicUsers, useMayListClients } from "./connections.tsx";
-import { Produce } from "./produce.tsx";
 import { Records } from "./records.tsx";
 import { TieredPartitions } from "./tiered_topics.tsx";
 import { Partitions } from "./topic_partitions.tsx";
@@ -73,8 +72,9 @@ export function Topic({ path, query }: { path: string[]; query: Query }) {
     if (tab === "activity") return <Activity topic={name} />;
     if (tab === "groups") return <TopicGroups topic={name} query={query} />;
     if (tab === "clients") return <Connections topic={name} query={query} />;
-    if (tab === "settings") return <Configs scope="ADMIN_CONFIG_SCOPE_TOPIC" name={name} query={query} />;
-    if (tab === "produce") return <Produce topic={topic} />;
+    if (tab === "settings")
+      return <Lazy>{({ Configs }) => <Configs scope="ADMIN_CONFIG_SCOPE_TOPIC" name={name} query={query} />}</Lazy>;
+    if (tab === "produce") return <Lazy>{({ Produce }) => <Produce topic={topic} />}</Lazy>;
     return <Records key={`${topic.topicId}/${emptied}`} topic={topic} path={path.slice(2)} query={query} />;
   };
   return (

@@ -243,7 +243,9 @@ mod tests {
                     "Search",
                     "Committed",
                     "Count",
+                    "CheckRestart",
                     "CheckTopicPolicies",
+                    "ReviewChange",
                     "VerifyTierBackup",
                 ];
                 let bare = name.strip_prefix("Admin").unwrap_or(&name);

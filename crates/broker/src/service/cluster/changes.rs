@@ -221,7 +221,12 @@ impl CallerScopedBrokerService {
         let mut reply = if request.topics.is_empty() && !rejected.is_empty() {
             DeleteTopicsReply::default()
         } else {
-            let names = request.topics.iter().map(|topic| topic.name.as_str());
+            // A request may have only a topic's id.
+            let image = self.image();
+            let names = request.topics.iter().map(|topic| {
+                let found = reference_to(topic).look_up(&image);
+                found.map_or(topic.name.as_str(), |found| found.name.as_str())
+            });
             self.audit_change(AuditedOperation::DeleteTopics, names);
             let controller = self.node(AuthorizationGrant::FREE).controller();
             controller.delete_topics(request, deadline).await?
