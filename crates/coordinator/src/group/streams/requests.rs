@@ -78,10 +78,9 @@ impl GroupRequestHandler<'_> {
         validate(body)?;
         let (caller, id, epoch) = (self.caller, body.group_id.as_str(), GroupEpoch(body.member_epoch));
         if epoch == GroupEpoch::JOINING && self.holds_streams_back(id) {
-            return Err(StreamsGroupError::new(
-                ErrorCode::CoordinatorLoadInProgress,
-                STREAMS_IS_PAUSED,
-            ));
+            let error = ErrorCode::CoordinatorLoadInProgress;
+            self.outcome.report_rejection(id, error, STREAMS_IS_PAUSED);
+            return Err(StreamsGroupError::new(error, STREAMS_IS_PAUSED));
         }
         let (entry, mut fx) = if epoch == GroupEpoch::JOINING {
             self.group_or_new(id)
