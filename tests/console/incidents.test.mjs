@@ -503,7 +503,7 @@ describe("no page is a dead end", () => {
     await produce("tasks", ["poison", "fine"], { timestampMs: String(Date.now() - 600_000) });
     await consume(t, "stuck-1", "newcomer", "tasks", false);
     await open("/groups/newcomer", async (page) => {
-      await page.getByText("2 records behind").waitFor();
+      await page.getByText("its progress is unknown").waitFor();
       assert.equal(await page.getByText("keeping up").count(), 0);
       await picture(page, "incident-newcomer");
       await button(page, "Skip a record of tasks 0").click();

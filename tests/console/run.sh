@@ -58,7 +58,8 @@ base_port=$(node tests/console/free_ports.mjs)
 export CLUSTER_DATA="$work/data" CLUSTER_PORT="$base_port"
 scripts/start-cluster.sh --data "$CLUSTER_DATA" --base-port "$base_port" --controllers "$controllers" >/dev/null
 failed=0
+# A KafkaJS client may keep reconnecting after its test.
 for part in "${parts[@]}"; do
-  node --test --test-reporter=spec "tests/console/$part.test.mjs" || failed=1
+  node --test --test-force-exit --test-reporter=spec "tests/console/$part.test.mjs" || failed=1
 done
 exit "$failed"
