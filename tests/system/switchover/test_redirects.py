@@ -157,6 +157,30 @@ def test_a_producer_without_acknowledgements_is_reset_instead_of_held() -> None:
         assert len(east.read("orders")) == 1
 
 
+def test_a_switchover_does_not_depend_on_the_clients_of_an_earlier_attempt() -> None:
+    with Site(users=["shop"]) as east, Site(users=["shop"]) as west:
+        east.create("orders")
+        west.link(east)
+        with logged_in(east, "shop") as gone:
+            gone.ask(metadata(9))
+            east.ottla("configs", "alter", "--cluster", "--set", f"{KEY}=until-promoted")
+        east.ottla("configs", "alter", "--cluster", "--delete", KEY)
+        with wire.Connection(east.address) as connection:
+            connection.socket.sendall(wire.frame(kafka_requests.produce("orders", {0: kafka_requests.batch([(b"key", b"value")])}, acks=0)))
+            connection.ask(metadata(9))
+            east.ottla("configs", "alter", "--cluster", "--set", f"{KEY}=until-promoted")
+            with pytest.raises(ConnectionResetError):
+                connection.read_frame()
+        east.ottla("configs", "alter", "--cluster", "--delete", KEY)
+        assert len(east.read("orders")) == 1
+
+        with connected(east):
+            west.turn("reverse", east, "--move-clients")
+        assert [broker.port for broker in wire.send(east.address, metadata(9)).brokers] == [port(west.address)]
+        with logged_in(east, "shop") as tool, pytest.raises(ConnectionError):
+            tool.ask(metadata(9))
+
+
 def test_a_listener_without_a_counterpart_is_named_and_closes_its_connections() -> None:
     with Site() as east, Site() as west:
         west.stop()

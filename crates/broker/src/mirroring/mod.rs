@@ -117,6 +117,12 @@ impl MirrorManager {
             Arc::clone(&manager),
             kafka_share_state::run,
         );
+        supervision::spawn_restarting(
+            "moving clients",
+            stop.clone(),
+            Arc::clone(&manager),
+            moving_clients::forget_when_serving,
+        );
         supervision::spawn_optional(
             "mirror links",
             stop.run_until_cancelled_owned(Arc::clone(&manager).follow_links()),

@@ -5,8 +5,10 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
+use metadata::configs::TurnedAway;
 use parking_lot::Mutex;
 use protocol::grpc::v1::{ClientRole, ListMovingClientsRequest, MovingClient};
 use sha2::{Digest, Sha256};
@@ -187,6 +189,19 @@ impl MirrorManager {
         });
         self.moving.table.lock().merge(clients, asked);
         *fetched = Some(Instant::now());
+    }
+}
+
+/// Forgets the clients whenever the cluster serves again. Otherwise a failed or earlier switchover would decide for the next one: a
+/// tool would be taken for an application that has gone, and a producer that no longer has `acks=0` would be left behind.
+pub(super) async fn forget_when_serving(manager: Arc<MirrorManager>) {
+    let mut setting = manager.broker.images.turned_away();
+    while setting.changed().await.is_ok() {
+        // The setting cannot change while it is borrowed, so no client of the next switchover is forgotten.
+        let current = setting.borrow_and_update();
+        if *current == TurnedAway::Nobody {
+            manager.moving.table.lock().clients.clear();
+        }
     }
 }
 
