@@ -226,9 +226,13 @@ pub(super) fn check_skipped_for_removal(documents: &[FileDocument], problems: &m
         if let DocumentKind::Skipped(kind) = &document.value.kind
             && !UNRELATED_KINDS.contains(&kind.as_str())
         {
+            let next_step = match kind.as_str() {
+                "Kustomization" => "apply the output of `kustomize build` instead",
+                _ => "correct the kind or leave this document out",
+            };
             problems.push(format!(
                 "{}: unknown kind {kind:.100}; --prune and --previous would remove any topic, user or ACL that it declares, so \
-                 correct the kind or leave this document out",
+                 {next_step}",
                 position(file, document)
             ));
         }

@@ -21,7 +21,8 @@ const KINDS: [(&str, KubernetesKind); 6] = [
     ("KafkaTopicList", KubernetesKind::List),
     ("KafkaUserList", KubernetesKind::List),
 ];
-/// The kinds that are known to declare no topic, user or ACL. Any other may be a misspelling, or wrap a resource that does.
+/// The kinds that are known to declare no topic, user or ACL. Any other may be a misspelling, or wrap a resource that does. A
+/// Kustomization is not among them, because it may include resources from elsewhere, or rename those beside it.
 pub(super) const UNRELATED_KINDS: &[&str] = &[
     "ConfigMap",
     "CronJob",
@@ -35,7 +36,6 @@ pub(super) const UNRELATED_KINDS: &[&str] = &[
     "KafkaMirrorMaker2",
     "KafkaNodePool",
     "KafkaRebalance",
-    "Kustomization",
     "Namespace",
     "NetworkPolicy",
     "PodDisruptionBudget",

@@ -76,6 +76,10 @@ fn only_kinds_that_declare_nothing_are_skipped_if_something_may_be_removed() {
             "apiVersion: v1\nkind: List\nitems: [{apiVersion: v1, kind: Topic}]\n",
             1,
         ),
+        (
+            "apiVersion: kustomize.config.k8s.io/v1beta1\nkind: Kustomization\nresources: [../base]\n",
+            1,
+        ),
         ("apiVersion: kafka.strimzi.io/v1\nkind: Kafka\n", 0),
         ("apiVersion: apps/v1\nkind: Deployment\n", 0),
     ] {
