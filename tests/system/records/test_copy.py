@@ -1,6 +1,7 @@
 """`ottla topics copy`, checked against what librdkafka reads."""
 
 import json
+import random
 import signal
 import struct
 import time
@@ -27,7 +28,7 @@ def cluster():
 
 @pytest.fixture(scope="module")
 def other():
-    with new_cluster(log_retention_ms=HOUR) as cluster:
+    with new_cluster(log_retention_ms=HOUR, log_message_timestamp_type="LogAppendTime") as cluster:
         yield cluster
 
 
@@ -218,3 +219,78 @@ def test_a_copy_is_never_more_open_than_its_source(other):
         alice, bob = (secured.run_as(secured.password_login(user), "find", "pay.*") for user in ("alice", "bob"))
         assert (alice.returncode, alice.stdout.count("4111")) == (0, 2)
         assert (bob.returncode, bob.stdout) == (1, "")
+
+
+def test_the_hash_is_not_guessed_where_the_source_cannot_show_it(cluster):
+    filled(cluster, "single", 200, "--partitions 1")
+    assert "Choose --partitioner" in refusal(cluster, "topics copy single single-2 --partitions 4")
+    ottla(cluster, "topics create unused --partitions 3")
+    copy(cluster, "unused unused-2 --partitions 4")
+    write(cluster, "unused", events(200))
+    assert "Choose --partitioner" in refusal(cluster, "topics copy unused unused-2")
+    assert copy(cluster, "unused unused-2 --partitioner crc32")["records"] == 200
+    write(cluster, "unused-2", events(200, first=200))
+    assert len(histories(read(cluster, "unused-2"))) == 97
+
+
+def test_records_behind_an_open_transaction_make_a_copy_incomplete(cluster):
+    filled(cluster, "held", 5, "--partitions 1")
+    writer = producer(cluster, transactional_id="held")
+    writer.init_transactions(TIMEOUT)
+    writer.begin_transaction()
+    writer.produce("held", "open")
+    writer.flush(TIMEOUT)
+    write(cluster, "held", events(5, first=5))
+    assert "has held back 6 offsets of held" in refusal(cluster, "topics copy held held-2 --groups")
+    writer.abort_transaction(TIMEOUT)
+    assert copy(cluster, "held held-2")["records"] == 5
+
+
+def commit(cluster, group, topic, offset):
+    with consumer(cluster, group) as client:
+        client.commit(offsets=[TopicPartition(topic, 0, offset)], asynchronous=False)
+
+
+def test_old_records_do_not_follow_those_of_producers_that_have_moved(cluster):
+    filled(cluster, "early", 5, "--partitions 1")
+    copy(cluster, "early early-2")
+    commit(cluster, "early", "early", 5)
+    write(cluster, "early-2", [{"key": "k", "value": "new"}])
+    assert copy(cluster, "early early-2 --groups")["groups"] == ["early"]
+    write(cluster, "early", [{"key": "k", "value": "old"}])
+    commit(cluster, "early", "early", 6)
+    assert "other producers have written" in refusal(cluster, "topics copy early early-2 --groups")
+    assert copy(cluster, "early early-2 --append")["records"] == 1
+    assert "which it would skip" in refusal(cluster, "topics copy early early-2 --groups")
+    assert [record.value for record in read(cluster, "early-2", "early")] == [b"new", b"old"]
+
+
+def test_a_translated_group_follows_a_rewind_until_it_has_read_the_copy(cluster):
+    filled(cluster, "rewound", 10, "--partitions 1")
+    for offset in (8, 3):
+        commit(cluster, "rewound", "rewound", offset)
+        copy(cluster, "rewound rewound-2 --groups")
+        assert read(cluster, "rewound-2", "rewound")[0].offset == offset
+    commit(cluster, "rewound", "rewound-2", 6)
+    assert "keeps those offsets" in ottla(cluster, "topics copy rewound rewound-2 --groups").stderr
+    assert read(cluster, "rewound-2", "rewound")[0].offset == 6
+
+
+def test_a_share_group_that_would_miss_the_copied_records_is_named(cluster):
+    filled(cluster, "jobs", 5, "--partitions 1")
+    ottla(cluster, "configs alter --group workers --set share.auto.offset.reset=earliest")
+    ottla(cluster, "consume jobs --share-group workers --count 1")
+    assert "share group workers cannot be translated" in refusal(cluster, "topics copy jobs jobs-2 --groups")
+    ottla(cluster, "groups reset-offsets workers --topic jobs-2 --to-earliest --execute")
+    copy(cluster, "jobs jobs-2 --groups")
+
+
+def test_a_copy_that_outgrows_its_retention_bytes_is_no_success(cluster):
+    ottla(cluster, "topics create packed --partitions 1 --config retention.bytes=2000000 --config segment.bytes=1048576")
+    # Zstandard needs two bits for each of these bytes, and LZ4 about five.
+    values = ({"value": "".join(random.choices("acgt", k=10_000))} for _ in range(640))
+    write(cluster, "packed", values, compression_type="zstd", linger_ms=100)
+    for _ in range(2):
+        assert "retention.bytes=2000000 deletes the first copied records" in refusal(cluster, "topics copy packed packed-2")
+    assert copy(cluster, "packed packed-3 --config retention.bytes=-1")["records"] == 640
+    copy(cluster, "packed packed-2 --accept-gaps")

@@ -4,7 +4,9 @@ import collections
 import csv
 import io
 import json
+import os
 import signal
+import subprocess
 import time
 
 import pytest
@@ -96,6 +98,21 @@ def test_an_export_has_whole_values(cluster):
     text = "".join(response["text"] for response in call(cluster, "Find", topics=["exported"], exportFormat="EXPORT_FORMAT_CSV"))
     csv.field_size_limit(4_000_000)
     assert [row["value"] for row in csv.DictReader(io.StringIO(text, newline=""))] == [*values, "'=1+1"]
+
+
+def test_no_output_format_sends_a_records_control_characters_to_a_terminal(cluster):
+    ottla(cluster, "topics create escapes")
+    write(cluster, "escapes", [{"key": "\x1b]0;title\x07", "value": "\x1b[31m"}])
+    for options in ("--output text", "--output json", "--output csv", "--count-by key"):
+        screen, terminal = os.openpty()
+        command = [cluster.binary, "find", "escapes", "--bootstrap-server", cluster.bootstrap, *options.split()]
+        subprocess.run(command, stdout=terminal, check=True, timeout=TIMEOUT)
+        os.close(terminal)
+        shown = b""
+        with open(screen, "rb", buffering=0) as output:
+            while b"title" not in shown:
+                shown += output.read(4096)
+        assert b"\x1b]" not in shown and b"\x1b[31m" not in shown, options
 
 
 def test_uncommitted_records_are_hidden_or_marked_and_never_resent(cluster):

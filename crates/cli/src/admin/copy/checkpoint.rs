@@ -40,6 +40,12 @@ pub(super) struct Checkpoint {
     pub(super) next: Vec<i64>,
     /// For each source partition, the number of offsets from `next` on that may have been copied. Empty if there are none.
     pub(super) pending: Vec<i64>,
+    /// Whether the destination has records of other producers before some of the copied ones.
+    #[serde(default)]
+    pub(super) is_mixed: bool,
+    /// The most bytes that one partition has got since the copy was last complete.
+    #[serde(default)]
+    pub(super) backlog_bytes: u64,
     /// For each destination partition, the offset after the last record of the chunks before the pending one. These are the
     /// group's offsets.
     #[serde(skip)]
@@ -137,6 +143,21 @@ impl<'a> CheckpointStore<'a> {
         Ok(Some(checkpoint))
     }
 
+    /// Fails if another run has stored a checkpoint since this one did.
+    pub(super) async fn check_ownership(&self) -> anyhow::Result<()> {
+        let offsets = self.job.to.committed(&self.group, self.job.destination).await?;
+        self.ensure_owned(offsets.first().map_or("", |first| first.metadata.as_str()) == self.known)
+    }
+
+    fn ensure_owned(&self, is_owned: bool) -> anyhow::Result<()> {
+        ensure!(
+            is_owned,
+            "another run of this copy has taken over, or group {} was changed; let that run finish",
+            self.group
+        );
+        Ok(())
+    }
+
     pub(super) async fn save(&mut self, checkpoint: &Checkpoint) -> anyhow::Result<()> {
         // The random number makes the first piece differ from every other checkpoint's.
         let text = serde_json::to_string(&(rand::random::<u64>(), checkpoint))?;
@@ -162,11 +183,7 @@ impl<'a> CheckpointStore<'a> {
         let committed = self.job.to.commit(&request).await;
         let is_committed =
             committed.with_context(|| format!("the progress cannot be stored in group {}", self.group))?;
-        ensure!(
-            is_committed,
-            "another run of this copy has taken over, or group {} was changed; let that run finish",
-            self.group
-        );
+        self.ensure_owned(is_committed)?;
         self.known.clone_from(&request.offsets[0].metadata);
         Ok(())
     }

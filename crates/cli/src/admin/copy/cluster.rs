@@ -264,20 +264,24 @@ impl Cluster {
             .collect())
     }
 
+    /// The offsets from which an open transaction or a delivery delay holds records back, or else the end offsets.
+    pub(super) async fn readable_ends(&self, topic: &Topic) -> anyhow::Result<Vec<i64>> {
+        let ends = self.offsets(topic, At::DeliverableEnd(LatestOffset {}), true);
+        Ok(ends.await?.into_iter().map(Option::unwrap_or_default).collect())
+    }
+
     /// The offsets before which no committed record has this time or a later one. Without a time, the start offsets.
     pub(super) async fn offsets_at(&self, topic: &Topic, time_ms: Option<i64>) -> anyhow::Result<Vec<i64>> {
         let Some(time_ms) = time_ms else {
             return self.start_offsets(topic).await;
         };
         // Afterwards, the end could lie behind a record that the lookup by time has not seen.
-        let ends = self
-            .offsets(topic, At::DeliverableEnd(LatestOffset {}), true)
-            .await?;
+        let ends = self.readable_ends(topic).await?;
         let found = self.offsets(topic, At::TimestampMs(time_ms), true).await?;
         Ok(found
             .into_iter()
             .zip(ends)
-            .map(|(found, end)| found.or(end).unwrap_or(0))
+            .map(|(found, end)| found.unwrap_or(end))
             .collect())
     }
 

@@ -10,16 +10,18 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use anyhow::{anyhow, ensure};
 use futures::{StreamExt, stream};
 use protocol::grpc::v1::{
-    CommitRequest, CommittedOffset, FetchedRecord, FindRequest, ListGroupsRequest, OffsetToCommit,
-    SearchRange,
+    CommitRequest, CommittedOffset, DescribeGroupRequest, FetchedRecord, FindRequest, ListGroupsRequest,
+    OffsetToCommit, SearchRange,
 };
 
 use super::Job;
 use super::checkpoint::{Checkpoint, GROUP_PREFIX};
 use super::chunk::stored_headers;
+use super::cluster::{Cluster, Topic};
 use super::source::{RecordSource, next_records};
 use crate::admin::progress_line::ProgressLine;
 use crate::admin::response_of;
+use crate::printable::eprint_line;
 
 /// The number of groups whose offsets are read at the same time.
 const CONCURRENT_LOOKUPS: usize = 16;
@@ -56,6 +58,14 @@ pub(super) async fn translate(
         problems: unavailable.collect(),
     };
     let is_progress = |id: &str| id.starts_with(GROUP_PREFIX) || id.starts_with("ottla-redrive-");
+    for group in listed.groups.iter().filter(|group| group.group_type == "share") {
+        let (id, name) = (&group.group_id, &job.destination.name);
+        if has_offsets(job.from, id, job.source).await? && !has_offsets(job.to, id, job.destination).await? {
+            outcome.problems.push(format!(
+                "share group {id} cannot be translated: choose its start with `ottla groups reset-offsets {id} --topic {name}`"
+            ));
+        }
+    }
     listed
         .groups
         .retain(|group| group.group_type != "share" && !is_progress(&group.group_id));
@@ -84,6 +94,23 @@ pub(super) async fn translate(
     Ok(outcome)
 }
 
+async fn has_offsets(cluster: &Cluster, group: &str, topic: &Topic) -> anyhow::Result<bool> {
+    let request = DescribeGroupRequest {
+        group_id: group.to_owned(),
+    };
+    let described = response_of(cluster.admin().describe_group(request).await)?;
+    Ok(described
+        .offsets
+        .iter()
+        .any(|offset| offset.topic == topic.name.as_str()))
+}
+
+/// The metadata that tells a translated offset from one that the group has committed itself. It is valid Base64, as Kafka
+/// Streams expects.
+fn translation_mark(offset: i64) -> String {
+    format!("ottlaCopy{offset:019}")
+}
+
 async fn translate_one(
     job: &Job<'_>,
     records: &mut RecordSource<'_>,
@@ -91,6 +118,12 @@ async fn translate_one(
     group: &str,
     committed: &[CommittedOffset],
 ) -> anyhow::Result<()> {
+    ensure!(
+        !checkpoint.is_mixed,
+        "{0} has other producers' records before copied ones, which it would skip. Choose its start with `ottla groups \
+         reset-offsets {group} --topic {0}`",
+        job.destination.name
+    );
     let (source_starts, starts) = (
         job.from.start_offsets(job.source).await?,
         job.to.start_offsets(job.destination).await?,
@@ -122,17 +155,34 @@ async fn translate_one(
         let index = partition as usize;
         offsets[index] = first_unread(job, partition, offsets[index], unread).await?;
     }
-    // A group that has already moved to the copy must not go back.
+    // A group that has already read from the copy must not go back. One that was only translated follows a rewind.
+    let mut offsets: BTreeMap<i32, i64> = (0..).zip(offsets).collect();
+    let mut is_ahead = false;
     for existing in job.to.committed(group, job.destination).await? {
-        if let Some(offset) = offsets.get_mut(existing.partition as usize) {
-            *offset = existing.offset().max(*offset);
+        if existing.metadata != translation_mark(existing.offset())
+            && let Some(&translated) = offsets.get(&existing.partition)
+            && existing.offset() >= translated
+        {
+            is_ahead |= existing.offset() > translated;
+            offsets.remove(&existing.partition);
         }
     }
-    let offsets = (0..).zip(offsets).map(|(partition, offset)| OffsetToCommit {
+    if is_ahead {
+        eprint_line!(
+            "ottla: group {group} has read further in {} than in {}, and keeps those offsets",
+            job.destination.name,
+            job.source.name
+        );
+    }
+    if offsets.is_empty() {
+        return Ok(());
+    }
+    let offsets = offsets.into_iter().map(|(partition, offset)| OffsetToCommit {
         topic: job.destination.name.to_string(),
         partition,
         offset,
-        ..OffsetToCommit::default()
+        leader_epoch: None,
+        metadata: translation_mark(offset),
     });
     let request = CommitRequest {
         group_id: group.to_owned(),

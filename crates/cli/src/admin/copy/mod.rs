@@ -29,6 +29,7 @@ use super::{ConnectionArgs, OutputFormat, OutputTable, block_on, output, units};
 use crate::printable::eprint_line;
 use crate::{profiles, signals};
 use checkpoint::{Checkpoint, CheckpointStore};
+use chunk::Chunk;
 use cluster::{Cluster, Topic};
 pub(super) use partitioning::warn_of_moved_keys;
 use source::{ChunkReader, RecordSource};
@@ -83,7 +84,8 @@ pub(super) struct CopyArgs {
     /// Give the records the current time instead of their own.
     #[arg(long)]
     new_timestamps: bool,
-    /// Continue although the source has deleted records or tombstones that were not copied yet.
+    /// Continue although the source has deleted records or tombstones that were not copied yet, or the copy cannot keep
+    /// all records.
     #[arg(long)]
     accept_gaps: bool,
     /// Make the checks and show what would be done, without changing anything.
@@ -227,6 +229,7 @@ impl Job<'_> {
             return Ok(ExitCode::SUCCESS);
         }
         let mut records = RecordSource::new(self, &checkpoint, SchemaCopier::prepare(self).await?).await?;
+        let held_back = source::wait_for_held_records(self).await?;
         let (stop, mut writer) = (signals::watch()?, ChunkWriter::new(self, store, checkpoint)?);
         let copied = Box::pin(self.copy(&mut records, &mut writer, &stop)).await;
         let name = &self.destination.name;
@@ -269,7 +272,10 @@ impl Job<'_> {
             eprint_line!("ottla: interrupted; the same command continues the copy");
             return Ok(ExitCode::from(INTERRUPTED));
         }
-        self.name_newer_records(writer.checkpoint()).await;
+        match held_back {
+            Some(problem) => outcome.problems.push(problem),
+            None => self.name_newer_records(writer.checkpoint()).await,
+        }
         settings::name_deferred(self);
         for problem in &outcome.problems {
             eprint_line!("ottla: {problem}");
@@ -312,6 +318,8 @@ impl Job<'_> {
             producer: None,
             next: self.from.offsets_at(source, window.0).await?,
             pending: Vec::new(),
+            is_mixed: starts != ends,
+            backlog_bytes: 0,
             destination_ends: ends,
         })
     }
@@ -324,10 +332,12 @@ impl Job<'_> {
         writer: &mut ChunkWriter<'_>,
         stop: &CancellationToken,
     ) -> anyhow::Result<bool> {
+        let mut pending = Chunk::default();
         if let Some(ranges) = writer.checkpoint().pending_ranges() {
             let mut reader = ChunkReader::begin(records, writer.checkpoint(), ranges).await?;
-            writer.complete_pending(reader.whole().await?).await?;
+            pending = reader.whole().await?;
         }
+        writer.resume(pending).await?;
         let ranges = writer
             .checkpoint()
             .ranges_from_next(&self.args.selected_partitions(self.source)?);
@@ -360,7 +370,7 @@ impl Job<'_> {
         }
     }
 
-    /// Says if the source has records that came too late, or that an open transaction or a delivery delay has held back.
+    /// Says if the source has records that came too late.
     async fn name_newer_records(&self, checkpoint: &Checkpoint) {
         let (Ok(ends), Ok(partitions)) = (
             self.from.end_offsets(self.source).await,
@@ -373,7 +383,7 @@ impl Job<'_> {
             .map(|partition| (ends[partition as usize] - checkpoint.next[partition as usize]).max(0));
         if let newer @ 1.. = newer.sum::<i64>().unsigned_abs() {
             eprint_line!(
-                "ottla: {} has {} more offsets, which are new or held back; the same command copies them",
+                "ottla: {} has {} newer offsets; the same command copies them",
                 self.source.name,
                 units::count(newer)
             );

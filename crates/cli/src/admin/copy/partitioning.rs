@@ -18,7 +18,7 @@ const SAMPLE: (usize, i64) = (32, 200);
 const SAMPLED_KEY_BYTES: u32 = 1024;
 /// How long a warning may take, so that a partition without a leader does not hold up a change.
 const WARNING_TIMEOUT: Duration = Duration::from_secs(5);
-const CHOOSE_HASH: &str = "the source's keys show no single hash, so the copy's producers could look for a key in another \
+const CHOOSE_HASH: &str = "the source's partitions show no single hash, so the copy's producers could look for a key in another \
     partition. Choose --partitioner murmur2 like the Java client, crc32 like librdkafka, or fnv1a like Sarama";
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -60,7 +60,7 @@ impl fmt::Display for Routing {
             Some(KeyHash::Murmur2) => "keys are hashed with murmur2",
             Some(KeyHash::Crc32) => "keys are hashed with crc32",
             Some(KeyHash::Fnv1a) => "keys are hashed with fnv1a",
-            _ => "all records go to one partition",
+            _ => "no key is hashed",
         })
     }
 }
@@ -85,14 +85,13 @@ pub(super) async fn choose(
     let sample = sample_keys(from, source).await?;
     let of_source = single(sample.hash(source.partitions));
     let wanted = chosen_hash(args).or_else(|| single(existing));
-    // Where the keys cannot show a hash, Kafka's own applies.
-    let default = (sample.is_empty() || source.partitions == 1).then_some(KeyHash::Murmur2);
     let routing = Routing {
         keeps_partitions: partitions == source.partitions && (wanted.is_none() || wanted == of_source),
-        hash: wanted.or(of_source).or(default).map(i32::from),
+        hash: wanted.or(of_source).map(i32::from),
     };
+    // A wrong guess would split each key's records. If the sample has no key, the copy stops at the first one that it meets.
     ensure!(
-        routing.keeps_partitions || routing.hash.is_some() || partitions == 1,
+        routing.keeps_partitions || routing.hash.is_some() || partitions == 1 || sample.is_empty(),
         "{CHOOSE_HASH}"
     );
     Ok(routing)

@@ -57,7 +57,8 @@ pub(super) fn new_topic(
     }
     if !args.new_timestamps {
         configs.retain(|key, _| !DEFERRED.contains(&key.as_str()));
-        if has_append_times(source) {
+        // Another cluster's default may be LogAppendTime.
+        if has_append_times(source) || !is_same_cluster {
             configs.insert(TIMESTAMP_TYPE.to_owned(), "CreateTime".to_owned());
         }
     }

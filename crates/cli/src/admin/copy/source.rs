@@ -18,6 +18,37 @@ use crate::printable::eprint_line;
 
 /// A chunk ends after this time, so that a selection with few matches stores and shows its progress too.
 const CHUNK_TIME: Duration = Duration::from_secs(1);
+/// How long the transactions that are open at the start are waited for, and the delay between the checks.
+const TRANSACTION_WAIT: (Duration, Duration) = (Duration::from_secs(5), Duration::from_millis(100));
+
+/// Waits a little until everything that the source has now can be read. Otherwise says what the copy will lack, because an
+/// open transaction also holds back the committed records after it.
+pub(super) async fn wait_for_held_records(job: &Job<'_>) -> anyhow::Result<Option<String>> {
+    let (source, began) = (job.source, Instant::now());
+    let (ends, partitions) = (
+        job.from.end_offsets(source).await?,
+        job.args.selected_partitions(source)?,
+    );
+    loop {
+        let readable = job.from.readable_ends(source).await?;
+        let held = partitions
+            .iter()
+            .map(|&index| (ends[index as usize] - readable[index as usize]).max(0));
+        let held = held.sum::<i64>().unsigned_abs();
+        if held == 0 {
+            return Ok(None);
+        }
+        if began.elapsed() >= TRANSACTION_WAIT.0 {
+            return Ok(Some(format!(
+                "the copy is not complete: an open transaction or a delivery delay has held back {} offsets of {}. Repeat the \
+                 command when it has ended; `ottla transactions list` shows the open ones",
+                units::count(held),
+                source.name
+            )));
+        }
+        tokio::time::sleep(TRANSACTION_WAIT.1).await;
+    }
+}
 
 /// Checks that the source still has everything after the checkpoint, and takes in partitions that were added to it.
 pub(super) async fn check_continuity(job: &Job<'_>, checkpoint: &mut Checkpoint) -> anyhow::Result<()> {

@@ -3,7 +3,7 @@
 mod matches;
 mod printing;
 
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, IsTerminal};
 use std::process::ExitCode;
 
 use anyhow::{Context, bail, ensure};
@@ -14,7 +14,7 @@ use super::bootstrap::BootstrapOptions;
 use super::login::AuthenticatedChannel;
 use super::progress_line::{ProgressLine, share};
 use super::{OutputFormat, admin_client, block_on, failure, response_of, timestamp, units};
-use crate::printable::eprint_line;
+use crate::printable::{eprint_line, printable_record};
 use crate::{signals, standard_output};
 pub(super) use matches::{Matches, is_temporary};
 
@@ -201,7 +201,15 @@ impl FindArgs {
                     eprint_line!("ottla: note: {note}");
                 }
             }
-            let text = response.text + &printing::lines(&response.records);
+            let mut text = response.text + &printing::lines(&response.records);
+            // Only CSV has the control characters of the records.
+            if self.output == FindFormat::Csv && io::stdout().is_terminal() {
+                text = printable_record(
+                    text.trim_start_matches('\u{FEFF}')
+                        .replace("\r\n", "\n")
+                        .as_bytes(),
+                );
+            }
             if !text.is_empty() {
                 line.clear();
                 // A second signal must be able to end a write that blocks.
