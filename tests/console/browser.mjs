@@ -29,7 +29,11 @@ export async function visit(hash, use, { width = 1280, height = 800, theme = "li
     if (!request.url().startsWith(address(broker))) foreign.push(request.url());
   });
   page.on("pageerror", (error) => errors.push(error.message));
-  page.on("console", (message) => message.type() === "error" && errors.push(message.text()));
+  page.on("console", (message) => {
+    // A topic's page may ask for its clients once more while the topic is being deleted.
+    const isLatePoll = message.text().includes("404") && message.location().url.endsWith("/ListClients");
+    if (message.type() === "error" && !isLatePoll) errors.push(message.text());
+  });
   page.on("dialog", (dialog) => {
     errors.push(`a dialog: ${dialog.message()}`);
     return dialog.dismiss();
