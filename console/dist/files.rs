@@ -1,16 +1,16 @@
 // Written by console/build.mjs: the pages' files, each with its path below the broker's address.
 &[
     ConsoleFile {
-        path: "console/app-DLB6GEX6.js",
+        path: "console/app-NT46W5PS.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("app-DLB6GEX6.js"),
+        content: include_bytes!("app-NT46W5PS.js"),
     },
     ConsoleFile {
-        path: "console/chunk-AM7OG5PR.js",
+        path: "console/chunk-HZA3DBNM.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("chunk-AM7OG5PR.js"),
+        content: include_bytes!("chunk-HZA3DBNM.js"),
     },
     ConsoleFile {
         path: "console/chunk-LRVFBV4F.js",
@@ -19,10 +19,10 @@
         content: include_bytes!("chunk-LRVFBV4F.js"),
     },
     ConsoleFile {
-        path: "console/chunk-R2FVP3CC.js",
+        path: "console/chunk-Q4ZQE4TT.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("chunk-R2FVP3CC.js"),
+        content: include_bytes!("chunk-Q4ZQE4TT.js"),
     },
     ConsoleFile {
         path: "console/icon.svg",
@@ -49,16 +49,16 @@
         content: include_bytes!("licences.txt"),
     },
     ConsoleFile {
-        path: "console/other_pages-NSWWRED2.js",
+        path: "console/other_pages-5PYBCNKH.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("other_pages-NSWWRED2.js"),
+        content: include_bytes!("other_pages-5PYBCNKH.js"),
     },
     ConsoleFile {
-        path: "console/start-RI33IX4A.js",
+        path: "console/start-SC7YG4PX.js",
         media_type: "text/javascript; charset=utf-8",
         caching: CachePolicy::Forever,
-        content: include_bytes!("start-RI33IX4A.js"),
+        content: include_bytes!("start-SC7YG4PX.js"),
     },
     ConsoleFile {
         path: "console/start.js",

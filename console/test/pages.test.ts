@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { lines } from "../src/api/client.ts";
+import { Failure, lines } from "../src/api/client.ts";
 import type {
   FetchedRecord,
   FindProgress,
@@ -199,4 +199,9 @@ test("settings are grouped by subject, and a group sees the keys of its type", (
     keys.map((key) => appliesTo("share", key)),
     [true, true, false],
   );
+});
+
+test("a write that too few replicas have confirmed has an unknown outcome", () => {
+  const isUncertain = (code: number): boolean => new Failure("KAFKA", "", { code, message: "" }).isUncertain;
+  assert.deepEqual([7, 19, 20].map(isUncertain), [true, false, true]);
 });

@@ -28,6 +28,7 @@ const RECORDS: Partial<Record<Method, true>> = {
 };
 
 const REQUEST_TIMED_OUT = 7;
+const NOT_ENOUGH_REPLICAS_AFTER_APPEND = 20;
 const POLICY_VIOLATION = 44;
 
 /** A failed call with a readable message. `status` is a gRPC status name, or one of the two below. */
@@ -48,7 +49,8 @@ export class Failure extends Error {
   }
   /** A change that fails like this may have been made. */
   get isUncertain(): boolean {
-    return this.isSilence || this.status === "DEADLINE_EXCEEDED" || this.kafka?.code === REQUEST_TIMED_OUT;
+    const isUnconfirmed = [REQUEST_TIMED_OUT, NOT_ENOUGH_REPLICAS_AFTER_APPEND].includes(this.kafka?.code ?? 0);
+    return this.isSilence || this.status === "DEADLINE_EXCEEDED" || isUnconfirmed;
   }
   /** The thing does not exist, or is no longer the user's to see. The schema registry's codes begin with an HTTP status. */
   get isGone(): boolean {
