@@ -344,7 +344,11 @@ impl GroupRequestHandler<'_> {
         );
         let log_starts = Arc::clone(&self.shard.log_starts);
         let (entry, mut fx) = self.group_or_new(group_id);
-        let (mut changes, reply) = offsets::commit(&group_id.into(), fx.config, &fx.topics.view, now, body);
+        let id = GroupId::from(group_id);
+        let (mut changes, reply) = offsets::commit(&id, fx.config, &fx.topics.view, now, body);
+        if body.generation_id_or_member_epoch >= 0 {
+            entry.unread_resets.drop_outdated(&id, &mut changes, &fx);
+        }
         record_loss::count_in_commits(&mut changes, &entry.offsets, &log_starts);
         let records: Vec<_> = changes.iter().map(GroupStateChange::encode).collect();
         let size: usize = records.iter().map(CoordinatorRecord::size).sum();
@@ -383,7 +387,10 @@ impl GroupRequestHandler<'_> {
             Group::Streams(streams) => streams.check_fetch(group),
         };
         match allowed {
-            Ok(()) => fx.respond_after_commit(token, entry.offsets.fetch(group, pending_policy)),
+            Ok(()) => {
+                entry.unread_resets.note_fetch(group, &fx);
+                fx.respond_after_commit(token, entry.offsets.fetch(group, pending_policy));
+            }
             Err(error) => fx.respond_now(token, replies::fetch_error(group, error)),
         }
     }

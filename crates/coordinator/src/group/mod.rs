@@ -48,6 +48,7 @@ mod tests;
 mod timers;
 mod topics;
 mod transactional_commit;
+mod unread_resets;
 mod views;
 
 pub use assignor::{Assignment, AssignorKind, GroupSpec, MemberSpec};

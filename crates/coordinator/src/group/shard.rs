@@ -23,6 +23,7 @@ use super::{
     streams::StreamsGroup,
     timers::{TimerKey, TimerQueue},
     topics::TopicsView,
+    unread_resets::UnreadResets,
     views::GroupKind,
 };
 use crate::runtime::EventTime;
@@ -96,6 +97,7 @@ pub(super) struct GroupWithOffsets {
     pub(super) retained_while_vacant: bool,
     /// The topics that the members subscribed to when they last changed, in order.
     pub(super) subscribed: Vec<Arc<str>>,
+    pub(super) unread_resets: UnreadResets,
 }
 
 impl GroupWithOffsets {
@@ -106,6 +108,7 @@ impl GroupWithOffsets {
             offsets: GroupOffsets::default(),
             retained_while_vacant: false,
             subscribed: Vec::new(),
+            unread_resets: UnreadResets::default(),
         }
     }
 

@@ -25,7 +25,7 @@ use super::{
 };
 
 /// How long removed members may take to notice it. This is the default of `max.poll.interval.ms`.
-const REMOVAL_FENCE_MS: u64 = 300_000;
+pub(super) const REMOVAL_FENCE_MS: u64 = 300_000;
 
 /// Why a Kafka Streams application cannot start.
 pub(super) const STREAMS_IS_PAUSED: &str =
@@ -40,6 +40,8 @@ pub struct OffsetReset {
     pub planned_on: BTreeMap<(String, i32), Option<i64>>,
     /// Without it, a group whose members would have to be removed gets NON_EMPTY_GROUP.
     pub remove_members: bool,
+    /// Whether the new offsets are where every member is anyway, so that none has to notice them.
+    pub moves_nobody: bool,
 }
 
 impl OffsetReset {
@@ -201,7 +203,8 @@ impl GroupRequestHandler<'_> {
         let (body, token) = (&reset.commit, self.token);
         let id = GroupId::from(body.group_id.as_str());
         let topics = body.topics.iter().map(|topic| topic.name.as_str());
-        let is_running = self.member_activity(id.as_str(), topics).removed_by_reset > 0;
+        let is_running =
+            !reset.moves_nobody && self.member_activity(id.as_str(), topics).removed_by_reset > 0;
         let (entry, mut fx) = self.group_or_new(id.as_str());
         let allowed = match entry.group {
             Group::Share(_) => Err(ErrorCode::GroupIdNotFound),
@@ -210,6 +213,9 @@ impl GroupRequestHandler<'_> {
         };
         if let Err(error) = allowed {
             return fx.respond_after_commit(token, replies::commit_error(body, error));
+        }
+        if entry.group.members() > 0 && !reset.moves_nobody {
+            entry.unread_resets.add(body, &fx);
         }
         if is_running {
             entry.remove_all_members(&mut fx);

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use coordinator::group::{GroupReply, GroupRequest, MemberActivity, SpecialMembers};
+use coordinator::group::{GroupKind, GroupReply, GroupRequest, MemberActivity, SpecialMembers};
 use metadata::configs::{PAUSED_TOPICS_KEY, PausedTopics};
+use protocol::grpc::v1::reset_group_offsets_request::To;
 use protocol::grpc::v1::{
     AlterConfig, AlterConfigsRequest, AlterConfigsResource, ConfigOp, ConfigResourceType,
     DescribeGroupRequest, DescribeGroupResponse, GroupPause, KafkaError, PauseGroupRequest,
-    PauseGroupResponse,
+    PauseGroupResponse, ResetGroupOffsetsRequest, ResetOffset, ResetPlan,
 };
 use protocol::{ErrorCode, REDRIVE_GROUP_PREFIX};
 use security::acl::Operation;
@@ -108,6 +109,42 @@ fn plan(
     })
 }
 
+/// The offsets that a pause must store first. In a partition without one, a consumer with `auto.offset.reset=latest` would
+/// skip what is written during the pause. The broker knows that consumer's position only if the partition is empty.
+fn missing_offsets(
+    request: &PauseGroupRequest,
+    group: &DescribeGroupResponse,
+) -> Result<Vec<ResetOffset>, String> {
+    let at_risk = group.offsets.iter().filter(|offset| {
+        group.group_type != GroupKind::Share.name()
+            && offset.committed_offset.is_none()
+            && (request.topics.is_empty() || request.topics.contains(&offset.topic))
+    });
+    let (empty, others): (Vec<_>, Vec<_>) = at_risk.partition(|offset| offset.lag == Some(0));
+    if !others.is_empty() {
+        let options = others
+            .chunk_by(|one, next| one.topic == next.topic)
+            .map(|offsets| {
+                let partitions = Vec::from_iter(offsets.iter().map(|offset| offset.partition.to_string()));
+                format!("--topic {}:{}", offsets[0].topic, partitions.join(","))
+            });
+        return Err(format!(
+            "group {id} has no committed offset in some partitions, so its consumers might skip what is written to them during \
+             the pause. Wait for their first commit, or set the offsets with `ottla groups reset-offsets {id} {} --to-latest \
+             --remove-members --execute`. Use --to-earliest instead if they still have to read the records that are there",
+            Vec::from_iter(options).join(" "),
+            id = request.group_id
+        ));
+    }
+    let offsets = empty.into_iter().map(|offset| ResetOffset {
+        topic: offset.topic.clone(),
+        partition: offset.partition,
+        after: offset.end_offset,
+        ..ResetOffset::default()
+    });
+    Ok(offsets.collect())
+}
+
 fn warnings(
     request: &PauseGroupRequest,
     before: Option<&PausedTopics>,
@@ -188,10 +225,12 @@ impl CallerScopedBrokerService {
                 return Err(error);
             }
         }
+        let mut missing = Vec::new();
         if !request.resume {
             if !group.pause_refusal.is_empty() {
                 return Err(invalid(group.pause_refusal));
             }
+            missing = missing_offsets(request, &group).map_err(invalid)?;
             let view = self.view();
             for topic in &request.topics {
                 view.topic_named(topic, Operation::Describe)
@@ -202,25 +241,11 @@ impl CallerScopedBrokerService {
             }
         }
         let (change, after) = plan(before.as_ref(), request).map_err(invalid)?;
-        let alter = AlterConfigsRequest {
-            resources: vec![AlterConfigsResource {
-                resource_type: ConfigResourceType::Group.into(),
-                resource_name: id.clone(),
-                configs: vec![change],
-            }],
-            validate_only: !request.execute,
-            ..AlterConfigsRequest::default()
-        };
-        let reply = self.alter_configs(alter, Instant::now() + TIMEOUT).await;
-        let reply = reply.map_err(|error| kafka_error(error.code(), error.to_string()))?;
-        if let Some(error) = reply
-            .resources
-            .into_iter()
-            .filter_map(|result| result.error)
-            .find(|error| error.code != 0)
-        {
-            return Err(error);
+        if request.execute && !missing.is_empty() {
+            self.store_pause(id, change.clone(), false).await?;
+            self.store_missing_offsets(id, missing).await?;
         }
+        self.store_pause(id, change, request.execute).await?;
         let mut pause = after.map(|after| to_wire(&after, group.members.len()));
         self.hide_paused_topics(&mut pause);
         Ok(PauseGroupResponse {
@@ -228,6 +253,51 @@ impl CallerScopedBrokerService {
             pause,
             warnings: warnings(request, before.as_ref(), &group),
         })
+    }
+
+    async fn store_missing_offsets(&self, group: &str, offsets: Vec<ResetOffset>) -> Result<(), KafkaError> {
+        let topic_ids = offsets
+            .iter()
+            .map(|offset| (offset.topic.clone(), self.topic_id_text(&offset.topic)));
+        let topic_ids = topic_ids.collect();
+        let request = ResetGroupOffsetsRequest {
+            group_id: group.to_owned(),
+            to: Some(To::Plan(ResetPlan { offsets, topic_ids })),
+            execute: true,
+            ..ResetGroupOffsetsRequest::default()
+        };
+        let response = self.reset_group_offsets(request, ForwardingPolicy::Cluster).await;
+        let mut errors = response
+            .error
+            .into_iter()
+            .chain(response.offsets.into_iter().filter_map(|offset| offset.error));
+        let Some(error) = errors.find(|error| error.code != 0) else {
+            return Ok(());
+        };
+        let why = match code_of(&error) {
+            ErrorCode::NonEmptyGroup => "one of them has just got a record, so try again",
+            _ => error.message.as_str(),
+        };
+        let message = format!(
+            "group {group} was not paused, because its offsets in empty partitions could not be stored: {why}"
+        );
+        Err(KafkaError { message, ..error })
+    }
+
+    async fn store_pause(&self, group: &str, change: AlterConfig, execute: bool) -> Result<(), KafkaError> {
+        let alter = AlterConfigsRequest {
+            resources: vec![AlterConfigsResource {
+                resource_type: ConfigResourceType::Group.into(),
+                resource_name: group.to_owned(),
+                configs: vec![change],
+            }],
+            validate_only: !execute,
+            ..AlterConfigsRequest::default()
+        };
+        let reply = self.alter_configs(alter, Instant::now() + TIMEOUT).await;
+        let reply = reply.map_err(|error| kafka_error(error.code(), error.to_string()))?;
+        let mut errors = reply.resources.into_iter().filter_map(|result| result.error);
+        errors.find(|error| error.code != 0).map_or(Ok(()), Err)
     }
 
     pub(super) fn hide_paused_topics(&self, pause: &mut Option<GroupPause>) {

@@ -137,18 +137,15 @@ impl CallerScopedBrokerService {
         {
             return Err(failed(ErrorCode::CoordinatorLoadInProgress));
         }
-        let mut offsets = match to {
-            To::Plan(plan) => self.planned_offsets(plan, to).await?,
-            _ => {
-                self.new_offsets(
-                    self.selected(request, &described, &committed),
-                    to,
-                    request,
-                    &committed,
-                )
-                .await
-            }
+        let (mut offsets, are_empty) = if let To::Plan(plan) = to {
+            self.planned_offsets(plan, to).await?
+        } else {
+            let selected = self.selected(request, &described, &committed);
+            (self.new_offsets(selected, to, request, &committed).await, false)
         };
+        // An empty partition has only one position.
+        let moves_nobody =
+            are_empty && !request.remove_members && offsets.iter().all(|offset| offset.before.is_none());
         let topics = BTreeSet::from_iter(offsets.iter().map(|offset| offset.topic.clone()));
         let members = self
             .members_for_reset(group, topics.iter().cloned().collect())
@@ -194,6 +191,7 @@ impl CallerScopedBrokerService {
             let options = ResetOptions {
                 is_planned,
                 remove_members: request.remove_members,
+                moves_nobody,
             };
             self.commit_reset(group, &mut offsets, options).await?;
         }
@@ -229,7 +227,7 @@ impl CallerScopedBrokerService {
     }
 
     /// Empty if the topic does not exist.
-    fn topic_id_text(&self, topic: &str) -> String {
+    pub(super) fn topic_id_text(&self, topic: &str) -> String {
         self.image()
             .topic(topic)
             .map_or_default(|topic| topic.id.to_string())
@@ -260,8 +258,12 @@ impl CallerScopedBrokerService {
         offsets.collect()
     }
 
-    /// The offsets of a plan, if they still exist in the same topics.
-    async fn planned_offsets(&self, plan: &ResetPlan, to: &To) -> Result<Vec<ResetOffset>, KafkaError> {
+    /// The offsets of a plan, if they still exist in the same topics, and whether all its partitions are empty.
+    async fn planned_offsets(
+        &self,
+        plan: &ResetPlan,
+        to: &To,
+    ) -> Result<(Vec<ResetOffset>, bool), KafkaError> {
         let planned: BTreeMap<_, _> = plan
             .offsets
             .iter()
@@ -270,6 +272,9 @@ impl CallerScopedBrokerService {
         let bounds = self
             .bounds(&Vec::from_iter(planned.keys().cloned()), to, false)
             .await;
+        let are_empty = bounds
+            .iter()
+            .all(|bounds| bounds.earliest.offset == bounds.latest.offset);
         let offsets = planned.into_values().zip(bounds).map(|(offset, bounds)| {
             let (topic, name) = (
                 &offset.topic,
@@ -300,7 +305,7 @@ impl CallerScopedBrokerService {
                 }),
             }
         });
-        offsets.collect()
+        Ok((offsets.collect::<Result<_, _>>()?, are_empty))
     }
 
     /// The partitions whose offsets the reset request selects.

@@ -24,6 +24,8 @@ pub(super) struct ResetOptions {
     /// Whether each offset's `before` must still hold.
     pub(super) is_planned: bool,
     pub(super) remove_members: bool,
+    /// See [`OffsetReset::moves_nobody`].
+    pub(super) moves_nobody: bool,
 }
 
 fn has_members(group: &str) -> KafkaError {
@@ -80,6 +82,7 @@ impl CallerScopedBrokerService {
                 .map(|offset| ((offset.topic.clone(), offset.partition), offset.before))
                 .collect(),
             remove_members: options.remove_members,
+            moves_nobody: options.moves_nobody,
         };
         let response = match self
             .call_group_coordinator(9, GroupRequest::ResetOffsets(Box::new(reset)))

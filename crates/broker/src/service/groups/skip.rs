@@ -198,6 +198,7 @@ impl CallerScopedBrokerService {
         let options = ResetOptions {
             is_planned: true,
             remove_members: request.remove_members,
+            moves_nobody: false,
         };
         self.commit_reset(group, &mut commit, options).await?;
         commit[0].error.take().map_or(Ok(response), Err)

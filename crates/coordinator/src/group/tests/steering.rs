@@ -51,6 +51,7 @@ fn reset(bench: &mut Bench, plan: Option<i64>, offset: i64, remove_members: bool
         commit: commit("", -1, "t", offset),
         planned_on: BTreeMap::from_iter(plan.map(|before| (("t".to_owned(), 0), Some(before)))),
         remove_members,
+        moves_nobody: false,
     };
     error_of(&bench.ask(9, GroupRequest::ResetOffsets(Box::new(reset))))
 }
@@ -146,6 +147,34 @@ fn removed_members_cannot_undo_a_reset() {
         assert_eq!(reset(&mut bench, None, 4, false), ErrorCode::None);
         bench.pass(300_000);
         assert_eq!(commits(&mut bench, "", -1, 5), ErrorCode::None);
+    }
+}
+
+#[test]
+fn a_reset_takes_precedence_over_commits_until_a_consumer_has_fetched_it() {
+    for is_fetched in [true, false] {
+        let mut bench = bench();
+        pause(&mut bench, &["t"]);
+        let member = bench.completing(1).remove(0);
+        assert_eq!(syncs(&mut bench, &member, 1), 0);
+        assert_eq!(reset(&mut bench, None, 3, false), ErrorCode::None);
+        for _ in 0..2 {
+            assert_eq!(commits(&mut bench, &member, 1, 50), ErrorCode::None);
+            assert_eq!(bench.committed("t"), 3);
+        }
+        pause(&mut bench, &[]);
+        assert_eq!(rebalances(&mut bench, &member, 1), 1);
+        assert_eq!(commits(&mut bench, &member, 2, 50), ErrorCode::None);
+        if is_fetched {
+            assert_eq!(bench.committed("t"), 3);
+        } else {
+            for _ in 0..300 {
+                bench.pass(1_000);
+                assert_eq!(beats(&mut bench, &member, 2), ErrorCode::None);
+            }
+        }
+        assert_eq!(commits(&mut bench, &member, 2, 4), ErrorCode::None);
+        assert_eq!(bench.committed("t"), 4);
     }
 }
 
