@@ -168,6 +168,51 @@ def test_a_member_that_is_busy_during_a_rewind_cannot_undo_it(cluster: Cluster, 
         application.wait_until_read(dict.fromkeys([*application.sent, "hold"], 1))
 
 
+@pytest.mark.parametrize("kind", ["eager", "consumer"])
+def test_a_member_that_repeats_its_last_commit_cannot_undo_a_rewind_during_a_pause(cluster: Cluster, kind: str) -> None:
+    with Application(cluster, f"repeats-{kind}") as application:
+        commits = []
+
+        def consume():
+            settings, positions = application.settings(LIBRDKAFKA[kind], 0) | {"enable.auto.commit": False, "log_level": 0}, {}
+            with contextlib.closing(Consumer(settings)) as consumer:
+                consumer.subscribe([application.name])
+                while not application.stop.is_set():
+                    for record in consumer.consume(100, 0.05):
+                        application.received.append(record.value().decode())
+                        positions[record.partition()] = TopicPartition(record.topic(), record.partition(), record.offset() + 1)
+                    with contextlib.suppress(KafkaException):
+                        commits.append(consumer.commit(offsets=list(positions.values()), asynchronous=False))
+
+        first = application.send("first")
+        application.run(consume)
+        application.wait_until_read(dict.fromkeys(first, 1))
+        application.groups("pause")
+        application.groups("reset-offsets", "--to-earliest", "--execute")
+        commits.clear()
+        wait_for("late commits", lambda: len(commits) > 2)
+        assert column(cluster, f"groups lag {application.name}", "committed_offset") == [0] * PARTITIONS
+        application.groups("resume")
+        application.wait_until_read(dict.fromkeys(first, 2))
+
+
+def test_a_pause_keeps_the_place_in_partitions_without_a_commit(cluster: Cluster) -> None:
+    with Application(cluster, "idle") as application:
+        cluster.ottla("produce", "idle", "--partition=0", text="before the group\n")
+        application.add_librdkafka(CLASSIC | {"auto.offset.reset": "latest"})
+        application.wait_for_members(1)
+        assert "--topic idle:0 --to-latest" in application.groups("pause", check=False).stderr
+        application.groups("reset-offsets", "--topic=idle:0", "--to-latest", "--remove-members", "--execute")
+        application.wait_for_members(1)
+        members = column(cluster, "groups describe idle", "member")
+        application.groups("pause")
+        assert column(cluster, "groups describe idle", "member") == members
+        held = application.send("held")
+        assert column(cluster, "groups lag idle", "lag") == [3] * PARTITIONS
+        application.groups("resume")
+        application.wait_until_read(dict.fromkeys(held, 1))
+
+
 @pytest.mark.parametrize("kind", ["cooperative", "consumer"])
 def test_one_topic_is_paused_while_the_others_are_read(cluster: Cluster, kind: str) -> None:
     with Application(cluster, f"part-{kind}") as application:
@@ -197,15 +242,18 @@ def test_a_share_group_is_paused_but_not_reset_while_it_runs(cluster: Cluster) -
 
         ottla(cluster, "configs alter --group shared --set share.auto.offset.reset=earliest")
         application.run(consume)
+        wait_for("the waiting reader to be listed", lambda: cluster.rows("clients", "--topic=shared"))
         first = application.send("first")
         application.wait_until_read(dict.fromkeys(first, 1))
         application.groups("pause")
+        # These end a fetch that was already waiting.
+        application.send("last")
         second = application.send("second")
         assert "would be refused" in application.groups("reset-offsets", "--to-earliest").stderr
         assert "has members" in application.groups("reset-offsets", "--to-earliest", "--remove-members", "--execute", check=False).stderr
-        assert sum(column(cluster, "groups lag shared", "lag")) == len(second) and sorted(application.received) == first
+        assert sum(column(cluster, "groups lag shared", "lag")) >= len(second) and set(second).isdisjoint(application.received)
         application.groups("resume")
-        application.wait_until_read(dict.fromkeys(first + second, 1))
+        application.wait_until_read(dict.fromkeys(application.sent, 1))
 
 
 def test_a_transaction_of_a_removed_member_cannot_undo_a_rewind(cluster: Cluster) -> None:
@@ -378,3 +426,11 @@ def test_concurrent_redrives_send_each_letter_once_and_lost_letters_can_be_disca
         assert column(cluster, "groups redrive letters --all --discard --execute", "discarded") == [1]
         assert "nothing to send back" in cluster.ottla("groups", "redrive", "letters", "--all").stderr
         assert "sends all of them again" in cluster.ottla("groups", "delete", "ottla-redrive-letters").stderr
+
+
+@pytest.mark.slow
+def test_a_deletion_says_that_the_clients_of_a_lost_broker_are_unknown() -> None:
+    with started(3) as cluster:
+        ottla(cluster, "topics create orders --partitions 1")
+        cluster.kill(3)
+        assert "others may be missing (broker 3" in cluster.ottla("topics", "delete", "orders").stderr

@@ -66,11 +66,11 @@ async fn handle(request: &RequestContext, message: ShareFetchRequest) -> Result<
     {
         API.count_error(error);
     }
-    count_topics(request, &response);
+    count_topics(request, &response, message.share_session_epoch == 0);
     Ok(response)
 }
 
-fn count_topics(request: &RequestContext, response: &ShareResponse) {
+fn count_topics(request: &RequestContext, response: &ShareResponse, opens_session: bool) {
     let mut reads = response
         .partitions
         .iter()
@@ -79,8 +79,8 @@ fn count_topics(request: &RequestContext, response: &ShareResponse) {
     while let Some(topic) = reads.peek().map(|(tp, _)| tp.topic_id) {
         let of_topic = std::iter::from_fn(|| reads.next_if(|(tp, _)| tp.topic_id == topic));
         let bytes = of_topic.map(|(_, result)| result.delivery.size()).sum();
-        // An acknowledgement gets a result whatever its topic is, so only delivered records show a use.
-        if bytes > 0 {
+        // An acknowledgement gets a result whatever its topic is. The request that opens a session carries none.
+        if bytes > 0 || opens_session {
             request.count_topic(&TopicRef::Id(topic), Direction::Read, bytes, Instant::now());
         }
     }

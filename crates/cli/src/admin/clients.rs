@@ -9,6 +9,7 @@ use protocol::grpc::v1::{
     ListClientsRequest, ListClientsResponse,
 };
 use serde_json::{Value, json};
+use tonic::Code;
 
 use super::{
     AuthenticatedAdminClient, ConnectionArgs, OutputFormat, OutputTable, incomplete, or_none, output,
@@ -115,6 +116,16 @@ impl ClientsArgs {
     }
 }
 
+/// The topic does not exist, or the user may not see its clients.
+#[derive(Debug)]
+pub(super) struct ListRefused(String);
+
+impl std::fmt::Display for ListRefused {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(&self.0)
+    }
+}
+
 async fn list(
     client: &mut AuthenticatedAdminClient,
     selector: ClientSelector,
@@ -126,7 +137,12 @@ async fn list(
         grouping: grouping.into(),
         ..ListClientsRequest::default()
     };
-    let listed = response_of(client.list_clients(request).await)?;
+    let listed = match client.list_clients(request).await {
+        Err(status) if matches!(status.code(), Code::NotFound | Code::PermissionDenied) => {
+            return Err(anyhow::Error::msg(ListRefused(status.message().to_owned())));
+        }
+        reply => response_of(reply)?,
+    };
     ensure!(
         listed.remembered_seconds.is_some(),
         "the broker's version does not record the clients of topics"

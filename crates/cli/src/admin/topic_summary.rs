@@ -94,23 +94,36 @@ pub(super) async fn print(channel: &AuthenticatedChannel, topics: &[TopicDescrip
     offsets
 }
 
-/// Names the writers and readers of topics that are about to be deleted. If there are any, a person at a terminal must confirm.
+/// Names the writers and readers of topics that are about to be deleted. If there are any, or some may be missing, a
+/// person at a terminal must confirm.
 pub(super) async fn confirm_deletion(
     admin: &AuthenticatedAdminClient,
     topics: &[String],
     yes: bool,
 ) -> anyhow::Result<()> {
     let lookups = stream::iter(topics).map(|topic| in_time(clients::of_topic(admin.clone(), topic)));
-    // The deletion itself reports a missing topic or permission.
     let found: Vec<_> = lookups.buffered(CONCURRENT_TOPICS).collect().await;
     let mut is_used = false;
     for (topic, listed) in topics.iter().zip(found) {
-        if let Some(listed) = listed.ok().filter(|listed| !listed.clients.is_empty()) {
-            eprint_line!("warning: topic {topic} has been in use");
-            eprint_line!("  Writers: {}", listed.writers);
-            eprint_line!("  Readers: {}", listed.readers);
-            is_used = true;
+        match listed {
+            // The deletion itself reports a missing topic or permission.
+            Err(error) if error.is::<clients::ListRefused>() => continue,
+            Err(error) => {
+                eprint_line!("warning: topic {topic} may be in use, because its clients are unknown: {error}")
+            }
+            Ok(listed) if listed.clients.is_empty() && listed.unavailable.is_empty() => continue,
+            Ok(listed) => {
+                let verb = if listed.clients.is_empty() {
+                    "may be"
+                } else {
+                    "has been"
+                };
+                eprint_line!("warning: topic {topic} {verb} in use");
+                eprint_line!("  Writers: {}", listed.writers);
+                eprint_line!("  Readers: {}", listed.readers);
+            }
         }
+        is_used = true;
     }
     super::confirm_at_terminal(yes || !is_used)
 }
