@@ -1,7 +1,7 @@
 //! Decides whether one broker can be stopped without making anything unavailable.
 //!
-//! Missing information never counts as safe. A broker that does not respond counts as down before it is fenced, and without an
-//! active controller there is no answer.
+//! Missing information never counts as safe. A broker that does not respond counts as down before it is fenced, a controller counts
+//! only if it responds during the check, and without an active controller there is no answer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,18 +9,21 @@ use std::time::Duration;
 
 use metadata::PartitionRegistration;
 use protocol::BrokerId;
+use protocol::grpc::DISK_PROBLEM_PREFIX;
 use protocol::grpc::v1::{
-    CheckRestartRequest, CheckRestartResponse, ControllerNode, DescribeBrokerRequest, RestartObstacle,
+    CheckRestartRequest, CheckRestartResponse, DescribeBrokerRequest, DescribeQuorumReply,
+    DiagnoseBrokerResponse, RestartObstacle,
 };
 use security::acl::Operation;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout_at};
 use tonic::Status;
 
-use super::{describe, log_directories, whole};
+use super::{log_directories, whole};
 use broker::service::{CallerScopedBrokerService, ForwardingPolicy, fan_out};
 
 /// How long the check waits for the other brokers and the active controller.
 const TIMEOUT: Duration = Duration::from_secs(3);
+const PAUSE: Duration = Duration::from_millis(50);
 const MAX_OBSTACLES: usize = 100;
 
 /// What the loss of a broker does to a partition.
@@ -41,9 +44,11 @@ impl Effect {
     }
 }
 
+/// `diagnosis` is that of the broker in question. It may fail, because a broker that hangs needs its restart.
 pub(super) async fn check(
     service: &CallerScopedBrokerService,
     request: CheckRestartRequest,
+    diagnosis: impl Future<Output = Result<DiagnoseBrokerResponse, Status>>,
 ) -> Result<CheckRestartResponse, Status> {
     service.known_view()?;
     let (image, id) = (whole(service)?, BrokerId(request.broker_id));
@@ -65,8 +70,12 @@ pub(super) async fn check(
             Ok(log_directories::describe_broker(service, request, ForwardingPolicy::Cluster).await?)
         },
     );
-    let (probes, quorum) = tokio::join!(probes, service.describe_quorum(deadline));
-    let Some(quorum) = quorum.ok().filter(|quorum| quorum.leader_id >= 0) else {
+    let (probes, quorum, diagnosis) = tokio::join!(
+        probes,
+        observe_quorum(service, deadline),
+        timeout_at(deadline, diagnosis)
+    );
+    let Some((voters, mut following)) = quorum else {
         return Ok(CheckRestartResponse {
             summary: format!(
                 "No. No controller is active, so no other broker could take over from broker {id}."
@@ -74,10 +83,22 @@ pub(super) async fn check(
             ..CheckRestartResponse::default()
         });
     };
-    let running: BTreeSet<BrokerId> = probes
+    let mut running: BTreeSet<BrokerId> = probes
         .into_iter()
         .filter_map(|(other, probe)| probe.ok().map(|_| other))
         .collect();
+    let diagnosis = diagnosis.ok().and_then(Result::ok).unwrap_or_default();
+    // A node with a stalled disk stays in the ISR and the quorum for a while, but acknowledges nothing.
+    for peer in diagnosis.brokers.iter().chain(&diagnosis.controllers) {
+        if peer
+            .failure
+            .as_ref()
+            .is_some_and(|failure| failure.reason.starts_with(DISK_PROBLEM_PREFIX))
+        {
+            running.remove(&BrokerId(peer.node_id));
+            following.remove(&BrokerId(peer.node_id));
+        }
+    }
 
     // The probes may have taken seconds.
     let image = whole(service)?;
@@ -115,16 +136,31 @@ pub(super) async fn check(
         )
     });
     let mut harms: Vec<String> = harms.collect();
-    if loses_majority(&describe::controllers(&quorum), id) {
+    // A node with both roles takes its controller with it.
+    let is_stopping = |node: &BrokerId| {
+        image
+            .brokers
+            .get(node)
+            .is_some_and(|broker| broker.in_controlled_shutdown)
+    };
+    following.retain(|node| *node != id && !is_stopping(node));
+    if following.len() * 2 <= voters {
         harms.push("the controllers would have no majority".to_owned());
     }
-    let summary = if harms.is_empty() {
-        format!("Yes. Without broker {id}, every partition still has enough in-sync replicas.")
+    let rejected_files = diagnosis.process.unwrap_or_default().rejected_files;
+    let summary = if !rejected_files.is_empty() {
+        let reasons = rejected_files.join("; ");
+        format!(
+            "No. Broker {id} has rejected a changed file, which a restart would read: {}.",
+            reasons.trim_end_matches('.')
+        )
+    } else if harms.is_empty() {
+        format!("Yes. Without broker {id}, its partitions still have enough in-sync replicas.")
     } else {
         format!("No. Without broker {id}, {}.", harms.join(", and "))
     };
     Ok(CheckRestartResponse {
-        safe: harms.is_empty(),
+        safe: harms.is_empty() && rejected_files.is_empty(),
         summary,
         obstacles,
     })
@@ -137,7 +173,8 @@ fn effect_on(
     running: &BTreeSet<BrokerId>,
     min_isr: impl FnOnce() -> usize,
 ) -> Option<Effect> {
-    if !partition.isr.contains(&stopped) {
+    // A replica that is out of sync counts too, because a partition that lacks replicas is waiting for it.
+    if !partition.replicas.contains(&stopped) {
         return None;
     }
     match partition.isr.iter().filter(|id| running.contains(id)).count() {
@@ -146,30 +183,64 @@ fn effect_on(
     }
 }
 
-/// Whether `stopped` is also a voter, without which the reachable ones are no majority.
-fn loses_majority(voters: &[ControllerNode], stopped: BrokerId) -> bool {
-    let left = voters
-        .iter()
-        .filter(|voter| voter.node_id != stopped.get() && !voter.unreachable);
-    voters.iter().any(|voter| voter.node_id == stopped.get()) && left.count() * 2 <= voters.len()
+/// The number of voters, and those that are seen to follow the active controller. It is `None` if no controller is active.
+async fn observe_quorum(
+    service: &CallerScopedBrokerService,
+    deadline: Instant,
+) -> Option<(usize, BTreeSet<BrokerId>)> {
+    let describe = async || {
+        let quorum = service.describe_quorum(deadline + TIMEOUT).await.ok()?;
+        (quorum.leader_id >= 0).then_some(quorum)
+    };
+    let first = timeout_at(deadline, describe()).await.ok()??;
+    loop {
+        let later = describe().await?;
+        let following = following_since(&first, &later);
+        if following.len() == later.voters.len() || Instant::now() >= deadline {
+            return Some((later.voters.len(), following));
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// The active controller, and the voters that have responded to it since `first` and have all that was written by then.
+fn following_since(first: &DescribeQuorumReply, later: &DescribeQuorumReply) -> BTreeSet<BrokerId> {
+    let started_ms = first.voters.iter().map(|voter| voter.last_seen_ms).max();
+    let following = later.voters.iter().filter(|voter| {
+        voter.node_id == later.leader_id
+            || (Some(voter.last_seen_ms) > started_ms && voter.log_end_offset >= first.log_end_offset)
+    });
+    following.map(|voter| BrokerId(voter.node_id)).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use protocol::grpc::v1::QuorumMember;
+
     use super::*;
 
+    fn quorum(voters: [(i32, i64, i64); 4]) -> DescribeQuorumReply {
+        let voters = voters.map(|(node_id, log_end_offset, last_seen_ms)| QuorumMember {
+            node_id,
+            log_end_offset,
+            last_seen_ms,
+            ..QuorumMember::default()
+        });
+        DescribeQuorumReply {
+            leader_id: 1,
+            log_end_offset: 9,
+            voters: voters.into(),
+            ..DescribeQuorumReply::default()
+        }
+    }
+
     #[test]
-    fn only_a_needed_voter_endangers_the_quorum() {
-        let voters = |silent| {
-            [1, 2, 3].map(|node_id| ControllerNode {
-                node_id,
-                unreachable: node_id == silent,
-                ..ControllerNode::default()
-            })
-        };
-        assert!(!loses_majority(&voters(0), BrokerId(1)));
-        assert!(loses_majority(&voters(2), BrokerId(1)));
-        assert!(!loses_majority(&voters(2), BrokerId(2)) && !loses_majority(&voters(2), BrokerId(4)));
-        assert!(loses_majority(&voters(0)[..1], BrokerId(1)));
+    fn a_voter_that_has_just_died_or_that_lags_does_not_count() {
+        let first = quorum([(1, 9, 1_000), (2, 8, 990), (3, 9, 990), (4, 2, 990)]);
+        let later = quorum([(1, 9, 1_200), (2, 9, 1_190), (3, 9, 990), (4, 3, 1_190)]);
+        assert_eq!(
+            following_since(&first, &later),
+            BTreeSet::from([BrokerId(1), BrokerId(2)])
+        );
     }
 }

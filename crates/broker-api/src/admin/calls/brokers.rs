@@ -3,19 +3,27 @@
 use protocol::BrokerId;
 use protocol::grpc::v1::{
     AdminDrainBrokerRequest, AdminDrainBrokerResponse, AdminUnregisterBrokerRequest,
-    AdminUnregisterBrokerResponse, DescribeBrokerRequest, DescribeBrokerResponse, DescribeListenerRequest,
-    DescribeListenerResponse, DiagnoseBrokerRequest, DiagnoseBrokerResponse, DrainBrokerRequest,
-    ListBrokersRequest, ListBrokersResponse, RemoveAsideReplicaRequest, RemoveAsideReplicaResponse,
-    ShutdownBrokerRequest, ShutdownBrokerResponse, UnregisterBrokerRequest,
+    AdminUnregisterBrokerResponse, CheckRestartRequest, CheckRestartResponse, DescribeBrokerRequest,
+    DescribeBrokerResponse, DescribeListenerRequest, DescribeListenerResponse, DiagnoseBrokerRequest,
+    DiagnoseBrokerResponse, DrainBrokerRequest, ListBrokersRequest, ListBrokersResponse,
+    RemoveAsideReplicaRequest, RemoveAsideReplicaResponse, ShutdownBrokerRequest, ShutdownBrokerResponse,
+    UnregisterBrokerRequest,
 };
 use security::acl::Operation;
 use tonic::Status;
 
 use super::AdminCall;
-use crate::admin::{QUERY_TIMEOUT, denied, describe, log_directories, refused, timeout, whole};
+use crate::admin::{QUERY_TIMEOUT, denied, describe, log_directories, refused, restart, timeout, whole};
 use broker::service::ServiceError;
 
-pub(super) use crate::admin::restart::check as check_restart;
+pub(super) async fn check_restart(
+    call: &AdminCall<'_>,
+    request: CheckRestartRequest,
+) -> Result<CheckRestartResponse, Status> {
+    let broker_id = request.broker_id;
+    let diagnosis = diagnose_broker(call, DiagnoseBrokerRequest { broker_id });
+    restart::check(call, request, diagnosis).await
+}
 
 pub(super) fn describe_listener(
     call: &AdminCall<'_>,
