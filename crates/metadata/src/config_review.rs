@@ -8,8 +8,8 @@ use human_units::setting::with_unit;
 use protocol::{BrokerId, TopicName};
 
 use crate::configs::{
-    ConfigScope, ConfigType, IGNORED_CONFIGS, NodeDefaults, PinnedDefaults, TopicSettings, config_kind,
-    stored_topic_key, stored_value, topic_keys,
+    ConfigScope, ConfigType, IGNORED_CONFIGS, NodeDefaults, PinnedDefaults, TIERING_KEY, TopicSettings,
+    TopicTierSettings, config_kind, stored_topic_key, stored_value, topic_keys,
 };
 use crate::{ClusterImage, ConfigResource, config_warnings};
 
@@ -82,16 +82,14 @@ impl ConfigChange {
     }
 
     fn applied_to(&self, image: &ClusterImage, scope: ConfigScope) -> ClusterImage {
-        let pinned = PinnedDefaults::of(image, &self.resource);
+        let stored =
+            |(key, value): (&String, &Option<String>)| (stored_topic_key(key).to_owned(), value.clone());
+        let mut values = self.values.iter().map(stored).collect();
+        PinnedDefaults::complete_changes(image, &self.resource, &mut values);
         let mut own = image.configs.get(&self.resource).cloned().unwrap_or_default();
-        for (key, value) in &self.values {
-            let key = stored_topic_key(key);
-            let default = || pinned.0.get(key).map(|default| &default.value);
-            match value
-                .as_ref()
-                .or_else(default)
-                .map(|value| stored_value(scope, key, value))
-            {
+        for (key, value) in &values {
+            let key = key.as_str();
+            match value.as_ref().map(|value| stored_value(scope, key, value)) {
                 Some(Ok(value)) => drop(own.insert(key.to_owned(), value)),
                 Some(Err(_)) => {}
                 None => drop(own.remove(key)),
@@ -135,8 +133,16 @@ impl ConfigChange {
         is_visible: impl Fn(&TopicName) -> bool,
     ) -> Option<String> {
         // Other keys are spared the walk over all topics.
-        let mut keys = self.values.keys();
-        keys.find(|key| key.contains("retention") || key.contains("cleanup.policy"))?;
+        self.values.keys().find(|key| may_delete_records(key))?;
+        let (mut before, mut after) = (before.clone(), after.clone());
+        if self.resource == ConfigResource::ClusterDefault {
+            // An override on the broker that answers does not protect the replicas on the others.
+            for &id in after.brokers.keys() {
+                before.configs.remove(&ConfigResource::Broker(id));
+                after.configs.remove(&ConfigResource::Broker(id));
+            }
+        }
+        let (before, after) = (&before, &after);
         let of_broker;
         let (topics, node): (Vec<&TopicName>, _) = match &self.resource {
             ConfigResource::Topic(name) => (vec![&before.topic(name.as_str())?.name], node),
@@ -149,7 +155,15 @@ impl ConfigChange {
         };
         let losses = topics.into_iter().filter_map(|topic| {
             let settings = |image| TopicSettings::resolve(image, topic, node);
-            Some((topic, newly_deleted(&settings(before), &settings(after))?))
+            let mut records = newly_deleted(&settings(before), &settings(after));
+            // A change that sets `remote.log.delete.on.disable` too has accepted the loss.
+            if TopicTierSettings::is_requested(before, topic)
+                && !TopicTierSettings::is_requested(after, topic)
+                && TopicTierSettings::check_disabling(before, topic).is_ok()
+            {
+                records.push("the records in the object store".to_owned());
+            }
+            (!records.is_empty()).then(|| (topic, records.join(" and ")))
         });
         let losses: Vec<_> = losses.collect();
         let named = losses.iter().find(|(topic, _)| is_visible(topic));
@@ -164,6 +178,11 @@ impl ConfigChange {
     }
 }
 
+/// Whether a change of `key` can make the brokers delete records.
+pub fn may_delete_records(key: &str) -> bool {
+    key.contains("retention") || key.contains("cleanup.policy") || key == TIERING_KEY
+}
+
 /// The registered brokers that have a value of their own for `key`.
 pub fn overriding_brokers<'a>(image: &'a ClusterImage, key: &'a str) -> impl Iterator<Item = BrokerId> + 'a {
     let brokers = image.brokers.keys().copied();
@@ -171,7 +190,7 @@ pub fn overriding_brokers<'a>(image: &'a ClusterImage, key: &'a str) -> impl Ite
 }
 
 /// Describes the records that a topic keeps with the first settings, and loses with the second.
-fn newly_deleted(before: &TopicSettings, after: &TopicSettings) -> Option<String> {
+fn newly_deleted(before: &TopicSettings, after: &TopicSettings) -> Vec<String> {
     fn lowered<T: Copy + Ord>(old: Option<T>, new: Option<T>) -> Option<T> {
         new.filter(|&new| old.is_none_or(|old| new < old))
     }
@@ -200,7 +219,7 @@ fn newly_deleted(before: &TopicSettings, after: &TopicSettings) -> Option<String
     if after.cleanup_policy.compact && !before.cleanup_policy.compact {
         records.push("all but the latest record of each key".to_owned());
     }
-    (!records.is_empty()).then(|| records.join(" and "))
+    records
 }
 
 #[cfg(test)]
@@ -265,6 +284,17 @@ mod tests {
         let compacted = of_orders("cleanup.policy", Some("compact")).applied_to(&image, ConfigScope::Topic);
         assert_eq!(loss(&compacted, "retention.ms", Some("30")), None);
         assert!(loss(&compacted, "cleanup.policy", None).is_some());
+    }
+
+    #[test]
+    fn turning_tiering_off_is_a_loss_if_an_earlier_change_has_allowed_it() {
+        let set =
+            |image: &ClusterImage, key| of_orders(key, Some("true")).applied_to(image, ConfigScope::Topic);
+        let tiered = set(&cluster(&["orders"]), TIERING_KEY);
+        let off = of_orders(TIERING_KEY, Some("false"));
+        assert_eq!(review(&off, &tiered).data_loss, None, "the controller refuses it");
+        let allowed = set(&tiered, "remote.log.delete.on.disable");
+        assert!(review(&off, &allowed).data_loss.unwrap().contains("object store"));
     }
 
     #[test]

@@ -3,8 +3,8 @@
 //! The lookups only add advice. One that fails, for instance for lack of an ACL, never fails the command.
 
 use std::collections::HashMap;
-use std::io::IsTerminal;
 
+use metadata::config_review::may_delete_records;
 use metadata::config_warnings::{self, MIN_ISR_KEY, Settings};
 use metadata::configs::{
     ConfigError, ConfigScope, PINNED_DEFAULTS_KEY, PinnedDefaults, config_kind, is_bookkeeping_key,
@@ -13,10 +13,11 @@ use metadata::configs::{
 use protocol::grpc::v1::review_change_request::Change;
 use protocol::grpc::v1::{
     AdminAlterConfigsRequest, AdminConfigScope, AdminTopicResult, DescribeConfigsRequest,
+    ReviewChangeResponse,
 };
 
 use super::bootstrap::call;
-use super::{AuthenticatedAdminClient, check, confirm, failure, response_of, review};
+use super::{AuthenticatedAdminClient, check, confirm, failure, is_at_terminal, response_of, review};
 use crate::printable::eprint_line;
 
 /// A resource's settings, if they can be read.
@@ -61,9 +62,9 @@ pub(crate) async fn alter_configs(
     } else {
         describe(client, request.scope(), &request.name).await
     };
-    let mut reviewed = review::of(client, Change::Configs(request.clone())).await;
+    let mut reviewed = review_change(client, &request).await;
     if !reviewed.data_loss.is_empty() {
-        if yes || request.validate_only || !std::io::stdin().is_terminal() {
+        if yes || request.validate_only || !is_at_terminal() {
             reviewed.warnings.push(reviewed.data_loss);
         } else {
             eprint_line!("ottla: {}", reviewed.data_loss);
@@ -81,6 +82,19 @@ pub(crate) async fn alter_configs(
     }
     print(&owner_of(&request), reviewed.warnings);
     Ok(())
+}
+
+/// The cluster's review of a change. Without one, a change that could delete records is assumed to do so.
+pub(super) async fn review_change(
+    client: &mut AuthenticatedAdminClient,
+    request: &AdminAlterConfigsRequest,
+) -> ReviewChangeResponse {
+    let mut reviewed = review::of(client, Change::Configs(request.clone())).await;
+    let mut keys = request.set.keys().chain(&request.delete);
+    if reviewed.planned_on.is_empty() && keys.any(|key| may_delete_records(key)) {
+        "this may delete records; the broker could not review the change".clone_into(&mut reviewed.data_loss);
+    }
+    reviewed
 }
 
 /// Names the deleted keys that were not set, and those that have a pinned default.

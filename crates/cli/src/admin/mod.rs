@@ -323,7 +323,12 @@ pub(crate) fn check(error: Option<&KafkaError>) -> anyhow::Result<()> {
 
 /// Asks only at a terminal, so that a script goes on after the warnings that the command has just printed.
 fn confirm_at_terminal(yes: bool) -> anyhow::Result<()> {
-    confirm_change(yes || !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal()))
+    confirm_change(yes || !is_at_terminal())
+}
+
+/// Whether a person can both see a question and answer it.
+fn is_at_terminal() -> bool {
+    std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
 }
 
 /// Asks the user to confirm the data loss that the command has just printed, and fails without that confirmation.

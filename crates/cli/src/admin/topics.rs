@@ -15,8 +15,8 @@ use super::deleted_topics::{self, DeletedTopicArgs, UndeleteArgs};
 use super::offline::partitions_without_leader;
 use super::{
     AuthenticatedAdminClient, ConnectionArgs, OutputFormat, admin_client, block_on, check, config_change,
-    failure, incomplete, or_none, output, output::OutputTable, partitions, response_of, settings,
-    topic_summary,
+    failure, incomplete, is_at_terminal, or_none, output, output::OutputTable, partitions, response_of,
+    settings, topic_summary,
 };
 use crate::printable::eprint_line;
 
@@ -122,6 +122,25 @@ enum TopicsCommand {
         #[arg(value_parser = clap::value_parser!(i32).range(1..))]
         factor: i32,
     },
+}
+
+/// The id of each of the topics, or none if one of them is unknown. The deletion then reports that.
+async fn ids_of(client: &mut AuthenticatedAdminClient, names: &[String]) -> anyhow::Result<Vec<String>> {
+    let request = DescribeTopicsRequest {
+        names: names.to_vec(),
+    };
+    let topics = response_of(client.describe_topics(request).await)?.topics;
+    let id_of = |name: &String| {
+        let topic = topics
+            .iter()
+            .find(|topic| topic.name == *name && !topic.topic_id.is_empty())?;
+        Some(topic.topic_id.clone())
+    };
+    Ok(names
+        .iter()
+        .map(id_of)
+        .collect::<Option<Vec<_>>>()
+        .unwrap_or_default())
 }
 
 impl TopicsArgs {
@@ -281,9 +300,16 @@ impl TopicsArgs {
                 Ok(code)
             })?,
             TopicsCommand::Delete { names, purge, yes } => self.target.run(async |mut client| {
+                // A topic that takes one of the names while the question is open is not the one that was confirmed.
+                let topic_ids = if yes || !is_at_terminal() {
+                    Vec::new()
+                } else {
+                    ids_of(&mut client, &names).await?
+                };
                 topic_summary::confirm_deletion(&client, &names, yes).await?;
                 let request = AdminDeleteTopicsRequest {
                     names,
+                    topic_ids,
                     ..AdminDeleteTopicsRequest::default()
                 };
                 let reply = response_of(client.admin_delete_topics(request).await)?;

@@ -233,6 +233,18 @@ impl AbortTransactionArgs {
             }
         };
         target.run(async |mut client| {
+            // A broker of the previous release ignores `started_ms`.
+            if let (Transaction::TransactionalId(id), Some(_)) = (&transaction, self.started_ms) {
+                let request = DescribeTransactionRequest {
+                    transactional_id: id.clone(),
+                };
+                let current = response_of(client.describe_transaction(request).await)?;
+                check(current.error.as_ref())?;
+                ensure!(
+                    current.started_ms == self.started_ms,
+                    "nothing was aborted, because the transaction of {id} that began then has ended"
+                );
+            }
             let request = AbortTransactionRequest {
                 transaction: Some(transaction),
                 started_ms: self.started_ms,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use anyhow::{Context, anyhow, bail, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 use metadata::access::to_admin_acl;
+use metadata::config_review::may_delete_records;
 use metadata::configs::is_bookkeeping_key;
 use metadata::configs::policies::REJECTION_PHRASE;
 use protocol::ErrorCode;
@@ -340,6 +341,28 @@ pub(super) async fn validate(
         problems.extend(error.map(|error| format!("{:#}", with_position(error, change))));
     }
     Ok(problems)
+}
+
+/// Describes the records that the changes of topics' settings would delete.
+pub(super) async fn losses(client: &mut AuthenticatedAdminClient, changes: &[Change]) -> Vec<String> {
+    let mut losses = Vec::new();
+    for change in changes {
+        if let Action::Configure(_, keys) = &change.action
+            && keys.keys().any(|key| may_delete_records(key))
+        {
+            let (set, delete) = set_and_removed(keys);
+            let request = AdminAlterConfigsRequest {
+                scope: AdminConfigScope::Topic.into(),
+                name: change.name.clone(),
+                set,
+                delete,
+                ..AdminAlterConfigsRequest::default()
+            };
+            let loss = config_change::review_change(client, &request).await.data_loss;
+            losses.extend((!loss.is_empty()).then(|| format!("{}: {loss}", change.at)));
+        }
+    }
+    losses
 }
 
 pub(super) async fn execute(client: &mut AuthenticatedAdminClient, change: &Change) -> anyhow::Result<()> {

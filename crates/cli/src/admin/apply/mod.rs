@@ -25,7 +25,7 @@ use properties::client_file::{read_client_properties, user_and_password};
 use self::desired::DesiredState;
 use self::plan::{Change, ResourceKind};
 use self::prefix::Prefixes;
-use super::{ConnectionArgs, OutputFormat, OutputTable, confirm, review};
+use super::{ConnectionArgs, OutputFormat, OutputTable, confirm, is_at_terminal, review};
 use crate::printable::{eprint_line, print_line};
 
 /// The exit code of `--check` for a difference. 1 is an error, and 2 a wrong argument.
@@ -56,7 +56,7 @@ pub struct ApplyArgs {
     /// The file or directory that was applied last. The users and ACLs that only it lists are removed, without a question.
     #[arg(long, value_name = "PATH")]
     previous: Option<PathBuf>,
-    /// Delete topics and users, reset settings and lower replication factors without asking. With --export, replace files.
+    /// Delete topics and users, reset settings, shorten retentions and lower replication factors without asking. With --export, replace files.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -157,13 +157,15 @@ impl ApplyArgs {
             problems.extend(cluster::validate(&mut client, &desired, &changes).await?);
             fail_on(&problems)?;
             print(&changes, &[], self.target.output);
+            let losses = cluster::losses(&mut client, &changes).await;
+            review::print(&losses);
             if self.dry_run && desired.users.len() > desired.users_without_password.len() {
                 eprint_line!("ottla: a dry run reads no passwords, so it does not show a changed one");
             }
             if self.dry_run || changes.is_empty() {
                 return Ok(ExitCode::SUCCESS);
             }
-            if changes.iter().any(Change::needs_confirmation) {
+            if changes.iter().any(Change::needs_confirmation) || (!losses.is_empty() && is_at_terminal()) {
                 confirm(self.yes)?;
             }
             for change in &changes {
