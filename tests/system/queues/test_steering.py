@@ -276,6 +276,46 @@ def test_a_transaction_of_a_removed_member_cannot_undo_a_rewind(cluster: Cluster
             assert column(cluster, "groups lag pipeline", "committed_offset") == [1] * PARTITIONS
 
 
+@pytest.mark.parametrize("kind", ["eager", "consumer"])
+def test_a_late_transaction_aborts_during_a_pause_and_a_member_that_reads_on_commits(cluster: Cluster, kind: str) -> None:
+    with Application(cluster, f"late-{kind}") as application:
+        name = application.name
+        application.groups("reset-offsets", "--topic", name, "--to-earliest", "--execute")
+        application.send("input")
+        producer = Producer({"bootstrap.servers": cluster.bootstrap, "transactional.id": name, "log_level": 0})
+        producer.init_transactions(TIMEOUT)
+        with contextlib.closing(Consumer(application.settings(LIBRDKAFKA[kind] | {"enable.auto.commit": False}, 0))) as consumer:
+
+            def seek(_, partitions):
+                """With offsets of its own, the consumer never fetches the group's."""
+                consumer.assign([TopicPartition(name, assigned.partition, 0) for assigned in partitions])
+
+            def poll_until(what, condition):
+                wait_for(what, lambda: (consumer.poll(0.05), condition())[1])
+
+            consumer.subscribe([name], **({"on_assign": seek} if kind == "eager" else {}))
+            poll_until("the assignment", consumer.assignment)
+            with ThreadPoolExecutor(1) as pool:
+                paused = pool.submit(application.groups, "pause")
+                poll_until("the pause", paused.done)
+                paused.result()
+            application.groups("reset-offsets", "--to-offset=1", "--execute")
+            producer.begin_transaction()
+            with pytest.raises(KafkaException, match="ILLEGAL_GENERATION"):
+                producer.send_offsets_to_transaction([TopicPartition(name, 0, 3)], consumer.consumer_group_metadata(), TIMEOUT)
+            producer.abort_transaction(TIMEOUT)
+            assert column(cluster, f"groups lag {name}", "committed_offset") == [1] * PARTITIONS
+
+            application.groups("resume")
+            poll_until("the assignment", consumer.assignment)
+            for offset in (2, 3):
+                consumer.commit(offsets=[TopicPartition(name, 0, offset)], asynchronous=False)
+            producer.begin_transaction()
+            producer.send_offsets_to_transaction([TopicPartition(name, 1, 2)], consumer.consumer_group_metadata(), TIMEOUT)
+            producer.commit_transaction(TIMEOUT)
+            wait_for("the commits", lambda: column(cluster, f"groups lag {name}", "committed_offset") == [3, 2, 1])
+
+
 @pytest.mark.parametrize(("protocol_type", "protocol", "reason"), [("connect", "sessioned", "Kafka Connect"), ("consumer", "stream", "Kafka Streams")])
 def test_workers_and_streams_are_refused_with_the_reason(cluster: Cluster, protocol_type: str, protocol: str, reason: str) -> None:
     with Application(cluster, protocol) as application:

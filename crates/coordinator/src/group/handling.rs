@@ -347,7 +347,9 @@ impl GroupRequestHandler<'_> {
         let id = GroupId::from(group_id);
         let (mut changes, reply) = offsets::commit(&id, fx.config, &fx.topics.view, now, body);
         if body.generation_id_or_member_epoch >= 0 {
-            entry.unread_resets.drop_outdated(&id, &mut changes, &fx);
+            entry
+                .unread_resets
+                .drop_outdated(&id, &body.member_id, &mut changes, &fx);
         }
         record_loss::count_in_commits(&mut changes, &entry.offsets, &log_starts);
         let records: Vec<_> = changes.iter().map(GroupStateChange::encode).collect();

@@ -76,3 +76,6 @@ pub use views::{
 /// The start of the member id of a REST Proxy consumer. Such a member lives in its coordinator's memory, so a new coordinator
 /// removes it without waiting for its session to expire.
 pub const REST_MEMBER_PREFIX: &str = "ottla-rest:";
+
+/// The start of the ids of the groups in which `ottla topics copy` stores its progress.
+pub const COPY_GROUP_PREFIX: &str = "ottla-copy-";

@@ -472,8 +472,10 @@ impl GroupShard {
             }
             entry.renew_paused_offsets(id, &mut fx);
             let group = &entry.group;
-            // A redrive would send all old dead letters again.
-            let expires = !id.as_str().starts_with(protocol::REDRIVE_GROUP_PREFIX);
+            // A redrive would send all old dead letters again, and a copy with `--append` all old records.
+            let expires = ![protocol::REDRIVE_GROUP_PREFIX, super::COPY_GROUP_PREFIX]
+                .iter()
+                .any(|prefix| id.as_str().starts_with(prefix));
             let expired = now
                 .deletion_ms
                 .filter(|_| expires)

@@ -99,6 +99,8 @@ pub struct MemberActivity {
     pub removed_by_reset: usize,
     /// `None` for ordinary consumers.
     pub special: Option<SpecialMembers>,
+    /// Whether a classic group is rebalancing, so that it shows no assignments, and lacks an offset that a pause would need.
+    pub rebalances_without_offsets: bool,
 }
 
 impl Group {
@@ -148,6 +150,22 @@ impl Group {
 }
 
 impl GroupWithOffsets {
+    fn rebalances_without_offsets(&self, pause: Option<&PausedTopics>, view: &TopicsView) -> bool {
+        if !matches!(&self.group, Group::Classic(group) if group.is_rebalancing()) {
+            return false;
+        }
+        let subscribed = self.group.subscribed_topics().unwrap_or_default();
+        subscribed
+            .iter()
+            .filter(|name| !pause.is_some_and(|pause| pause.contains(name)))
+            .filter_map(|name| view.topic_by_name(name))
+            .any(|topic| {
+                topic
+                    .partitions()
+                    .any(|index| self.offsets.get(topic.name.as_str(), index).is_none())
+            })
+    }
+
     fn remove_all_members(&mut self, fx: &mut GroupEventContext<'_>) {
         match &mut self.group {
             Group::Classic(group) => group.remove_all(fx),
@@ -177,21 +195,23 @@ impl GroupRequestHandler<'_> {
         mut topics: impl Iterator<Item = &'a str>,
     ) -> MemberActivity {
         let pause = self.shard.config.paused.get(id).cloned();
-        let Some(group) = self.shard.groups.get(id).map(|entry| &entry.group) else {
+        let Some(entry) = self.shard.groups.get(id) else {
             return MemberActivity {
                 pause,
                 ..MemberActivity::default()
             };
         };
+        let (group, view) = (&entry.group, &self.shard.topics.view);
         let reading_paused = pause
             .as_ref()
-            .map_or(0, |pause| group.members_reading(pause, &self.shard.topics.view));
+            .map_or(0, |pause| group.members_reading(pause, view));
         let is_released = reading_paused == 0
             && !matches!(group, Group::Share(_))
             && pause
                 .as_ref()
                 .is_some_and(|pause| topics.all(|topic| pause.contains(topic)));
         MemberActivity {
+            rebalances_without_offsets: entry.rebalances_without_offsets(pause.as_deref(), view),
             pause,
             reading_paused,
             removed_by_reset: if is_released { 0 } else { group.members() },
@@ -215,7 +235,7 @@ impl GroupRequestHandler<'_> {
             return fx.respond_after_commit(token, replies::commit_error(body, error));
         }
         if entry.group.members() > 0 && !reset.moves_nobody {
-            entry.unread_resets.add(body, &fx);
+            entry.unread_resets.add(&id, body, &fx);
         }
         if is_running {
             entry.remove_all_members(&mut fx);

@@ -86,6 +86,12 @@ impl GroupRequestHandler<'_> {
             Err(ErrorCode::StaleMemberEpoch) if !knows_newer_errors => Err(ErrorCode::IllegalGeneration),
             allowed => allowed,
         };
+        let allowed = allowed.and_then(|()| match self.shard.groups.get_mut(body.group_id.as_str()) {
+            Some(entry) if body.generation_id_or_member_epoch >= 0 => entry
+                .unread_resets
+                .admit_transactional_commit(body, &self.shard.config, now.instant_ms),
+            _ => Ok(()),
+        });
         if let Err(error) = allowed {
             return self
                 .fx()

@@ -1,9 +1,9 @@
 //! A group's condition in a few words, and the diagnosis of a paused group.
 
+use coordinator::group::COPY_GROUP_PREFIX;
 use metadata::configs::PausedTopics;
 use protocol::grpc::v1::{LagCause, LagDiagnosis, LagHeadline};
 
-use super::pause::COPY_GROUP_PREFIX;
 use crate::monitoring::group_lag::MIN_ALLOWED_WAIT;
 
 /// Explains lag that an operator has caused. A pause is the cause, unless a topic that is not paused has a fault.

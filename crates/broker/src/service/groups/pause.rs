@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use coordinator::group::{GroupKind, GroupReply, GroupRequest, MemberActivity, SpecialMembers};
+use coordinator::group::{
+    COPY_GROUP_PREFIX, GroupKind, GroupReply, GroupRequest, MemberActivity, SpecialMembers,
+};
 use metadata::configs::{PAUSED_TOPICS_KEY, PausedTopics};
 use protocol::grpc::v1::reset_group_offsets_request::To;
 use protocol::grpc::v1::{
@@ -20,9 +22,6 @@ use crate::service::{AuthorizationGrant, CallerScopedBrokerService, ForwardingPo
 
 /// How long the controller may take to store the setting.
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The start of the ids of the groups in which `ottla topics copy` stores its progress.
-pub(super) const COPY_GROUP_PREFIX: &str = "ottla-copy-";
 
 fn invalid(why: String) -> KafkaError {
     kafka_error(ErrorCode::InvalidRequest, why)
@@ -51,8 +50,8 @@ pub(super) fn about_workers(group: &str, protocol_type: &str) -> String {
     }
 }
 
-fn refusal(group: &str, special: Option<&SpecialMembers>) -> String {
-    match special {
+fn refusal(group: &str, activity: &MemberActivity) -> String {
+    match &activity.special {
         Some(SpecialMembers::Streams) => format!(
             "group {group} is a running Kafka Streams application, whose tasks cannot give up single inputs and keep their \
              state. Call KafkaStreams.pause(), or stop the application"
@@ -61,6 +60,10 @@ fn refusal(group: &str, special: Option<&SpecialMembers>) -> String {
         None if group.starts_with(REDRIVE_GROUP_PREFIX) => {
             format!("group {group} only stores the progress of redrives, and has no consumers")
         }
+        None if activity.rebalances_without_offsets => format!(
+            "group {group} is rebalancing and has no committed offset in some partitions, so its consumers might skip what is \
+             written to them during a pause. Try again when the rebalance has ended"
+        ),
         None => String::new(),
     }
 }
@@ -336,10 +339,10 @@ impl CallerScopedBrokerService {
         } else {
             Box::pin(self.member_activity(id, Vec::new())).await?
         };
+        group.pause_refusal = refusal(id, &activity);
         group.pause = activity
             .pause
             .map(|pause| to_wire(&pause, activity.reading_paused));
-        group.pause_refusal = refusal(id, activity.special.as_ref());
         if let Some(topic) = id.strip_prefix(REDRIVE_GROUP_PREFIX) {
             group.deletion_warning = format!(
                 "group {id} records which dead letters of {topic} have been sent back. Without it, the next redrive sends all of \

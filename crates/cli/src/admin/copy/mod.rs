@@ -296,7 +296,7 @@ impl Job<'_> {
         if starts != ends && !self.args.append {
             bail!(
                 "{} has records, and no progress of this copy is stored. They come from something else: other producers, another \
-                 selection, an earlier topic named {}, or a copy whose progress has expired. Choose another name, or pass \
+                 selection, an earlier topic named {}, or a copy whose group was deleted. Choose another name, or pass \
                  --append to add all selected records to them",
                 destination.name,
                 source.name

@@ -34,6 +34,10 @@ impl ClassicGroup {
         protocols.any(|protocol| &*protocol.name == STREAMS_PROTOCOL)
     }
 
+    pub(in super::super) fn is_rebalancing(&self) -> bool {
+        !matches!(self.state, ClassicGroupState::Stable | ClassicGroupState::Empty)
+    }
+
     fn can_pause(&self) -> bool {
         self.has_consumer_protocol() && !self.runs_streams()
     }

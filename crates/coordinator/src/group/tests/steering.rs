@@ -150,31 +150,76 @@ fn removed_members_cannot_undo_a_reset() {
     }
 }
 
+/// Lets five minutes pass, in which the member sends only heartbeats.
+fn idles(bench: &mut Bench, member: &str, generation: i32) {
+    for _ in 0..300 {
+        bench.pass(1_000);
+        assert_eq!(beats(bench, member, generation), ErrorCode::None);
+    }
+}
+
 #[test]
-fn a_reset_takes_precedence_over_commits_until_a_consumer_has_fetched_it() {
-    for is_fetched in [true, false] {
+fn a_reset_takes_precedence_over_commits_until_it_is_fetched_or_the_member_reads_on() {
+    for (end, offset, stored) in [
+        ("none", 50, 3),
+        ("fetch", 50, 50),
+        ("time", 50, 50),
+        ("none", 51, 51),
+    ] {
         let mut bench = bench();
         pause(&mut bench, &["t"]);
         let member = bench.completing(1).remove(0);
         assert_eq!(syncs(&mut bench, &member, 1), 0);
         assert_eq!(reset(&mut bench, None, 3, false), ErrorCode::None);
-        for _ in 0..2 {
-            assert_eq!(commits(&mut bench, &member, 1, 50), ErrorCode::None);
+        for late in [49, 50] {
+            assert_eq!(commits(&mut bench, &member, 1, late), ErrorCode::None);
             assert_eq!(bench.committed("t"), 3);
         }
+        idles(&mut bench, &member, 1);
         pause(&mut bench, &[]);
         assert_eq!(rebalances(&mut bench, &member, 1), 1);
         assert_eq!(commits(&mut bench, &member, 2, 50), ErrorCode::None);
-        if is_fetched {
-            assert_eq!(bench.committed("t"), 3);
-        } else {
-            for _ in 0..300 {
-                bench.pass(1_000);
-                assert_eq!(beats(&mut bench, &member, 2), ErrorCode::None);
-            }
+        match end {
+            "fetch" => assert_eq!(bench.committed("t"), 3),
+            "time" => idles(&mut bench, &member, 2),
+            _ => {}
         }
-        assert_eq!(commits(&mut bench, &member, 2, 4), ErrorCode::None);
-        assert_eq!(bench.committed("t"), 4);
+        assert_eq!(commits(&mut bench, &member, 2, offset), ErrorCode::None);
+        assert_eq!(bench.committed("t"), stored, "{end} {offset}");
+    }
+}
+
+#[test]
+fn a_missing_offset_is_reported_while_a_rebalance_hides_the_assignments() {
+    let mut bench = bench();
+    let member = bench.completing(1).remove(0);
+    assert!(activity(&mut bench).rebalances_without_offsets);
+    assert_eq!(syncs(&mut bench, &member, 1), 1);
+    assert!(!activity(&mut bench).rebalances_without_offsets);
+    assert_eq!(commits(&mut bench, &member, 1, 5), ErrorCode::None);
+    bench.send_join(3, join("", &["range"]));
+    assert_eq!(bench.state(), "PreparingRebalance");
+    assert!(!activity(&mut bench).rebalances_without_offsets);
+}
+
+#[test]
+fn the_progress_of_copies_and_redrives_does_not_expire() {
+    for (group, state) in [
+        ("ottla-copy-t-1", "Empty"),
+        ("ottla-redrive-t", "Empty"),
+        ("other", "Dead"),
+    ] {
+        let mut bench = Bench::with(GroupConfig {
+            offsets_retention_ms: 60_000,
+            ..GroupConfig::default()
+        });
+        let request = commit("", -1, "t", 7).with_group_id(text(group).into());
+        assert_eq!(
+            error_of(&bench.ask(9, GroupRequest::CommitOffsets(request))),
+            ErrorCode::None
+        );
+        bench.pass(3_600_000);
+        assert_eq!(bench.state_of(group), state);
     }
 }
 
