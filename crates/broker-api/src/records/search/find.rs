@@ -14,7 +14,7 @@ use protocol::grpc::v1::{
 use record_filter::export::CSV_HEADING;
 use schemas::JsonStyle;
 use security::quota::QuotaKey;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, sleep};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -63,6 +63,7 @@ struct RecordFinder {
     progress: FindProgress,
     /// The numbers of deleted offsets and of unreadable batches, by topic and partition.
     losses: BTreeMap<(usize, i32), (u64, u64)>,
+    _place: OwnedSemaphorePermit,
 }
 
 impl RecordsService {
@@ -87,6 +88,7 @@ impl RecordsService {
             ..FindProgress::default()
         };
         let topics = topics::choose(&service, &request, &mut progress.omissions).await?;
+        let place = self.searches.open_find().await?;
         let ranges = look_up_ranges(&service, &request, &topics, &mut progress).await?;
         let order = if request.newest_first {
             ResultOrder::NewestFirst
@@ -140,6 +142,7 @@ impl RecordsService {
             limit,
             progress,
             losses: BTreeMap::new(),
+            _place: place,
         };
         let has_heading = format == ExportFormat::Csv && request.ranges.is_empty();
         let (out, stream) = mpsc::channel(1);

@@ -27,8 +27,8 @@ use protocol::grpc::v1::{
 };
 use replication::FetchIsolation;
 use security::quota::QuotaKey;
-use tokio::sync::{Semaphore, mpsc};
-use tokio::time::Instant;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
@@ -62,6 +62,10 @@ const MAX_CONCURRENT_PARTITIONS: usize = 4;
 const MAX_BUFFERED_MATCH_BYTES: usize = 32 << 20;
 /// The maximum bytes of records in one response, unless a single record is larger.
 const RESPONSE_BYTES: usize = 1 << 20;
+/// The bounds for the number of open Find calls on one broker. Between them, their matches may take an eighth of its memory.
+const OPEN_FINDS: (u64, u64) = (4, 32);
+/// How long a Find call waits for another one to end.
+const OPEN_FIND_WAIT: Duration = Duration::from_secs(5);
 
 /// The limits shared by all searches on a broker. Clones share them.
 #[derive(Clone, Debug)]
@@ -69,6 +73,8 @@ pub(super) struct RecordSearchLimits {
     rounds: Arc<Semaphore>,
     /// Limits scanning to half of the CPUs, leaving the rest for producers and consumers.
     scan_permits: Arc<Semaphore>,
+    /// A Find call keeps its matches for as long as its client does not read them.
+    open_finds: Arc<Semaphore>,
 }
 
 impl RecordSearchLimits {
@@ -77,8 +83,26 @@ impl RecordSearchLimits {
         Self {
             rounds: Arc::new(Semaphore::new(MAX_CONCURRENT_SCANS)),
             scan_permits: Arc::new(Semaphore::new(half)),
+            open_finds: Arc::new(Semaphore::new(max_open_finds())),
         }
     }
+
+    /// Takes the place of an open Find call, which holds it until it ends.
+    async fn open_find(&self) -> Result<OwnedSemaphorePermit, Status> {
+        match timeout(OPEN_FIND_WAIT, Arc::clone(&self.open_finds).acquire_owned()).await {
+            Ok(Ok(place)) => Ok(place),
+            // The semaphore is never closed.
+            Ok(Err(_)) | Err(_) => Err(Status::resource_exhausted(format!(
+                "this broker already runs {} searches, exports or copies; end one of them, use another broker, or retry later",
+                max_open_finds()
+            ))),
+        }
+    }
+}
+
+fn max_open_finds() -> usize {
+    let fitting = memory_budget::limit() / 8 / MAX_BUFFERED_MATCH_BYTES as u64;
+    fitting.clamp(OPEN_FINDS.0, OPEN_FINDS.1) as usize
 }
 
 /// The state of one search.
@@ -329,4 +353,21 @@ fn responses(records: Vec<FoundRecord>) -> Vec<SearchResponse> {
             .push(record);
     }
     responses
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_find_call_beyond_the_limit_is_refused_until_another_one_ends() {
+        let (limits, mut open) = (RecordSearchLimits::new(), Vec::new());
+        for _ in 0..max_open_finds() {
+            open.push(limits.open_find().await.expect("a place"));
+        }
+        let refused = limits.open_find().await.expect_err("no place");
+        assert_eq!(refused.code(), tonic::Code::ResourceExhausted);
+        open.pop();
+        assert!(limits.open_find().await.is_ok());
+    }
 }
