@@ -36,7 +36,7 @@ def test_several_topics_make_one_timeline(cluster):
     assert [line["timestamp"] for line in everything] == list(range(NOW - 100_000, NOW - 64_000))
     assert json_lines(cluster, "find 'shop*' --newest-first --limit 7") == everything[:-8:-1]
     assert json_lines(cluster, f"find 'shop*' --since {NOW - 99_990} --until {NOW - 99_980}") == everything[10:20]
-    consumed = json_lines(cluster, "consume shop.orders -o beginning --exit")
+    consumed = json_lines(cluster, "consume shop.orders shop.orders -o beginning --exit")
     assert sorted(consumed, key=lambda line: line["timestamp"]) == everything[::3]
 
 

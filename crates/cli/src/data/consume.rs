@@ -4,6 +4,7 @@ mod offset_lookup;
 
 use std::{
     cell::OnceCell,
+    collections::HashSet,
     ops::Range,
     process::ExitCode,
     sync::{
@@ -137,6 +138,8 @@ impl ConsumeArgs {
 
     /// Returns the number of printed records, or `None` if the reader closed the pipe.
     pub(crate) fn consume(mut self) -> anyhow::Result<Option<u64>> {
+        let mut named = HashSet::new();
+        self.topics.retain(|topic| named.insert(topic.clone()));
         if let Some(until) = self.until {
             if let (Some(StartPosition::Offset(start)), EndPosition::Offset(end))
             | (Some(StartPosition::Time(start)), EndPosition::Time(end)) = (self.offset, until)
