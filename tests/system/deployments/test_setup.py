@@ -168,7 +168,9 @@ def test_a_disk_that_is_not_mounted_is_not_replaced(machines):
     data.unlink()
     data.mkdir()
     assert "is not mounted" in machines.refusal(1)
-    assert "formatted" in machines.setup(1, "--force").stdout
+    assert "is not mounted" in machines.refusal(1, "--force")
+    assert "is not mounted" in machines.refusal(1, "--force", bundle=machines.bundle(2))
+    assert "formatted" in machines.setup(1, "--forget-disks").stdout
     assert not machines.may_bootstrap(1)
 
 

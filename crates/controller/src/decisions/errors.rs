@@ -43,7 +43,8 @@ pub enum RegisterError {
     /// The process runs on a machine that another one has replaced.
     #[error(
         "this machine has been replaced: broker {broker} has since registered at {successor} with other log directories. \
-         Disable this broker. If it should take the id back, stop the other one and run `ottla brokers unregister {broker}`"
+         Disable this broker. If it should take the id back, stop the other one and run `ottla brokers unregister {broker}`. \
+         In a cluster without another broker, give this one empty log directories instead"
     )]
     Replaced {
         /// The `node.id` of both machines.

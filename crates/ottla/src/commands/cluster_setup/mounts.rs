@@ -26,7 +26,7 @@ pub(super) fn check_mounted(dir: &Path, earlier: &BTreeSet<PathBuf>) -> anyhow::
         ensure!(
             is_mount_point(mount_point),
             "{} is empty, and the disk that was at {} is not mounted. Nothing was changed. Mount that disk or its \
-             replacement. If the data no longer has a disk of its own, pass --force",
+             replacement. If the data no longer has a disk of its own, pass --forget-disks",
             dir.display(),
             mount_point.display()
         );

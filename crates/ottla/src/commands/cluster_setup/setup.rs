@@ -54,10 +54,13 @@ pub(crate) struct SetupArgs {
     /// The user that runs the nodes.
     #[arg(long, default_value = "ottla", requires = "no_start")]
     user: String,
-    /// Accept a bundle that is older than the installed one, skips a step of a new CA, or is another machine's, and a data
-    /// disk that is no longer mounted. Data is never overwritten.
+    /// Accept a bundle that is older than the installed one, skips a step of a new CA, or is another machine's. Data is
+    /// never overwritten.
     #[arg(long)]
     force: bool,
+    /// Use empty data directories although the disk that an earlier run found there is no longer mounted.
+    #[arg(long)]
+    forget_disks: bool,
 }
 
 /// What a machine remembers of its last set-up.
@@ -106,15 +109,19 @@ impl SetupArgs {
         let lock = File::open(&self.config_dir).and_then(|dir| dir.lock().map(|()| dir));
         let _lock = lock.with_context(|| format!("cannot lock {}", self.config_dir.display()))?;
 
-        let installed = self.installed(identity)?;
+        let earlier = self.installed(identity)?;
+        let installed = earlier
+            .as_ref()
+            .map(|known| &known.identity)
+            .filter(|known| known.is_same_machine(identity));
         let nodes = BundledNode::all_of(&bundle).into_iter();
         let nodes = nodes.map(|node| self.find(node, &cluster_id, installed.is_some()));
         let nodes: Vec<FoundNode<'_>> = nodes.collect::<anyhow::Result<_>>()?;
-        let has_moved = installed
-            .as_ref()
-            .is_some_and(|known| known.identity.host != identity.host);
+        let has_moved = installed.is_some_and(|known| known.host != identity.host);
         let is_first_run = installed.is_none() && nodes.iter().all(|found| found.is_empty);
-        let mut mount_points = installed.map_or_default(|known| known.mount_points);
+        let mut mount_points = earlier
+            .filter(|_| !self.forget_disks)
+            .map_or_default(|known| known.mount_points);
         // A controller that was formatted on the bare mount point would take the vote of the one on the disk.
         for dir in nodes
             .iter()
@@ -190,7 +197,7 @@ impl SetupArgs {
         Ok(ExitCode::SUCCESS)
     }
 
-    /// This machine's earlier set-up. Fails if `next` must not follow it. `--force` forgets its mount points.
+    /// This machine's earlier set-up. Fails if `next` must not follow it, unless `--force` is given.
     fn installed(&self, next: &BundleIdentity) -> anyhow::Result<Option<Installation>> {
         let file = self.config_dir.join(INSTALLED);
         let context = || format!("cannot read {}", file.display());
@@ -200,11 +207,10 @@ impl SetupArgs {
         let installed = bundle::decode::<Installation>(&bytes).with_context(context);
         if self.force {
             // A damaged file still shows that this is not the first run.
-            let identity = installed.map_or_else(|_| next.clone(), |known| known.identity);
-            return Ok(identity.is_same_machine(next).then_some(Installation {
-                identity,
+            return Ok(Some(installed.unwrap_or_else(|_| Installation {
+                identity: next.clone(),
                 mount_points: BTreeSet::new(),
-            }));
+            })));
         }
         let checked =
             installed.and_then(|installed| next.check_follows(&installed.identity).map(|()| Some(installed)));
