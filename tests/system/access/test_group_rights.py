@@ -23,8 +23,10 @@ ALLOW_STAFF = ("acls", "add", "--principal=Group:staff", "--operation=read", "--
 @pytest.fixture(scope="module")
 def team() -> Iterator[TeamCluster]:
     with TeamCluster(settings={"ottla.topic.undelete.ms": 3_600_000}) as cluster:
-        for command in (SET_CLAIM, ALLOW_STAFF, DENY_INTERNS):
+        for command in (SET_CLAIM, ALLOW_STAFF):
             assert "warning" not in cluster.ottla(*command).stderr
+        (warning,) = (line for line in cluster.ottla(*DENY_INTERNS).stderr.splitlines() if "warning" in line)
+        assert "also applies to logins whose groups are unknown" in warning
         yield cluster
 
 
