@@ -417,7 +417,7 @@ impl CoreBrokerComponents {
                 ports.client_tls(),
             ),
             connections: OpenConnections::default(),
-            redrive_leases: broker::service::RedriveLeases::default(),
+            redrive_leases: broker::coordinators::redrive_leases::RedriveLeases::default(),
             lag_history: LagHistory::default(),
             activity: ActivityHistory::default(),
             audit_queue: AuditQueue::default(),

@@ -83,7 +83,7 @@ pub struct BrokerContext {
     /// The open Kafka connections.
     pub connections: OpenConnections,
     /// Which redrive works on each partition of dead letters whose progress this broker coordinates.
-    pub redrive_leases: crate::service::RedriveLeases,
+    pub redrive_leases: crate::coordinators::redrive_leases::RedriveLeases,
     /// Client quotas.
     pub quotas: ClientQuotas,
     /// The metrics that clients push to this broker.

@@ -259,7 +259,7 @@ mod tests {
             }
             let (rows, max_unlisted) = tally.most_frequent(5);
             for value in 0..60 {
-                let truth = values.iter().filter(|&&other| other == value).count() as u64;
+                let truth = values.iter().map(|&other| u64::from(other == value)).sum::<u64>();
                 match rows.iter().find(|(listed, _)| *listed == Some(&[value][..])) {
                     Some((_, count)) => prop_assert!((count.seen..=count.at_most()).contains(&truth)),
                     None => prop_assert!(truth <= max_unlisted),

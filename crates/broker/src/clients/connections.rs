@@ -18,7 +18,7 @@ use super::caller::{Caller, CallerIdentity, ClientConnection, printable};
 use super::listing;
 use super::topic_use::{Direction, LedgerLimits, MEMORY_MS, TopicLedger, TopicUse};
 use super::turned_away::TurnedAwayClients;
-use crate::partitions::fetch_request::TopicRef;
+use crate::clients::topic_ref::TopicRef;
 
 /// How long a client counts as throttled after its throttle time has ended. A consumer at its quota alternates between
 /// reading and waiting.

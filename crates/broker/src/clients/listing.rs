@@ -8,7 +8,7 @@ use protocol::grpc::v1::{
 };
 
 use super::topic_use::{Direction, MEMORY_MS};
-use crate::monitoring::group_lag::time;
+use crate::clients::rounded_time::time;
 
 /// The most clients that a summary names.
 const MAX_NAMED: usize = 5;

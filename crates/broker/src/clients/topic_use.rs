@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use protocol::grpc::v1::ClientTopicUse;
 use tokio::time::Instant;
 
-use crate::partitions::fetch_request::TopicRef;
+use crate::clients::topic_ref::TopicRef;
 
 /// A rate covers the current window and the previous one.
 const WINDOW_MS: u64 = 10_000;
@@ -267,7 +267,7 @@ mod tests {
         let rate = |used: &TopicUse, at| used.describe(String::new(), at, true).bytes_in_per_second.round();
         for at in (3_000..45_000).step_by(100) {
             used.add(Direction::Write, 50, at);
-            assert!(at < 4_000 || rate(&used, at + 99) == 500.0, "{at}");
+            assert!(at < 4_000 || (rate(&used, at + 99) - 500.0).abs() < 1e-9, "{at}");
         }
         assert_eq!([rate(&used, 50_000), rate(&used, 60_000)], [250.0, 0.0]);
         let described = used.describe(String::new(), 54_900, true);

@@ -5,6 +5,7 @@ mod groups;
 mod internal_topic;
 pub(crate) mod known_partitions;
 mod leadership;
+pub mod redrive_leases;
 pub mod schema_writer;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -8,14 +8,15 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use metadata::configs::TurnedAway;
 use parking_lot::Mutex;
 use protocol::grpc::v1::{ClientRole, ListMovingClientsRequest, MovingClient};
 use sha2::{Digest, Sha256};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
+use tonic::Status;
 
 use super::MirrorManager;
-use crate::service::fan_out;
 
 /// How long a client is remembered. A tool that later has the same client id, host and user may be taken for it.
 const MOVE_PERIOD: Duration = Duration::from_secs(3600);
@@ -176,17 +177,20 @@ impl MirrorManager {
         let mut others: Vec<_> = self.image().live_brokers().map(|other| other.id).collect();
         others.retain(|id| *id != self.broker.node_id);
         let asked = Instant::now();
-        let lists = fan_out(others, Some(asked + LIST_TIMEOUT), |id| async move {
-            let mut peer = self.broker.peers.admin(id, LIST_TIMEOUT).await?;
-            let listed = peer.list_moving_clients(ListMovingClientsRequest {}).await?;
-            Ok(listed.into_inner().clients)
-        });
-        let clients = lists.await.into_iter().flat_map(|(broker, list)| {
-            list.inspect_err(
-                |error| tracing::debug!(%broker, %error, "cannot fetch a broker's moving clients"),
-            )
-            .unwrap_or_default()
-        });
+        let lists = join_all(others.into_iter().map(|broker| async move {
+            let ask = async {
+                let mut peer = self.broker.peers.admin(broker, LIST_TIMEOUT).await?;
+                let listed = peer.list_moving_clients(ListMovingClientsRequest {}).await?;
+                Ok(listed.into_inner().clients)
+            };
+            let list = timeout_at(asked + LIST_TIMEOUT, ask).await;
+            list.unwrap_or_else(|_| Err(Status::deadline_exceeded("no response")))
+                .inspect_err(
+                    |error| tracing::debug!(%broker, %error, "cannot fetch a broker's moving clients"),
+                )
+                .unwrap_or_default()
+        }));
+        let clients = lists.await.into_iter().flatten();
         self.moving.table.lock().merge(clients, asked);
         *fetched = Some(Instant::now());
     }
@@ -284,7 +288,9 @@ mod tests {
         );
         let admins =
             ["totals-1-admin", "connect-cluster--shared-admin", "ops-admin"].map(|id| client(id, "User:a"));
-        admins.into_iter().for_each(|admin| table.note(admin, Tool, now));
+        for admin in admins {
+            table.note(admin, Tool, now);
+        }
         assert_eq!(
             admins.map(|admin| table.role(admin, now)),
             [EmbeddedAdmin, EmbeddedAdmin, Tool].map(Some)

@@ -45,7 +45,7 @@ use crate::config::BrokerConfig;
 use crate::control_plane::clock::ClusterClock;
 use crate::control_plane::session::MetadataImageStore;
 use crate::coordinators::GroupCoordinator;
-pub(crate) use cause::{diagnose, time};
+pub(crate) use cause::diagnose;
 use partitions::TopicMetadata;
 pub(crate) use partitions::lookups;
 pub use queries::LagHistory;

@@ -1,15 +1,8 @@
 //! The topics and partitions that a fetch request lists.
 
-use protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use protocol::{LeaderEpoch, Offset, PartitionIndex};
 
-/// How the client named the topic.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum TopicRef {
-    /// By name, which may be invalid.
-    Name(String),
-    /// By id, which may be zero.
-    Id(TopicId),
-}
+pub use crate::clients::topic_ref::TopicRef;
 
 /// The partitions to fetch from one topic.
 #[derive(Debug)]

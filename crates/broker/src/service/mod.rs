@@ -39,7 +39,7 @@ use error::ServiceResult;
 pub use error::{ServiceError, code_of_status, denied, status_with_code};
 pub use fan_out::fan_out;
 pub use forwarding::ForwardingPolicy;
-pub use groups::{RedriveLeases, RedriveLock, mismatch};
+pub use groups::{RedriveLock, mismatch};
 pub use records::fetch::FetchOptions;
 pub use records::offset_search::{FoundOffset, OffsetSpec};
 pub use records::partition_offsets::LeaderOffsetLookup;

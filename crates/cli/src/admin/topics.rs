@@ -98,7 +98,7 @@ enum TopicsCommand {
     DeleteRecords(DeleteRecordsArgs),
     /// Copy a topic or some of its records, in this cluster or to another. Repeating the command copies only what is new.
     #[command(
-        after_help = "Examples:\n  ottla topics copy orders orders-v2 --partitions 24 --groups\n  ottla topics copy orders --to-profile test --since 1h --filter 'header.app = v2'"
+        after_help = "Examples:\n  ottla topics copy orders orders-v2 --partitions 24 --groups\n  ottla topics copy orders --to-profile test --since 1h --filter header.app=v2"
     )]
     Copy(Box<CopyArgs>),
     /// Increase a topic's partition count. This changes which partition a key maps to; `copy` keeps a key's records together.

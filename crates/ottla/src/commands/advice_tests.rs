@@ -29,7 +29,7 @@ fn every_recommended_command_parses() {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let command = Regex::new("(?:`|<Command>)(ottla [^`<]+)").unwrap();
     // Format arguments, and values that the operator fills in.
-    let placeholder = Regex::new(r"\{\w*\}|\b[A-Z]{2,}\b").unwrap();
+    let placeholder = Regex::new(r"\$?\{[\w.]*\}|\b[A-Z]{2,}\b").unwrap();
     let mut parsed = 0;
     for file in SOURCES.iter().flat_map(|source| files(crates.join(source))) {
         let text = fs::read_to_string(&file).unwrap();

@@ -134,8 +134,11 @@ fn of_two_recoveries_one_becomes_active_and_a_later_one_replaces_it() {
     let mut cluster = start_cluster(&[1, 2], &CONTROLLERS);
     create_with_records(&cluster, "first");
     cluster.kill(&[101, 102, 103, 1, 2]);
-    recover(&cluster, 102, &[]);
-    recover(&cluster, 103, &[]);
+    // A follower may have been killed before it stored the last record that a broker applied.
+    let [first, second] = [1, 2].map(|id| cluster.log_dir(id).display().to_string());
+    for controller in [102, 103] {
+        recover(&cluster, controller, &["--log-dir", &first, "--log-dir", &second]);
+    }
 
     // Each controller reaches a different half of the brokers.
     for (controller, broker, missing) in [(102, 1, "broker 2"), (103, 2, "broker 1")] {

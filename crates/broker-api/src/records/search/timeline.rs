@@ -191,14 +191,16 @@ mod tests {
     /// For each offset: the timestamp and the size of a match, or `None`.
     type Log = Vec<Option<(i64, usize)>>;
 
+    type Ranges = Vec<(usize, OffsetRange)>;
+
     /// The first `limit` records as (partition, offset), and the remaining ranges.
     fn run(
         logs: &[Log],
         order: ResultOrder,
-        ranges: Vec<(usize, OffsetRange)>,
+        ranges: Ranges,
         (first_scan, budget): (i64, usize),
         limit: usize,
-    ) -> (Vec<(usize, i64)>, Vec<(usize, OffsetRange)>) {
+    ) -> (Vec<(usize, i64)>, Ranges) {
         let (mut timeline, mut found) = (Timeline::new(order, ranges, first_scan, budget), Vec::new());
         while !timeline.is_finished() && found.len() < limit {
             if let Some((log, _, record)) = timeline.pop() {

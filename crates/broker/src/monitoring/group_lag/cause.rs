@@ -12,6 +12,7 @@ use protocol::grpc::v1::{ConnectedClient, DescribeGroupResponse, GroupMember, La
 
 use super::usual_wait::MIN_ALLOWED_WAIT;
 use crate::clients::caller::printable;
+use crate::clients::rounded_time::time;
 
 /// The least time for which records wait at an unchanged committed offset before their partition is stuck.
 const STUCK_THRESHOLD: Duration = Duration::from_secs(90);
@@ -559,15 +560,6 @@ fn rate(per_second: f64) -> String {
         0
     };
     format!("{per_second:.decimals$}")
-}
-
-/// A rounded duration for a sentence.
-pub(crate) fn time(seconds: f64) -> String {
-    match seconds {
-        ..100.0 => format!("{seconds:.0} s"),
-        ..6_000.0 => format!("{:.0} min", seconds / 60.0),
-        _ => format!("{:.0} h", seconds / 3_600.0),
-    }
 }
 
 #[cfg(test)]

@@ -48,7 +48,7 @@ use security::acl::Operation;
 use self::delete::DeleteGroupCall;
 use self::describe::DescribeGroupCall;
 pub(super) use self::offsets::exists;
-pub use self::redrive_lock::{RedriveLeases, RedriveLock};
+pub use self::redrive_lock::RedriveLock;
 use self::reset::ResetOffsetsCall;
 use super::access::AuthorizationGrant;
 use super::{AuthorizedMetadataView, CallerScopedBrokerService, ForwardingPolicy};

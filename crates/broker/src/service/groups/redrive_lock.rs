@@ -3,7 +3,6 @@
 //! The lock is a lease in the memory of the broker that coordinates the redrives' group. A holder that dies loses it when the
 //! lease ends. A holder that cannot renew it stops sending before then.
 
-use std::collections::HashMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -18,40 +17,16 @@ use uuid::Uuid;
 
 use super::coordinator_lookup::CoordinatorLocation;
 use super::retry::is_coordinator_unavailable;
+use crate::coordinators::redrive_leases::LEASE;
 use crate::relay::kafka_error;
 use crate::service::{AuthorizationGrant, CallerScopedBrokerService};
 
-const LEASE: Duration = Duration::from_secs(20);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long after a renewal the holder may begin to send a letter. The rest of the lease is for finishing that.
 const SENDING_TIME: Duration = Duration::from_secs(10);
 /// How long a redrive waits for another. It outlasts the lease of one that has died.
 const MAX_WAIT: Duration = Duration::from_secs(25);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// The holder and the end of each lease, by topic and partition.
-#[derive(Debug, Default)]
-pub struct RedriveLeases(Mutex<HashMap<(String, i32), (u64, Instant)>>);
-
-impl RedriveLeases {
-    /// Takes, renews or releases a lease. Returns whether no other redrive holds it.
-    pub fn apply(&self, request: &RelayLockRedriveRequest, now: Instant) -> bool {
-        let (mut leases, place) = (self.0.lock(), (request.topic.clone(), request.partition));
-        leases.retain(|_, (_, until)| now < *until);
-        if leases
-            .get(&place)
-            .is_some_and(|&(holder, _)| holder != request.holder)
-        {
-            return false;
-        }
-        if request.release {
-            leases.remove(&place);
-        } else {
-            leases.insert(place, (request.holder, now + LEASE));
-        }
-        true
-    }
-}
 
 /// The right to redrive one partition.
 #[derive(Debug)]
@@ -158,30 +133,5 @@ impl RedriveLock {
                 should_retry,
             )
             .await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_lease_has_one_holder_until_it_is_released_or_ends() {
-        let (leases, now) = (RedriveLeases::default(), Instant::now());
-        let ask = |holder, release, at| {
-            leases.apply(
-                &RelayLockRedriveRequest {
-                    holder,
-                    release,
-                    ..RelayLockRedriveRequest::default()
-                },
-                at,
-            )
-        };
-        assert!(ask(1, false, now) && !ask(2, false, now) && !ask(2, true, now));
-        assert!(ask(1, false, now + LEASE / 2) && !ask(2, false, now + LEASE));
-        assert!(
-            ask(2, false, now + 2 * LEASE) && ask(2, true, now + 2 * LEASE) && ask(3, false, now + 2 * LEASE)
-        );
     }
 }
