@@ -47,6 +47,10 @@ pub(crate) struct ConnectionState {
     pub(crate) is_mirror_link: std::sync::atomic::AtomicBool,
     /// Whether the request that is starting must be answered with the new primary's brokers.
     pub(crate) is_redirected: std::sync::atomic::AtomicBool,
+    /// Whether the client has named the cluster that it expects (KIP-1242).
+    pub(crate) checks_cluster_id: std::sync::atomic::AtomicBool,
+    /// Whether a former primary has refused to name a coordinator.
+    pub(crate) was_refused_coordinator: std::sync::atomic::AtomicBool,
 }
 
 /// An encoded response, including its length prefix. Record batches are separate chunks, so that they are written

@@ -1,5 +1,6 @@
 """What a former primary answers to single requests."""
 
+import struct
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -14,7 +15,7 @@ from kafka.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from support import kafka_requests, wire
 from support.site import Site
 
-NOT_LEADER, NOT_COORDINATOR = 6, 16
+NOT_LEADER, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR = 6, 15, 16
 KEY = "ottla.clients.turned.away"
 
 
@@ -66,6 +67,22 @@ class TestFormerPrimary:
         for version in range(7):
             response = wire.send(east.address, FindCoordinatorRequest(version=version, key="g", key_type=0, coordinator_keys=["g"]))
             assert (response.coordinators[0] if version >= 4 else response).port == port(west.address), version
+
+    def test_a_client_that_checks_the_cluster_id_must_fetch_metadata_before_it_gets_a_coordinator(self, sites: tuple[Site, Site]) -> None:
+        east, west = sites
+        cluster_id = wire.send(west.address, metadata(9)).cluster_id.encode()
+        # ApiVersions of version 5, which kafka-python lacks.
+        names = b"".join(bytes([len(name) + 1]) + name for name in (b"test", b"1", cluster_id))
+        versions = struct.pack(">hhih", 18, 5, 1, 11) + b"system-test\0" + names + struct.pack(">ib", 1, 0)
+        find = FindCoordinatorRequest(version=3, key="g", key_type=0)
+        with wire.Connection(east.address) as connection:
+            connection.socket.sendall(struct.pack(">i", len(versions)) + versions)
+            assert connection.read_frame()[4:6] == b"\0\0"
+            assert connection.ask(find).error_code == COORDINATOR_NOT_AVAILABLE
+            assert connection.ask(metadata(9)).brokers[0].port == port(west.address)
+            assert connection.ask(find).error_code == COORDINATOR_NOT_AVAILABLE
+            with pytest.raises(ConnectionError):
+                connection.ask(find)
 
     def test_a_client_gets_its_own_listener_and_only_the_topics_that_it_may_describe(self, sites: tuple[Site, Site]) -> None:
         east, west = sites

@@ -5,6 +5,8 @@
 //! Feature levels (KIP-584) are included from version 3. From version 5, a client may name the cluster and node that it
 //! expects, and gets `REBOOTSTRAP_REQUIRED` if another one now has that address (KIP-1242). The connection is then closed.
 
+use std::sync::atomic::Ordering;
+
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -44,11 +46,18 @@ fn handle(request: &RequestContext, message: &ApiVersionsRequest) -> ApiVersions
     }
     let view = request.service.view();
     if let Some(expected) = message.cluster_id.as_deref() {
+        request
+            .connection
+            .checks_cluster_id
+            .store(true, Ordering::Relaxed);
         let is_other_cluster = view
             .nodes()
             .cluster_id()
             .is_some_and(|own| own.as_str() != expected);
-        if is_other_cluster || message.node_id != request.service.broker_id().get() {
+        // A client may have learned the new primary's id while it was connecting to the former one.
+        if !request.is_redirected()
+            && (is_other_cluster || message.node_id != request.service.broker_id().get())
+        {
             return response.with_error_code(ErrorCode::RebootstrapRequired.code());
         }
     }

@@ -4,6 +4,8 @@
 //! The first group lookup creates `__consumer_offsets`, and the first transactional id lookup creates
 //! `__transaction_state`. A former primary responds with the new primary's coordinators instead.
 
+use std::sync::atomic::Ordering;
+
 use kafka_protocol::{
     messages::{
         ApiKey, BrokerId as WireBrokerId, FindCoordinatorRequest, FindCoordinatorResponse,
@@ -33,11 +35,36 @@ async fn redirect(
     message: FindCoordinatorRequest,
 ) -> Result<Option<EncodedResponse>, FatalRequestError> {
     let (key_type, keys) = (message.key_type, keys(request.version, message));
+    if request.connection.checks_cluster_id.load(Ordering::Relaxed) {
+        return refuse_until_metadata(&request, keys).map(Some);
+    }
     let coordinators = request.service.new_primary_coordinators(key_type, keys).await?;
     // The client must ask the new primary itself, which may grant the access.
     let close = coordinators.iter().any(|found| found.error_code != 0);
     let encoded = request.response(&in_version(request.version, coordinators))?;
     Ok(Some(EncodedResponse { close, ..encoded }))
+}
+
+/// Makes a client fetch metadata first, and then ask the new primary. With the old cluster id, it would get `REBOOTSTRAP_REQUIRED`
+/// from its new coordinator, which can end a Java consumer with an exception.
+fn refuse_until_metadata(
+    request: &RequestContext,
+    keys: Vec<StrBytes>,
+) -> Result<EncodedResponse, FatalRequestError> {
+    let refused = keys.into_iter().map(|key| {
+        Coordinator::default()
+            .with_key(key)
+            .with_error_code(ErrorCode::CoordinatorNotAvailable.code())
+            .with_node_id(WireBrokerId(-1))
+            .with_port(-1)
+    });
+    // The first refusal leaves the connection open for a Metadata request. The client would then keep it for the new broker with this id.
+    let close = request
+        .connection
+        .was_refused_coordinator
+        .swap(true, Ordering::Relaxed);
+    let encoded = request.response(&in_version(request.version, refused.collect()))?;
+    Ok(EncodedResponse { close, ..encoded })
 }
 
 async fn handle(request: RequestContext, message: FindCoordinatorRequest) -> FindCoordinatorResponse {
