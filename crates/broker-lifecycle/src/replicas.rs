@@ -74,11 +74,12 @@ fn start_tiering(
     logs: &Arc<LogManager>,
     replicas: &Arc<ReplicaManager>,
 ) -> Result<Arc<TieredStorage>, StartError> {
+    let stop = base.stop.child_token();
     let channel = ControllerTierChannel::start(
         Arc::clone(replicas),
         base.broker_epoch.clone(),
         base.controller.clone(),
-        base.stop.child_token(),
+        stop.clone(),
     );
     let parts = TieredStorageDependencies {
         node_id: base.config.node_id,
@@ -89,7 +90,7 @@ fn start_tiering(
         controller: Arc::new(channel),
         clock: Arc::new(base.clock.clone()),
     };
-    let tiering = TieredStorage::start(parts, base.stop.child_token())?;
+    let tiering = TieredStorage::start(parts, stop)?;
     let peers = PeerConnections::new(Arc::clone(&base.identity), base.images.clone());
     replicas.set_tiered_storage(Arc::new(RelayTierPeers(peers)), tiering.reader());
     Ok(tiering)

@@ -111,6 +111,8 @@ pub struct TieredStorage {
     pub(crate) group_backups: watch::Sender<GroupBackupRequests>,
     /// The last error of each task that does not belong to a partition, while it fails.
     pub(crate) task_errors: Mutex<BTreeMap<&'static str, String>>,
+    /// A shutdown ends the requests to the controller, so a failure after it deserves no warning.
+    pub(crate) stop: CancellationToken,
     pub(crate) unknown_directories: Mutex<Vec<String>>,
     /// The size of the deleted topics that are not purged because the store's owner is in doubt.
     pub(crate) unpurged_bytes: AtomicU64,
@@ -183,6 +185,7 @@ impl TieredStorage {
             store_failed: Notify::new(),
             group_backups: watch::Sender::default(),
             task_errors: Mutex::default(),
+            stop: stop.clone(),
             unknown_directories: Mutex::default(),
             unpurged_bytes: AtomicU64::new(0),
             metrics_described: Once::new(),
@@ -351,7 +354,9 @@ impl TieredStorage {
                 errors.remove(task);
             }
             Err(error) => {
-                if errors.insert(task, format!("cannot {task}: {error}")).is_none() {
+                if errors.insert(task, format!("cannot {task}: {error}")).is_none()
+                    && !self.stop.is_cancelled()
+                {
                     tracing::warn!(%error, "cannot {task}; will retry");
                 }
             }

@@ -339,6 +339,7 @@ impl Scheduler {
                 if earlier.is_none_or(|failure| failure.error.is_leadership_change())
                     && !error.is_leadership_change()
                     && !matches!(error, TaskError::NoStore(_) | TaskError::AwaitsOriginal)
+                    && !self.storage.stop.is_cancelled()
                 {
                     tracing::warn!(partition = %tp, %error, "tiering failed; will retry");
                 }
