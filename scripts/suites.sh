@@ -145,12 +145,12 @@ suite_clippy() {
   cargo clippy --workspace --all-targets --locked --quiet -- $level
 }
 
-suite rustdoc default "" "the links in the crates' documentation, and with --full its examples"
+suite rustdoc full "" "the links and the examples in the crates' documentation"
 suite_rustdoc() {
   local level=--cap-lints=warn
   if enforces_rust_lints; then level=--deny=warnings; fi
   RUSTDOCFLAGS=$level cargo doc "${as_tested[@]}" --no-deps --locked --quiet
-  if $full; then cargo test --workspace --locked --doc; fi
+  cargo test --workspace --locked --doc
 }
 
 # This runs in the background, beside the next stage.

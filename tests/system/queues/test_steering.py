@@ -411,6 +411,7 @@ def test_a_pause_outlasts_its_coordinator_and_a_restart(kind: str) -> None:
         application.wait_until_read(dict.fromkeys(first + second, 1))
 
 
+@pytest.mark.slow
 def test_a_standby_keeps_the_pause_after_a_failover() -> None:
     with Site() as primary, Site() as standby:
         primary.create("orders")

@@ -9,6 +9,8 @@ import struct
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from records.model import consumer, histories, new_cluster, ottla, post, producer, read
 from support.waiting import TIMEOUT, wait_for
 
@@ -62,6 +64,7 @@ class Shop:
         return [value for history in list(self.written.values()) for value in history]
 
 
+@pytest.mark.slow
 def test_an_incident_is_handled_with_one_tool():
     with new_cluster(brokers=3) as cluster, ThreadPoolExecutor() as pool, contextlib.ExitStack() as cleanup:
 

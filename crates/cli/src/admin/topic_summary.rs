@@ -109,7 +109,9 @@ pub(super) async fn confirm_deletion(
             // The deletion itself reports a missing topic or permission.
             Err(error) if error.is::<clients::ListRefused>() => continue,
             Err(error) => {
-                eprint_line!("warning: topic {topic} may be in use, because its clients are unknown: {error}");
+                eprint_line!(
+                    "warning: topic {topic} may be in use, because its clients are unknown: {error}"
+                );
             }
             Ok(listed) if listed.clients.is_empty() && listed.unavailable.is_empty() => continue,
             Ok(listed) => {
