@@ -233,7 +233,7 @@ async fn run(
         }
         // A JoinGroup would wait for members that have left.
         let drops_poll = is_turned_away && is_long_poll && gate.is_leaving() && !in_flight.is_empty();
-        // A Fetch is refused instead. KafkaJS follows that at once, but a closed connection only after two of its fetch intervals.
+        // A Fetch is refused instead. KafkaJS and kafka-python can fail if all their connections close at once.
         if drops_poll
             && held.is_none()
             && let Some(fetch) = open_fetch.take()

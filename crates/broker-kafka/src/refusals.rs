@@ -61,6 +61,10 @@ fn produce(message: ProduceRequest) -> Result<ProduceResponse, FatalRequestError
 }
 
 fn fetch(message: FetchRequest) -> FetchResponse {
+    // KafkaJS, which has no session, would join its group once for each broker that returns an error.
+    if message.session_epoch < 0 {
+        return FetchResponse::default();
+    }
     // An incremental request does not list its partitions.
     if message.session_epoch > 0 {
         return FetchResponse::default().with_error_code(ErrorCode::FetchSessionIdNotFound.code());

@@ -116,7 +116,10 @@ class TestFormerPrimary:
     def test_a_consumer_is_told_that_neither_its_leader_nor_its_coordinator_is_here(self, sites: tuple[Site, Site]) -> None:
         east, _ = sites
         fetched = FetchRequest.FetchTopic(topic="orders", partitions=[FetchRequest.FetchTopic.FetchPartition(partition=0)])
-        assert wire.send(east.address, FetchRequest(version=11, topics=[fetched])).responses[0].partitions[0].error_code == NOT_LEADER
+        opening, sessionless = (wire.send(east.address, FetchRequest(version=11, session_epoch=epoch, topics=[fetched])) for epoch in (0, -1))
+        assert opening.responses[0].partitions[0].error_code == NOT_LEADER
+        # KafkaJS has no session, and would join its group once for each error.
+        assert (sessionless.error_code, sessionless.responses) == (0, [])
         assert wire.send(east.address, HeartbeatRequest(version=3, group_id="g", member_id="m")).error_code == NOT_COORDINATOR
         topic = OffsetCommitRequest.OffsetCommitRequestTopic
         offsets = topic(name="orders", partitions=[topic.OffsetCommitRequestPartition(partition_index=0)])
@@ -142,7 +145,7 @@ def test_a_fetch_that_waits_for_records_is_refused_instead_of_dropped() -> None:
             peer = ["--peer-bootstrap-server", east.address, "--reverse-servers", west.address]
             west.mirror("reverse", *peer, "--move-clients", "--client-timeout", 0, succeeds=None)
             response = fetch.header.get_response_class().decode(connection.read_frame(), header=True)
-        assert response.responses[0].partitions[0].error_code == NOT_LEADER
+        assert response.responses == []
 
 
 def test_a_tool_that_was_connected_stays_with_the_old_primary() -> None:
