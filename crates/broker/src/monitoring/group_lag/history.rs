@@ -241,6 +241,17 @@ impl GroupHistory {
         membership: Membership,
         places: Vec<(TopicNameAndPartition, Option<i64>, ConsumerLag)>,
     ) {
+        let stuck_after = stuck_after(self.usual_wait);
+        let has_waited = |known: &PartitionProgress| {
+            known
+                .waiting_since
+                .is_some_and(|since| now - since >= stuck_after)
+        };
+        // A slow consumer that reads one partition at a time also leaves the others waiting.
+        let was_stuck = self.places.values().any(has_waited)
+            && self
+                .evidence(Arc::default())
+                .is_some_and(|evidence| evidence.is_stuck());
         let mut before = std::mem::take(&mut self.places);
         for (place, committed, mut lag) in places {
             let known = before.remove(&place);
@@ -270,13 +281,8 @@ impl GroupHistory {
             }
             // A reset, a first commit or a new log moves the position back, and earlier measurements give no rate.
             // Neither does the time for which a partition was stuck.
-            let resumes = known.is_some_and(|known| {
-                known.committed != committed
-                    && known
-                        .waiting_since
-                        .is_some_and(|since| now - since >= stuck_after(self.usual_wait))
-            });
-            if resumes {
+            let resumes = known.is_some_and(|known| known.committed != committed && has_waited(&known));
+            if resumes && was_stuck {
                 self.resumed_at = Some(now);
             }
             let continued = known.filter(|known| {

@@ -329,6 +329,13 @@ fn every_faulty_group_stays_flagged_and_only_a_failing_record_suggests_a_skip() 
         ),
         ("too slow", 100, false, slow),
         ("too slow", 100, false, without_members(slow)),
+        // It reads each partition for 50 seconds, so the others wait for longer than a stuck one must.
+        (
+            "too slow",
+            250,
+            false,
+            commits(|time, index| Some(time / 150 * 50 + (time % 150 - 50 * i64::from(index)).clamp(0, 50))),
+        ),
         ("stuck partition", 100, false, stopped),
         (
             "stuck partition",
