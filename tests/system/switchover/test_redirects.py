@@ -135,17 +135,19 @@ class TestFormerPrimary:
         assert "salaries" in west.topics()
 
 
-def test_a_fetch_that_waits_for_records_is_refused_instead_of_dropped() -> None:
+@pytest.mark.parametrize(("session_epoch", "errors"), [(0, [NOT_LEADER]), (-1, [])], ids=["with a session", "without"])
+def test_a_fetch_that_waits_for_records_is_refused_instead_of_dropped(session_epoch: int, errors: list[int]) -> None:
     with Site() as east, Site() as west:
         east.create("orders")
         west.link(east)
-        fetch = kafka_requests.fetch("orders", {0: 0}, wait_ms=600_000)
+        topic = FetchRequest.FetchTopic(topic="orders", partitions=[FetchRequest.FetchTopic.FetchPartition(partition=0)])
+        fetch = FetchRequest(version=11, replica_id=-1, max_wait_ms=600_000, min_bytes=1, session_epoch=session_epoch, topics=[topic])
         with wire.Connection(east.address) as connection:
             connection.socket.sendall(wire.frame(fetch))
             peer = ["--peer-bootstrap-server", east.address, "--reverse-servers", west.address]
             west.mirror("reverse", *peer, "--move-clients", "--client-timeout", 0, succeeds=None)
             response = fetch.header.get_response_class().decode(connection.read_frame(), header=True)
-        assert response.responses == []
+        assert [topic.partitions[0].error_code for topic in response.responses] == errors
 
 
 def test_a_tool_that_was_connected_stays_with_the_old_primary() -> None:
