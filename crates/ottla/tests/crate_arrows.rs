@@ -31,7 +31,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "tiering",
-        &["memory-budget", "protocol", "metadata", "storage", "replication"],
+        &[
+            "memory-budget",
+            "protocol",
+            "transport",
+            "metadata",
+            "storage",
+            "replication",
+        ],
     ),
     ("coordinator", &["protocol", "metadata", "storage", "replication"]),
     (

@@ -170,7 +170,10 @@ pub(crate) fn grpc_config(
     Ok(Arc::new(config))
 }
 
-fn config(verifier: Arc<dyn ServerCertVerifier>, entries: &[KeyEntry]) -> Result<ClientConfig, TlsError> {
+pub(crate) fn config(
+    verifier: Arc<dyn ServerCertVerifier>,
+    entries: &[KeyEntry],
+) -> Result<ClientConfig, TlsError> {
     let entries = entries.iter().map(|entry| Arc::clone(&entry.certified)).collect();
     Ok(ClientConfig::builder_with_provider(provider(&[])?)
         .with_protocol_versions(&versions(&TlsVersion::ALL))

@@ -88,7 +88,7 @@ impl From<io::Error> for ConnectFailure {
 }
 
 impl TlsFailure {
-    fn of(error: &rustls::Error) -> Self {
+    pub(crate) fn of(error: &rustls::Error) -> Self {
         use AlertDescription as Alert;
         use CertificateError as Invalid;
         use rustls::Error::{AlertReceived, InvalidCertificate};

@@ -1,17 +1,19 @@
-//! Fetches the public documents of an identity provider: directly, or else through the machine's proxy.
+//! Fetches the public documents of an identity provider.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{StatusCode, Uri, header};
+use http::{Method, StatusCode, Uri, header};
 use security::sasl::InvalidJwksError;
 use security::sasl::oidc::{DiscoveryError, OidcSettings, ProviderMetadata};
-use transport::http_client::{self, Authorities, HttpError, Route};
+use transport::http_client::{self, Authorities, HttpError, OAuthError, SendError, ServiceClient};
 
 /// The maximum size of a document. Providers publish only a few keys.
 const MAX_BYTES: usize = 1 << 20;
 /// The timeout for a whole request on one route, from connecting to the last byte of the response.
 const TIMEOUT: Duration = Duration::from_secs(10);
+
+const URL_KEYS: &str = "ottla.oidc.issuer or sasl.oauthbearer.jwks.endpoint.url";
 
 /// Why the identity provider's signing keys cannot be loaded. Clients may see the message, so it has neither the configured
 /// URL nor the proxy's, which can contain passwords.
@@ -25,22 +27,35 @@ pub(super) enum JwksLoadError {
     Timeout,
     #[error(transparent)]
     Http(#[from] HttpError),
-    #[error("the response has HTTP status {0}")]
-    Status(StatusCode),
-    #[error("without a proxy: {direct}; through the machine's proxy: {proxied}")]
-    BothRoutes { direct: Box<Self>, proxied: Box<Self> },
+    #[error("{0}. {remedy}", remedy = .0.remedy(URL_KEYS, "SSL_CERT_FILE"))]
+    Unreached(SendError),
+    #[error(
+        "the response has HTTP status {0}{cause}. {remedy}",
+        cause = .1.as_ref().map(|cause| format!(" and the error {cause}")).unwrap_or_default(),
+        remedy = status_remedy(*.0)
+    )]
+    Status(StatusCode, Option<OAuthError>),
     #[error(transparent)]
     Invalid(#[from] InvalidJwksError),
     #[error(transparent)]
     Discovery(#[from] DiscoveryError),
 }
 
-impl From<reqwest::Error> for JwksLoadError {
-    fn from(error: reqwest::Error) -> Self {
+impl From<SendError> for JwksLoadError {
+    fn from(error: SendError) -> Self {
         if error.is_timeout() {
             return Self::Timeout;
         }
-        HttpError::Failed(http_client::causes(&error.without_url())).into()
+        Self::Unreached(error)
+    }
+}
+
+fn status_remedy(status: StatusCode) -> String {
+    match status.as_u16() {
+        300..=399 => format!("Redirects are not followed, so put the final address into {URL_KEYS}"),
+        401 | 403 => "Let the provider, and any firewall in front of it, serve this document to the brokers without a login".to_owned(),
+        429 | 500..=599 => "Check the provider's health".to_owned(),
+        _ => format!("Check {URL_KEYS}"),
     }
 }
 
@@ -56,38 +71,28 @@ pub(super) async fn discover(oidc: &OidcSettings) -> Result<ProviderMetadata, Jw
     Ok(ProviderMetadata::parse(&json, &oidc.issuer)?)
 }
 
-/// Fetches a document. The direct route comes first, because a machine's proxy often cannot reach an internal provider.
+/// Fetches a document.
 pub(super) async fn download(url: &Uri) -> Result<Bytes, JwksLoadError> {
-    let get = |route| get(url, route, Authorities::default(), MAX_BYTES);
-    match get(Route::Direct).await {
-        Err(direct) if Route::of_machine(&url.to_string()) == Route::Proxy => get(Route::Proxy)
-            .await
-            .map_err(|proxied| JwksLoadError::BothRoutes {
-                direct: direct.into(),
-                proxied: proxied.into(),
-            }),
-        result => result,
-    }
+    get(url, Authorities::default(), MAX_BYTES).await
 }
 
-async fn get(
-    url: &Uri,
-    route: Route,
-    authorities: Authorities,
-    limit: usize,
-) -> Result<Bytes, JwksLoadError> {
-    let client = http_client::build(route, authorities, TIMEOUT).await?;
-    let mut request = client
-        .get(url.to_string())
-        .header(header::ACCEPT, "application/json")
-        .build()?;
+async fn get(url: &Uri, authorities: Authorities, limit: usize) -> Result<Bytes, JwksLoadError> {
+    let client = ServiceClient::new(authorities, TIMEOUT).await?;
+    let request = client.request(Method::GET, url.to_string());
+    let request = request.header(header::ACCEPT, "application/json").build();
+    let mut request = request.map_err(|_| JwksLoadError::Url)?;
     // The keys are public, so a user and password in the URL are not sent.
     request.headers_mut().remove(header::AUTHORIZATION);
     let response = client.execute(request).await?;
-    if response.status() != StatusCode::OK {
-        return Err(JwksLoadError::Status(response.status()));
+    let status = response.status();
+    let body = http_client::read_body(response, limit).await;
+    if status != StatusCode::OK {
+        // The URL's query can hold a key.
+        let query = url.query().unwrap_or_default();
+        let cause = OAuthError::parse(&body.unwrap_or_default(), &[query]);
+        return Err(JwksLoadError::Status(status, cause));
     }
-    Ok(http_client::read_body(response, limit).await?)
+    Ok(body?)
 }
 
 #[cfg(test)]
@@ -138,25 +143,22 @@ mod tests {
     async fn only_a_small_successful_response_from_a_trusted_server_is_accepted() {
         let good = "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\nkeys";
         let (url, trusted) = serve(good).await;
-        assert_eq!(
-            get(&url, Route::Direct, trusted, 4).await.expect("a page"),
-            "keys"
-        );
+        assert_eq!(get(&url, trusted, 4).await.expect("a page"), "keys");
         let (url, trusted) = serve(good).await;
         assert!(matches!(
-            get(&url, Route::Direct, trusted, 3).await,
+            get(&url, trusted, 3).await,
             Err(JwksLoadError::Http(HttpError::TooLarge(3)))
         ));
         let (url, _) = serve(good).await;
         let (_, others) = serve(good).await;
         assert!(matches!(
-            get(&url, Route::Direct, others, 10).await,
-            Err(JwksLoadError::Http(HttpError::Failed(why))) if why.contains("certificate")
+            get(&url, others, 10).await,
+            Err(why) if why.to_string().contains("trusted CA. Put the certificate")
         ));
         let (url, trusted) = serve("HTTP/1.1 302 Found\r\nlocation: /\r\ncontent-length: 0\r\n\r\n").await;
         assert!(matches!(
-            get(&url, Route::Direct, trusted, 10).await,
-            Err(JwksLoadError::Status(StatusCode::FOUND))
+            get(&url, trusted, 10).await,
+            Err(JwksLoadError::Status(StatusCode::FOUND, None))
         ));
     }
 

@@ -14,9 +14,10 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::cloud::{CloudConnector, with_cause};
+use super::causes::{UNOPENED, classify};
+use super::cloud::CloudConnector;
 use super::folder::{Folder, write_in_steps};
-use super::rate_limit::{MAX_WAIT, has_rate_limit_code};
+use super::rate_limit::MAX_WAIT;
 use super::settings::StoreLocation;
 use super::{Bucket, ListedObject, PartUpload, StoreError, StoreErrorKind, StoreFuture, StoreSettings};
 use crate::metric_names;
@@ -27,8 +28,6 @@ const READ_TIMEOUT: Duration = Duration::from_secs(8);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time for a listing or a bulk deletion, which may take many requests.
 const BULK_TIMEOUT: Duration = Duration::from_mins(15);
-/// Marks the error of a store that could not be opened.
-const UNOPENED: &str = "unopened";
 
 /// A client for the configured store. Clones share its connections.
 #[derive(Clone)]
@@ -208,61 +207,6 @@ async fn within<T>(
         Err(_) if was_limited() => tokio::time::timeout(MAX_WAIT, request).await,
         result => result,
     }
-}
-
-/// Returns an error's class and its cause. Listings and bulk deletions report every HTTP status as a generic error.
-fn classify(error: &Error, is_read: bool) -> (StoreErrorKind, String) {
-    if let Error::Generic {
-        store: UNOPENED,
-        source,
-    } = error
-    {
-        return (StoreErrorKind::Unopened, source.to_string());
-    }
-    let text = with_cause(error);
-    let mentions = |words: &[&str]| words.iter().any(|word| text.contains(word));
-    if mentions(&["NoSuchBucket", "ContainerNotFound"]) {
-        return (StoreErrorKind::NoBucket, "the bucket does not exist".to_owned());
-    }
-    let is_denied = matches!(
-        error,
-        Error::PermissionDenied { .. } | Error::Unauthenticated { .. }
-    );
-    if is_denied
-        || mentions(&[
-            "403 Forbidden",
-            "401 Unauthorized",
-            "Permission denied",
-            "Read-only file system",
-            "ExpiredToken",
-        ])
-    {
-        // The rest of the response repeats the request, including the access key id.
-        let code = text
-            .split_once("<Code>")
-            .and_then(|(_, rest)| rest.split_once("</Code>"));
-        let code = code.map_or_else(String::new, |(code, _)| format!(" ({code})"));
-        return (StoreErrorKind::Denied, format!("access is denied{code}"));
-    }
-    if is_read && matches!(error, Error::NotFound { .. }) {
-        return (StoreErrorKind::Missing, "the object does not exist".to_owned());
-    }
-    if is_read
-        && mentions(&[
-            "416 Range Not Satisfiable",
-            "416 Requested Range",
-            "Requested range was invalid",
-        ])
-    {
-        return (StoreErrorKind::Damaged, "the object is too short".to_owned());
-    }
-    if mentions(&["429 Too Many Requests"]) || has_rate_limit_code(&text) {
-        return (StoreErrorKind::RateLimited, text);
-    }
-    if mentions(&["invalid peer certificate"]) {
-        return (StoreErrorKind::Untrusted, text);
-    }
-    (StoreErrorKind::Unavailable, text)
 }
 
 impl Bucket for StoreClient {

@@ -9,14 +9,15 @@ use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{Certificate, ClientOptions, ObjectStore, RetryConfig};
+use object_store::{ClientOptions, ObjectStore, RetryConfig};
 use parking_lot::Mutex;
+use transport::http_client::{Authorities, HttpTrust};
 
+use super::causes::with_cause;
+use super::http::StoreHttp;
 use super::rate_limit::RateLimitWaiter;
 use super::settings::{ACCOUNT_FILE, CA_FILE, CREDENTIALS_FILE, CloudBucket, Credentials, Provider};
 
-/// The time for one attempt at a request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_FILE_BYTES: u64 = 4 << 20;
 
 /// The variables with which ECS and EKS pass a workload's identity.
@@ -129,26 +130,6 @@ fn parse_key(text: &str, provider: Provider) -> Result<AccessKey<'_>, String> {
     }
 }
 
-/// An error with its root cause, which the library's own message leaves out. URLs lose their queries, which may hold
-/// a signature or an identity token.
-pub(super) fn with_cause(error: &dyn std::error::Error) -> String {
-    let mut root = error;
-    while let Some(source) = root.source() {
-        root = source;
-    }
-    let (text, root) = (error.to_string(), root.to_string());
-    let text = if text.contains(&root) {
-        text
-    } else {
-        format!("{root} ({text})")
-    };
-    let words = text.split(' ').map(|word| match word.split_once('?') {
-        Some((url, _)) if url.contains("://") => url,
-        _ => word,
-    });
-    words.collect::<Vec<_>>().join(" ")
-}
-
 impl CloudConnector {
     pub(super) fn new(cloud: Arc<CloudBucket>) -> Self {
         Self {
@@ -202,9 +183,6 @@ impl CloudConnector {
     }
 
     fn connect(&self, inputs: &ClientInputs) -> Result<Arc<dyn ObjectStore>, String> {
-        // The HTTP client uses the process's default provider. An error means that there already is one.
-        #[expect(deprecated, reason = "ring has no post-quantum key exchange")]
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let cloud = &*self.cloud;
         let key = match &cloud.credentials {
             Credentials::Secret(secret) => Some(AccessKey {
@@ -219,28 +197,17 @@ impl CloudConnector {
             .endpoint
             .as_ref()
             .is_some_and(|url| url.starts_with("http://"));
-        let mut options = ClientOptions::new()
-            .with_timeout(REQUEST_TIMEOUT)
-            .with_allow_http(is_plaintext)
-            // A machine without root certificates can still use a plaintext endpoint.
-            .with_no_system_certificates(is_plaintext && key.is_some());
-        if let Some(path) = &cloud.ca_file {
-            let authorities = Certificate::from_pem_bundle(inputs.authorities.as_bytes()).unwrap_or_default();
-            if authorities.is_empty() {
-                return Err(format!("{CA_FILE}={path} must have certificates in PEM format"));
-            }
-            options = authorities
-                .into_iter()
-                .fold(options, ClientOptions::with_root_certificate);
-        }
-        build(cloud, inputs, key, options, self.rate_limits.clone()).map_err(|error| {
-            let cause = with_cause(&error);
-            if cause.contains("certificates") {
-                format!("{cause}. Install the package ca-certificates, or set {CA_FILE}")
-            } else {
-                cause
-            }
-        })
+        let options = ClientOptions::new().with_allow_http(is_plaintext);
+        let authorities = match &cloud.ca_file {
+            Some(path) => Authorities::from_pem(&inputs.authorities)
+                .map_err(|error| format!("{CA_FILE}={path} {error}"))?,
+            None => Authorities::default(),
+        };
+        let http = StoreHttp {
+            trust: HttpTrust::read(authorities).map_err(|error| error.to_string())?,
+            rate_limits: self.rate_limits.clone(),
+        };
+        build(cloud, inputs, key, options, http).map_err(|error| with_cause(&error))
     }
 }
 
@@ -249,7 +216,7 @@ fn build(
     inputs: &ClientInputs,
     key: Option<AccessKey<'_>>,
     options: ClientOptions,
-    http: RateLimitWaiter,
+    http: StoreHttp,
 ) -> Result<Arc<dyn ObjectStore>, object_store::Error> {
     // Callers retry too, and must learn of an outage soon.
     let retry = RetryConfig {

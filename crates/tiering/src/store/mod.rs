@@ -1,9 +1,11 @@
 //! The object store, reduced to the operations that tiered storage uses.
 
+mod causes;
 mod client;
 mod cloud;
 mod error;
 mod folder;
+mod http;
 mod rate_limit;
 mod settings;
 mod writer;

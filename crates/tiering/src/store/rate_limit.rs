@@ -7,10 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use object_store::ClientOptions;
-use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
-};
+use object_store::client::{HttpClient, HttpError, HttpRequest, HttpResponse, HttpService};
 use parking_lot::Mutex;
 use protocol::Backoff;
 use tokio::time::{Instant, sleep};
@@ -33,14 +30,13 @@ impl RateLimitWaiter {
     pub(super) fn was_limited_since(&self, time: Instant) -> bool {
         *self.0.lock() >= Some(time)
     }
-}
 
-impl HttpConnector for RateLimitWaiter {
-    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(WaitingClient {
-            client: ReqwestConnector::default().connect(options)?,
+    /// Makes `client` wait for rate limits.
+    pub(super) fn wrap(&self, client: HttpClient) -> HttpClient {
+        HttpClient::new(WaitingClient {
+            client,
             waiter: self.clone(),
-        }))
+        })
     }
 }
 

@@ -57,8 +57,7 @@ impl TrustAnchors {
         let place = source.trust_place();
         let certificates = match &texts.trust {
             _ if source.trust == Some(TrustStore::System) => {
-                let mut found = rustls_native_certs::load_native_certs().certs;
-                found.retain(|der| parse(der).is_some() && RootCertStore::empty().add(der.clone()).is_ok());
+                let found = machine_certificates();
                 if found.is_empty() {
                     return Err(TlsError::NoSystemCertificates);
                 }
@@ -73,17 +72,18 @@ impl TrustAnchors {
                 }
             }
         };
-        Ok(Some(Arc::new(Self::new(certificates, place)?)))
-    }
-
-    fn new(certificates: Vec<CertificateDer<'static>>, place: String) -> Result<Self, TlsError> {
         if certificates.is_empty() {
             return Err(TlsError::NoCertificate(place));
         }
+        Ok(Some(Arc::new(Self::new(certificates, &place)?)))
+    }
+
+    /// Trusts `certificates`, which come from `place`. Without any, no peer is trusted.
+    pub(crate) fn new(certificates: Vec<CertificateDer<'static>>, place: &str) -> Result<Self, TlsError> {
         let (mut roots, mut authorities) = (RootCertStore::empty(), Vec::new());
         for (at, der) in certificates.iter().enumerate() {
             let damaged = |why: &dyn std::fmt::Display| TlsError::Damaged {
-                place: place.clone(),
+                place: place.to_owned(),
                 why: format!("certificate {}: {why}", at + 1),
             };
             let parsed = parse(der).ok_or_else(|| damaged(&"it is not X.509"))?;
@@ -198,6 +198,18 @@ impl TrustAnchors {
                 .iter()
                 .any(|der| constrains(der) && is_on_path(der))
     }
+}
+
+/// The usable certificates of the machine, or of `SSL_CERT_FILE` and `SSL_CERT_DIR`. Blocks on the disk.
+pub(crate) fn machine_certificates() -> Vec<CertificateDer<'static>> {
+    let mut found = rustls_native_certs::load_native_certs().certs;
+    found.retain(is_usable);
+    found
+}
+
+/// Whether [`TrustAnchors::new`] accepts the certificate.
+pub(crate) fn is_usable(der: &CertificateDer<'_>) -> bool {
+    parse(der).is_some() && RootCertStore::empty().add(der.clone()).is_ok()
 }
 
 /// Whether the certificate's extensions allow it to issue certificates.

@@ -7,12 +7,12 @@ use std::time::Duration;
 use http::{Method, StatusCode, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::grpc::v1::{ConnectorAction, ConnectorSummary, DescribeConnectorResponse};
-use reqwest::{Client, RequestBuilder};
+use reqwest::RequestBuilder;
 use serde_json::Value;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tonic::{Code, Status};
-use transport::http_client::{self, Authorities, Route, causes, read_body};
+use transport::http_client::{Authorities, SendError, ServiceClient, read_body};
 
 use super::listing::Listing;
 use broker::config::ConnectCluster;
@@ -67,7 +67,7 @@ impl Change {
 #[derive(Debug)]
 pub(crate) struct ConnectClient {
     cluster: ConnectCluster,
-    http: OnceCell<Client>,
+    http: OnceCell<ServiceClient>,
     calls: Arc<Semaphore>,
     /// The index of the worker to try first. It advances when that worker does not deliver a list.
     preferred: AtomicUsize,
@@ -75,7 +75,7 @@ pub(crate) struct ConnectClient {
 
 /// The resources of one call. Blocking tasks share it, so that they still count after the caller has disconnected.
 struct Call {
-    http: Client,
+    http: ServiceClient,
     /// The user and the password.
     login: Option<(String, String)>,
     _permit: OwnedSemaphorePermit,
@@ -137,8 +137,13 @@ impl ConnectClient {
             .request(method, worker, &path)
             .header(header::CONTENT_TYPE, "application/json")
             .header(header::CONTENT_LENGTH, "0");
-        let response = request.send().await;
-        let response = response.map_err(|error| unconfirmed(worker, &causes(&error.without_url())))?;
+        let response = call.http.send(request).await.map_err(|error| {
+            if error.is_unsent() {
+                Status::unavailable(format!("{worker}: {}", unreached(&error)))
+            } else {
+                unconfirmed(worker, &error.to_string())
+            }
+        })?;
         let status = response.status();
         if status.is_success() {
             return Ok(());
@@ -219,11 +224,11 @@ impl Call {
 
     /// No error quotes the response, because the secrets that it may contain are not known yet.
     async fn read(self: &Arc<Self>, worker: &str) -> Result<Listing, String> {
-        let response = self.request(Method::GET, worker, LISTING_PATH).send().await;
-        let response = response.map_err(|error| {
-            let why = causes(&error.without_url());
-            format!("{why}. Check that the worker is running, and the ottla.connect keys")
-        })?;
+        let response = self
+            .http
+            .send(self.request(Method::GET, worker, LISTING_PATH))
+            .await;
+        let response = response.map_err(|error| unreached(&error))?;
         if !response.status().is_success() {
             return Err(explain(response.status()));
         }
@@ -245,15 +250,19 @@ impl Call {
     }
 }
 
-/// It uses no proxy, so that requests and credentials go only to the configured URLs.
-async fn http_client(cluster: &ConnectCluster) -> Result<Client, Status> {
+fn unreached(error: &SendError) -> String {
+    let remedy = error.remedy("ottla.connect.urls", "ottla.connect.ca.file");
+    format!("{error}. {remedy}")
+}
+
+async fn http_client(cluster: &ConnectCluster) -> Result<ServiceClient, Status> {
     let uses_tls = !cluster.workers.iter().all(|url| url.starts_with("http:"));
     let authorities = match cluster.ca_file.as_ref().filter(|_| uses_tls) {
         Some(path) => Authorities::from_pem(&read_file("ca.file", path).await?)
             .map_err(|error| Status::failed_precondition(format!("ottla.connect.ca.file={path} {error}")))?,
         None => Authorities::default(),
     };
-    let built = http_client::build(Route::Direct, authorities, TIMEOUT).await;
+    let built = ServiceClient::new(authorities, TIMEOUT).await;
     built.map_err(|error| Status::failed_precondition(format!("{error}. Check ottla.connect.ca.file")))
 }
 

@@ -9,12 +9,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use reqwest::header::CONTENT_TYPE;
-use reqwest::{Client, Method, RequestBuilder, Url};
+use reqwest::{Method, RequestBuilder, Url};
 use serde_json::Value;
 use tables::{CatalogError, ExternalCatalog};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-use transport::http_client::{self, Authorities, HttpError, Route};
+use transport::http_client::{self, Authorities, HttpError, ServiceClient};
 
 use crate::config::CatalogSettings;
 
@@ -32,7 +32,7 @@ pub(super) struct CatalogClient {
 
 /// It holds secrets, and must not be printed.
 struct Session {
-    http: Client,
+    http: ServiceClient,
     /// The catalog's URL, including its prefix.
     url: String,
     token: Option<String>,
@@ -81,7 +81,7 @@ impl Session {
             }),
             None => Authorities::default(),
         };
-        let http = http_client::build(Route::Direct, authorities, TIMEOUT).await;
+        let http = ServiceClient::new(authorities, TIMEOUT).await;
         let mut session = Self {
             http: http.map_err(|error| connection_error(&error))?,
             url: settings.url.clone(),
@@ -95,7 +95,11 @@ impl Session {
         }
         let query = encode(&[("warehouse", settings.warehouse.as_deref())]);
         let url = format!("{}/config?{query}", settings.url);
-        let config = parse(&session.send(session.http.get(url.trim_end_matches('?'))).await?);
+        let config = parse(
+            &session
+                .send(session.http.request(Method::GET, url.trim_end_matches('?')))
+                .await?,
+        );
         let prefix = config["overrides"]["prefix"]
             .as_str()
             .or_else(|| config["defaults"]["prefix"].as_str());
@@ -128,7 +132,7 @@ impl Session {
             ("client_secret", secret),
             ("scope", settings.scope.as_deref()),
         ]);
-        let request = self.http.post(&settings.oauth_url).body(form);
+        let request = self.http.request(Method::POST, &settings.oauth_url).body(form);
         let no_token = |status: u16| {
             format!(
                 "{} responds with status {status} and no token. Check ottla.iceberg.catalog.credentials.file and the \
@@ -156,7 +160,11 @@ impl Session {
         if let Some(token) = &self.token {
             request = request.bearer_auth(token);
         }
-        let response = request.send().await.map_err(|error| connection_error(&error))?;
+        let response = self
+            .http
+            .send(request)
+            .await
+            .map_err(|error| connection_error(&error))?;
         let (status, url) = (response.status().as_u16(), response.url().clone());
         let body = http_client::read_body(response, MAX_RESPONSE_BYTES).await;
         let body = body.map_err(|error| match error {

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail};
 use protocol::wall_ms;
-use reqwest::{Url, header};
+use reqwest::{Method, Url, header};
 use security::sasl::oidc::{OidcSettings, ProviderMetadata, code_challenge};
 use security::sasl::unverified_issuer;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use transport::http_client::{self, Authorities, Route};
+use transport::http_client::{self, Authorities, OAuthError, ServiceClient};
 
 use super::MAX_RESPONSE_BYTES;
 use crate::admin::block_on;
@@ -66,18 +66,19 @@ struct DeviceAuthorization {
     interval: Option<u16>,
 }
 
-/// An error response of OAuth (RFC 6749, section 5.2).
-#[derive(Debug, Deserialize, thiserror::Error)]
-#[error("the identity provider answered {code:.100} {description:.500}")]
-struct ProviderRefusal {
-    #[serde(rename = "error")]
-    code: String,
-    #[serde(rename = "error_description", default)]
-    description: String,
-}
+/// The fields of a request that no error may quote.
+const SECRET_FIELDS: [&str; 4] = ["refresh_token", "token", "device_code", "code_verifier"];
+
+/// An error response of the provider.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the identity provider answered {0}. {remedy}",
+    remedy = .0.remedy("the brokers' ottla.oidc.cli.client.id or ottla.oidc.client.id", "the brokers' ottla.oidc.scope")
+)]
+struct ProviderRefusal(OAuthError);
 
 fn refusal_code(error: &anyhow::Error) -> Option<&str> {
-    Some(error.downcast_ref::<ProviderRefusal>()?.code.as_str())
+    Some(error.downcast_ref::<ProviderRefusal>()?.0.code())
 }
 
 /// The client and endpoints of a login. They are stored with it, so that a broker cannot redirect a refresh token.
@@ -158,15 +159,17 @@ impl ProviderClient {
     }
 
     fn post(&self, url: &str, fields: &[(&str, &str)]) -> anyhow::Result<Vec<u8>> {
+        let secrets = fields.iter().filter(|(name, _)| SECRET_FIELDS.contains(name));
+        let secrets: Vec<_> = secrets.map(|&(_, value)| value).collect();
         let fields = fields.iter().copied().chain([("client_id", self.id.as_str())]);
         let form = Url::parse_with_params("form:", fields).expect("a scheme alone is a URL");
-        fetch(url, form.query())
+        fetch(url, form.query(), &secrets)
     }
 }
 
 /// Shows the user where to sign in, and waits until they have.
 pub(super) fn sign_in(oidc: &OidcSettings) -> anyhow::Result<(ProviderClient, Tokens)> {
-    let provider = ProviderMetadata::parse(&fetch(&oidc.discovery_url(), None)?, &oidc.issuer)?;
+    let provider = ProviderMetadata::parse(&fetch(&oidc.discovery_url(), None, &[])?, &oidc.issuer)?;
     let client = ProviderClient {
         issuer: Some(oidc.issuer.clone()),
         id: oidc
@@ -233,33 +236,41 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> anyhow::Result<T> {
 }
 
 /// Gets a page, or posts `form`. It uses a thread of its own, because the caller's thread may already run a tokio runtime.
-fn fetch(url: &str, form: Option<&str>) -> anyhow::Result<Vec<u8>> {
-    let result = thread::scope(|scope| scope.spawn(|| block_on(send(url, form))).join());
+fn fetch(url: &str, form: Option<&str>, secrets: &[&str]) -> anyhow::Result<Vec<u8>> {
+    let result = thread::scope(|scope| scope.spawn(|| block_on(send(url, form, secrets))).join());
     result
         .expect("a request does not panic")?
         .with_context(|| format!("the request to {url} failed"))
 }
 
-async fn send(url: &str, form: Option<&str>) -> anyhow::Result<Vec<u8>> {
-    let client = http_client::build(Route::of_machine(url), Authorities::default(), TIMEOUT).await?;
+async fn send(url: &str, form: Option<&str>, secrets: &[&str]) -> anyhow::Result<Vec<u8>> {
+    let client = ServiceClient::new(Authorities::default(), TIMEOUT).await?;
     let request = match form {
         Some(form) => client
-            .post(url)
+            .request(Method::POST, url)
             .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
             .body(form.to_owned()),
-        None => client.get(url),
+        None => client.request(Method::GET, url),
     };
-    let response = request.header(header::ACCEPT, "application/json").send().await;
-    let response = response.map_err(reqwest::Error::without_url)?;
+    let response = client
+        .send(request.header(header::ACCEPT, "application/json"))
+        .await;
+    let response = response.map_err(|error| {
+        anyhow!(
+            "{error}. {}",
+            error.remedy("the brokers' ottla.oidc.issuer", "SSL_CERT_FILE")
+        )
+    })?;
     let status = response.status();
     let body = http_client::read_body(response, MAX_RESPONSE_BYTES).await;
     let body = body.map_err(|error| anyhow!("the response did not arrive: {error}"))?;
     if status.is_success() {
         return Ok(body.to_vec());
     }
-    match serde_json::from_slice::<ProviderRefusal>(&body) {
-        Ok(refusal) if status.is_client_error() => Err(refusal.into()),
-        _ => bail!("the response has HTTP status {status}"),
+    match OAuthError::parse(&body, secrets) {
+        Some(refusal) if status.is_client_error() => Err(ProviderRefusal(refusal).into()),
+        Some(cause) => bail!("the response has HTTP status {status} and the error {cause}"),
+        None => bail!("the response has HTTP status {status}"),
     }
 }
 

@@ -1,0 +1,1 @@
+//! The client against a TLS server and a proxy on loopback.
