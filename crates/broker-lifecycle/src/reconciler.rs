@@ -226,8 +226,8 @@ impl MetadataImageListener for ReplicaReconciler {
         wall_ms()
     }
 
-    fn on_cluster_clock(&self, cluster_ms: i64) {
-        self.clock.on_message(cluster_ms);
+    fn on_cluster_clock(&self, cluster_ms: i64, round_trip: Duration) {
+        self.clock.on_message(cluster_ms, round_trip);
     }
 }
 

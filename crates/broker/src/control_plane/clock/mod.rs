@@ -58,8 +58,8 @@ impl ClusterClock {
     }
 
     /// Records the cluster's majority time from the controller's heartbeat response, which is 0 if the controller does
-    /// not know it. Warns if the local clock differs.
-    pub fn on_message(&self, cluster_ms: i64) {
+    /// not know it. Warns if the local clock differs by more than the heartbeat's `round_trip` explains.
+    pub fn on_message(&self, cluster_ms: i64, round_trip: Duration) {
         let (wall_ms, moment) = (wall_ms(), self.moment());
         self.0.agreement.rcu(|old| {
             let mut new = **old;
@@ -80,7 +80,7 @@ impl ClusterClock {
             }
             return;
         };
-        let ahead_ms = wall_ms.saturating_sub(cluster_ms);
+        let ahead_ms = certainly_ahead_ms(wall_ms, cluster_ms, round_trip);
         metrics::gauge!(metric_names::CLOCK_AHEAD).set(ahead_ms as f64 / 1000.0);
         if ahead_ms.abs() > CLOCK_SKEW_WARNING_MS {
             if self.may_log() {
@@ -155,6 +155,14 @@ impl WallClock for ClusterClock {
     }
 }
 
+/// How far the local clock is certainly ahead, or behind if negative. The reported time lags by up to the heartbeat's round trip,
+/// which takes seconds on an overloaded machine.
+fn certainly_ahead_ms(wall_ms: i64, cluster_ms: i64, round_trip: Duration) -> i64 {
+    let round_trip_ms = u64::try_from(round_trip.as_millis()).unwrap_or(u64::MAX);
+    let latest_ms = cluster_ms.saturating_add_unsigned(round_trip_ms);
+    wall_ms.saturating_sub(wall_ms.clamp(cluster_ms, latest_ms))
+}
+
 /// Describes the effect of the clock skew, for the warning.
 fn consequence(wall_ms: i64, ahead_ms: i64) -> &'static str {
     if ahead_ms > 0 {
@@ -186,11 +194,18 @@ mod tests {
     }
 
     #[test]
+    fn a_slow_heartbeat_is_no_difference_between_clocks() {
+        let ahead = [100_000, 108_000, 130_000, 94_000]
+            .map(|wall_ms| certainly_ahead_ms(wall_ms, 100_000, Duration::from_secs(8)));
+        assert_eq!(ahead, [0, 0, 22_000, -6_000]);
+    }
+
+    #[test]
     fn storage_deletes_by_the_cluster_time() {
         let clock = ClusterClock::new();
         assert_eq!(clock.now_ms(), None);
         let month_ms = 30 * 24 * 3_600_000;
-        clock.on_message(wall_ms() - month_ms);
+        clock.on_message(wall_ms() - month_ms, Duration::ZERO);
         let deletes = clock.now_ms().expect("heard");
         assert!((deletes - (wall_ms() - month_ms)).abs() < 60_000);
         assert!(clock.stamp_ms() > deletes + month_ms / 2);

@@ -564,6 +564,8 @@ impl ControllerSessionClient {
                                 let until = heartbeat_sent(&state, opened, received) + self.timings.timeout;
                                 self.images.confirm(Offset(state.committed_offset), until);
                             }
+                            let round_trip = heartbeat_sent(&state, opened, received).elapsed();
+                            self.shared.consumer.on_cluster_clock(state.cluster_clock_ms, round_trip);
                             record_broker_state(&self.shared, &state, self.images.is_stale());
                             false
                         }
@@ -676,7 +678,6 @@ fn heartbeat_sent(state: &BrokerState, opened: Instant, arrived: Instant) -> Ins
 }
 
 fn record_broker_state(shared: &SessionState, state: &BrokerState, is_stale: bool) {
-    shared.consumer.on_cluster_clock(state.cluster_clock_ms);
     shared
         .consumer
         .on_slow_disks(SlowDisks::from_wire(state.slow_log_dirs.as_ref()));

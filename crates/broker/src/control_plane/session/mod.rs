@@ -146,8 +146,8 @@ pub trait MetadataImageListener: Send + Sync + 'static {
     }
 
     /// Receives from the controller the time that a majority of the cluster's clocks have reached, in milliseconds
-    /// since 1970. 0 means unknown.
-    fn on_cluster_clock(&self, _cluster_ms: i64) {}
+    /// since 1970. 0 means unknown. `round_trip` is the time since the heartbeat that asked for it was sent.
+    fn on_cluster_clock(&self, _cluster_ms: i64, _round_trip: Duration) {}
 }
 
 /// The intervals and timeouts of the broker's session with the controller.
