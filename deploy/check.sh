@@ -65,6 +65,12 @@ check_chart() {
     fail "brokers.journal does not add one key, one claim and two mounts"
   [ "$(render "${own[@]}" --set acls.enabled=true | grep -c -e 'name: ottla-provisioned' -e '--previous=')" = 3 ] ||
     fail "empty lists must be applied and recorded too, so that the last ACL is revoked"
+  local setting
+  [ "$(stateful_sets | grep -c 'resource: requests.memory')" = 4 ] || fail "a node without a memory limit must get its request"
+  for setting in resources.limits.memory=2Gi resources.requests.memory=0Mi resources=null 'config.ottla\.memory\.limit\.bytes=4000000000'; do
+    [ "$(stateful_sets --set "brokers.$setting" | grep -c 'resource: requests.memory')" = 2 ] ||
+      fail "with brokers.$setting, only the controllers must get their memory request"
+  done
   refused 'extraProtocols[0]' SSL extraProtocols
   refused internalTls.stage on
   refused internalTls.stage auto "cannot see the running release"

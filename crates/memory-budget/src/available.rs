@@ -1,23 +1,26 @@
-//! Determines the memory available to the process: the machine's memory, or the cgroup limit if that is lower.
+//! Determines the memory available to the process: the machine's memory, or the lowest limit of its cgroups.
 
 use std::fs;
-use std::path::Path;
 
-/// The assumed memory size if the machine's cannot be read.
-const UNKNOWN: u64 = 2 << 30;
-
-pub(crate) fn usable() -> u64 {
+/// Returns `None` if the system does not tell.
+pub(crate) fn usable() -> Option<u64> {
     if cfg!(any(not(target_os = "linux"), feature = "portable")) {
-        return UNKNOWN;
+        return None;
     }
-    let machine = fs::read_to_string("/proc/meminfo").ok();
-    let machine = machine.and_then(|text| memory_total(&text)).unwrap_or(UNKNOWN);
-    let group = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    lowest_limit(|path| fs::read_to_string(path).ok())
+}
+
+fn lowest_limit(read: impl Fn(&str) -> Option<String>) -> Option<u64> {
+    let machine = read("/proc/meminfo").and_then(|text| memory_total(&text));
+    let group = read("/proc/self/cgroup").unwrap_or_default();
     let limits = group_files(&group).into_iter().filter_map(|file| {
-        let text = fs::read_to_string(Path::new("/sys/fs/cgroup").join(file)).ok()?;
-        text.trim().parse().ok()
+        let text = read(&format!("/sys/fs/cgroup/{file}"))?;
+        let inherited = text
+            .lines()
+            .find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
+        inherited.unwrap_or(&text).trim().parse().ok()
     });
-    limits.fold(machine, u64::min)
+    limits.chain(machine).min()
 }
 
 /// `MemTotal` of `/proc/meminfo`, in bytes.
@@ -30,16 +33,21 @@ fn memory_total(meminfo: &str) -> Option<u64> {
 /// The limit files of the process's cgroup and its ancestors, for cgroup v1 and v2. In a container the cgroup path may
 /// be the host's, so the list begins with the root files, which are the container's.
 fn group_files(cgroup: &str) -> Vec<String> {
-    let mut files = vec!["memory.max".to_owned(), "memory/memory.limit_in_bytes".to_owned()];
+    /// Above `memory.high`, the kernel throttles the process until it hardly runs.
+    const VERSION_2: (&str, [&str; 2]) = ("", ["memory.max", "memory.high"]);
+    /// `memory.stat` has the limit of the ancestors that a container cannot see, such as an ECS task.
+    const VERSION_1: (&str, [&str; 2]) = ("memory/", ["memory.limit_in_bytes", "memory.stat"]);
+    let roots = [VERSION_2, VERSION_1].map(|(root, names)| names.map(|name| format!("{root}{name}")));
+    let mut files = roots.concat();
     for line in cgroup.lines() {
-        let (root, file, path) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
-            [_, "", path] => ("", "memory.max", path),
-            [_, "memory", path] => ("memory/", "memory.limit_in_bytes", path),
+        let ((root, names), path) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            [_, "", path] => (VERSION_2, path),
+            [_, "memory", path] => (VERSION_1, path),
             _ => continue,
         };
         let mut path = path.trim_start_matches('/');
         while !path.is_empty() {
-            files.push(format!("{root}{path}/{file}"));
+            files.extend(names.map(|name| format!("{root}{path}/{name}")));
             path = path.rsplit_once('/').map_or("", |(above, _)| above);
         }
     }
@@ -58,27 +66,37 @@ mod tests {
     }
 
     #[test]
-    fn limit_files_include_all_ancestor_cgroups() {
-        let files = group_files("0::/system.slice/ottla.service\n");
-        let expected = [
-            "memory.max",
-            "memory/memory.limit_in_bytes",
-            "system.slice/ottla.service/memory.max",
-            "system.slice/memory.max",
-        ];
-        assert_eq!(files, expected);
-        assert_eq!(group_files("0::/\n").len(), 2);
-    }
-
-    #[test]
-    fn a_service_under_cgroup_v1_finds_its_limit() {
-        let files = group_files("5:cpu:/other\n4:memory:/a/b\n0::/\n");
-        assert_eq!(
-            files[2..],
-            [
-                "memory/a/b/memory.limit_in_bytes",
-                "memory/a/memory.limit_in_bytes"
-            ]
+    fn the_lowest_limit_of_the_machine_and_all_ancestor_cgroups_counts() {
+        let (unit, version_1) = (
+            "0::/system.slice/ottla.service\n",
+            "5:cpu:/other\n4:memory:/a/b\n0::/\n",
         );
+        let stat = "rss 3\nhierarchical_memory_limit 7\nhierarchical_memsw_limit 9\n";
+        for (cgroup, file, text, expected) in [
+            (unit, "system.slice/ottla.service/memory.max", "7\n", 7),
+            (unit, "system.slice/ottla.service/memory.high", "7\n", 7),
+            (unit, "system.slice/memory.high", "7\n", 7),
+            (unit, "memory.max", "7\n", 7),
+            (unit, "memory.high", "max\n", 1024),
+            (unit, "user.slice/memory.max", "7\n", 1024),
+            (version_1, "memory/a/memory.limit_in_bytes", "7\n", 7),
+            (version_1, "memory/other/memory.limit_in_bytes", "7\n", 1024),
+            (
+                version_1,
+                "memory/memory.limit_in_bytes",
+                "9223372036854771712\n",
+                1024,
+            ),
+            (version_1, "memory/memory.stat", stat, 7),
+            (version_1, "memory/memory.stat", "rss 3\n", 1024),
+        ] {
+            let limit = lowest_limit(|path| match path {
+                "/proc/meminfo" => Some("MemTotal: 1 kB\n".to_owned()),
+                "/proc/self/cgroup" => Some(cgroup.to_owned()),
+                _ => (path.strip_prefix("/sys/fs/cgroup/") == Some(file)).then(|| text.to_owned()),
+            });
+            assert_eq!(limit, Some(expected), "{file}");
+        }
+        assert_eq!(lowest_limit(|_| None), None);
     }
 }

@@ -13,15 +13,25 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const COLUMNS: [u64; 5] = [512, 1024, 2048, 5120, 16_384];
 /// The limit that the shares assume if none was detected.
 const ASSUMED_LIMIT: u64 = 5120 << 20;
+/// The limit of a node whose system does not tell its memory.
+const UNKNOWN_LIMIT: u64 = 2 << 30;
 
 static LIMIT: AtomicU64 = AtomicU64::new(u64::MAX);
 
-/// Reads the limit from the system. A node calls it before it reads its configuration, because some defaults follow the limit.
-pub fn detect_limit() {
-    LIMIT.store(available::usable(), Ordering::Relaxed);
+/// Sets the limit from the system and from `stated`, which is `ottla.memory.limit.bytes`. A node calls it before it interprets the
+/// rest of its configuration, because some defaults follow the limit.
+pub fn detect_limit(stated: Option<u64>) {
+    LIMIT.store(choose_limit(available::usable(), stated), Ordering::Relaxed);
 }
 
-/// The memory of the machine or of the process's cgroup, whichever is less, in bytes. Without [`detect_limit`] it is
+/// A stated limit cannot raise one that the kernel enforces. It may be a pod's small request, so it counts as at least the
+/// smallest size that a node is made for.
+fn choose_limit(detected: Option<u64>, stated: Option<u64>) -> u64 {
+    let stated = stated.map(|bytes| bytes.max(COLUMNS[0] << 20));
+    detected.into_iter().chain(stated).min().unwrap_or(UNKNOWN_LIMIT)
+}
+
+/// The least of the machine's memory, the cgroups' limits and the stated limit, in bytes. Without [`detect_limit`] it is
 /// `u64::MAX`, so that tests and simulations do not depend on their machine.
 pub fn limit() -> u64 {
     LIMIT.load(Ordering::Relaxed)
@@ -151,6 +161,22 @@ mod tests {
             let more = client_bytes(limit, false) - client_bytes(limit, true);
             assert!(more + fetch_session_bytes(more) <= unused, "{limit}");
             assert_eq!(client_bytes(limit, false) as u64, (limit / 4).min(512 << 20));
+        }
+    }
+
+    #[test]
+    fn a_stated_limit_lowers_the_detected_one_or_replaces_an_unknown_one() {
+        for (detected, stated, expected) in [
+            (Some(8192), None, 8192),
+            (Some(8192), Some(1024), 1024),
+            (Some(1024), Some(8192), 1024),
+            (Some(8192), Some(128), 512),
+            (Some(256), Some(128), 256),
+            (None, Some(8192), 8192),
+            (None, None, 2048),
+        ] {
+            let bytes = |mib: Option<u64>| mib.map(|mib| mib << 20);
+            assert_eq!(choose_limit(bytes(detected), bytes(stated)) >> 20, expected);
         }
     }
 

@@ -155,6 +155,7 @@ brokers:
   journal:
     size: ""
     className: ""
+  # A broker sizes its caches for limits.memory, or else for requests.memory. Give a busy one 5Gi or more.
   resources:
     requests: {cpu: 500m, memory: 1Gi}
   # An existing service account and labels, for a workload identity that reaches the object store.

@@ -75,7 +75,7 @@ pub(crate) struct DevArgs {
 
 impl DevArgs {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
-        memory_budget::detect_limit();
+        memory_budget::detect_limit(None);
         if let [parent, arguments @ ..] = &self.child_of[..] {
             return child::execute(parent, arguments);
         }

@@ -7,7 +7,7 @@ use cli::printable::print_line;
 use super::{auto_format, format};
 use crate::{
     Embedding,
-    config::{self, NodeConfig},
+    config::{self, NodeConfig, Properties},
     logging, roles,
 };
 
@@ -32,18 +32,26 @@ pub(crate) struct ServerArgs {
 impl ServerArgs {
     /// The configuration that these arguments and the environment describe.
     pub(super) fn node(&self) -> anyhow::Result<NodeConfig> {
+        NodeConfig::from_properties(self.properties()?)
+    }
+
+    fn properties(&self) -> anyhow::Result<Properties> {
         let file = self.config.as_ref().or(self.file.as_ref());
-        NodeConfig::from_properties(config::load(file.map(PathBuf::as_path), &self.settings)?)
+        config::load(file.map(PathBuf::as_path), &self.settings)
     }
 
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         logging::init();
-        memory_budget::detect_limit();
         self.run_with(None)
     }
 
     pub(crate) fn run_with(self, embedding: Option<Embedding>) -> anyhow::Result<ExitCode> {
-        let mut node = self.node()?;
+        let properties = self.properties()?;
+        // Embedded nodes share their process, and must not depend on its machine.
+        if embedding.is_none() {
+            memory_budget::detect_limit(NodeConfig::stated_memory_limit(&properties)?);
+        }
+        let mut node = NodeConfig::from_properties(properties)?;
         if let Some((controller, embedding)) = node.controller.as_mut().zip(embedding.as_ref()) {
             controller.raft = embedding.raft.clone();
         }

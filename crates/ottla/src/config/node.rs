@@ -76,6 +76,12 @@ pub(crate) struct NodeConfig {
 }
 
 impl NodeConfig {
+    /// The value of `ottla.memory.limit.bytes`. It is read first, because the defaults of other keys follow the limit.
+    pub(crate) fn stated_memory_limit(properties: &Properties) -> anyhow::Result<Option<u64>> {
+        let bytes = ConfigReader::new(properties).number(node_keys::OTTLA_MEMORY_LIMIT_BYTES)?;
+        Ok(u64::try_from(bytes).ok())
+    }
+
     /// Reads the keys and certificates for connections between nodes, including those that were set at runtime.
     pub(crate) fn load_security(&self) -> anyhow::Result<NodeSecurity> {
         let log_dirs = self.broker.iter().flat_map(|broker| &broker.log_dirs);

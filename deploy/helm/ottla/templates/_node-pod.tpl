@@ -142,6 +142,14 @@ topologySpreadConstraints:
   valueFrom:
     fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
   {{- end }}
+{{- $request := toString ((.values.resources).requests).memory }}
+{{- $isStated := or (contains "ottla.memory.limit.bytes=" .properties) (contains "OTTLA_MEMORY_LIMIT_BYTES" (toJson .root.Values.extraEnv)) }}
+{{- if and ((.values.resources).requests).memory (not (or (regexMatch "^0+[A-Za-z]*$" $request) ((.values.resources).limits).memory $isStated)) }}
+{{- /* The kubelet first evicts pods that exceed their request. Older images warn of the variable, and ignore it. */}}
+- name: OTTLA_MEMORY_LIMIT_BYTES
+  valueFrom:
+    resourceFieldRef: {resource: requests.memory, divisor: "1"}
+{{- end }}
 {{- with .root.Values.extraEnv }}{{ toYaml . | nindent 0 }}{{ end }}
 {{- end }}
 

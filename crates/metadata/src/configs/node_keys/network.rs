@@ -60,6 +60,11 @@ config_keys! {
     MAX_REQUEST_PARTITION_SIZE_LIMIT: usize =
         int("max.request.partition.size.limit").default("2000").valid(AtLeast(1));
 
+    /// The [memory](node-reference.md#memory) for which the node sizes its caches and buffers, if that is less than the machine's and
+    /// its cgroup's. A value below 512 MiB counts as 512 MiB. -1 means no limit of its own.
+    OTTLA_MEMORY_LIMIT_BYTES: i64 =
+        long("ottla.memory.limit.bytes").default("-1").valid(DefaultOr(1_000_000, i64::MAX));
+
     /// The memory limit for client requests that are being received or handled, and for responses that clients have not
     /// read yet. Those under 64 KiB are not counted. Fetch responses shrink as this memory runs low, and large requests
     /// and responses wait when it is exhausted. -1 means 512 MiB or a quarter of the memory available to the process,
