@@ -187,7 +187,7 @@ test("a broker that starts during an outage makes clients retry, and the doctor 
   const [direct, proxied] = await doctor();
   assert.equal(direct.level, "critical");
   assert.match(direct.problem, /openid-configuration: the response has HTTP status 503/);
-  assert.match(proxied.problem, /without a proxy: .*refused.*through the machine's proxy: .*503/);
+  assert.match(proxied.problem, /the response has HTTP status 503/);
   const ownDoctor = ottla("doctor");
   await ownDoctor.closed;
   assert.match(ownDoctor.output, /could not load the signing keys.*503/s);

@@ -23,7 +23,7 @@ pub(super) enum JwksLoadError {
     Url,
     #[error("the JWKS file cannot be read: {0}")]
     File(#[from] std::io::Error),
-    #[error("no response within {TIMEOUT:?}")]
+    #[error("no response within {TIMEOUT:?}. Check that the provider is running, and check {URL_KEYS}")]
     Timeout,
     #[error(transparent)]
     Http(#[from] HttpError),

@@ -14,10 +14,12 @@ pub(crate) enum StoreErrorKind {
     Unopened,
     /// The store has asked for fewer requests for as long as the operation could wait.
     RateLimited,
-    /// The credentials are wrong or lack a permission.
+    /// The store accepts no request of this broker, because of its credentials or its clock.
+    Unauthenticated,
+    /// The store denies this request, and may accept one for another object.
     Denied,
     NoBucket,
-    /// The store's TLS certificate is not trusted.
+    /// The TLS handshake fails. The cause ends with its remedy.
     Untrusted,
     /// The object does not exist.
     Missing,
@@ -27,7 +29,7 @@ pub(crate) enum StoreErrorKind {
 
 /// A failed operation on the object store. Its message names the object and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("cannot {operation} {object}: {cause}. {}", self.remedy())]
+#[error("cannot {operation} {object}: {cause}{}", self.remedy().map(|remedy| format!(". {remedy}")).unwrap_or_default())]
 pub struct StoreError {
     pub(crate) kind: StoreErrorKind,
     operation: &'static str,
@@ -82,8 +84,11 @@ impl StoreError {
         matches!(self.kind, StoreErrorKind::Missing | StoreErrorKind::Damaged)
     }
 
-    fn remedy(&self) -> &'static str {
-        match self.kind {
+    fn remedy(&self) -> Option<&'static str> {
+        if let Some(remedy) = super::causes::remedy_for(&self.cause) {
+            return Some(remedy);
+        }
+        Some(match self.kind {
             StoreErrorKind::Unavailable => {
                 "Check that the store is running, and that ottla.tier.url and ottla.tier.endpoint are correct"
             }
@@ -93,17 +98,15 @@ impl StoreError {
             StoreErrorKind::RateLimited => {
                 "The store limits the rate of requests: try again later, or ask its provider for a higher limit"
             }
-            StoreErrorKind::Denied => {
+            StoreErrorKind::Denied | StoreErrorKind::Unauthenticated => {
                 "Check the credentials in the ottla.tier keys: they must allow reading, writing, listing and deleting"
             }
-            StoreErrorKind::Untrusted => {
-                "Set ottla.tier.ca.file to the authority that issued the store's certificate, which must be valid for the endpoint"
-            }
+            StoreErrorKind::Untrusted => return None,
             StoreErrorKind::NoBucket => "Create the bucket, or correct ottla.tier.url",
             StoreErrorKind::Missing | StoreErrorKind::Damaged => {
                 "Restore the object from an earlier version or a copy, or delete its records with DeleteRecords. \
                  Before you delete them, save any stray replica of the partition (`ottla brokers describe`), which may hold them"
             }
-        }
+        })
     }
 }

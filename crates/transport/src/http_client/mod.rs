@@ -1,7 +1,7 @@
 //! The one HTTP client for object stores, identity providers, Kafka Connect and Iceberg catalogs.
 //!
-//! It trusts what the listeners trust ([`crate::trust`]), names itself in `User-Agent`, and has one rule for proxies
-//! ([`routes`]). It follows no redirect, so requests and credentials go only to the configured URLs.
+//! It trusts what the listeners trust (`trust`), names itself in `User-Agent`, and has one rule for proxies
+//! (`routes`). It follows no redirect, so requests and credentials go only to the configured URLs.
 
 mod oauth;
 mod routes;

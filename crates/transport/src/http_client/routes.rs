@@ -9,7 +9,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use http::Uri;
-use hyper_util::client::proxy::matcher::Matcher;
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -22,7 +22,7 @@ const MAX_SERVERS: usize = 256;
 #[derive(Debug)]
 pub(super) struct Proxies {
     matcher: Matcher,
-    proxy: hyper_util::client::proxy::matcher::Intercept,
+    proxy: Intercept,
     /// When the direct route was last tried, for each host and port that only the proxy has reached.
     proxied_since: Mutex<HashMap<String, Instant>>,
 }
@@ -55,8 +55,9 @@ impl Proxies {
 
     /// Whether a request for `url` may use the proxy.
     pub(super) fn serve(&self, url: &Uri) -> bool {
+        // A proxy on another machine would take a local address for its own.
         url.scheme_str() == Some("https")
-            && !is_local(url.host().unwrap_or_default())
+            && (!is_local(url) || is_local(self.proxy.uri()))
             && self.matcher.intercept(url).is_some()
     }
 
@@ -92,8 +93,9 @@ fn server(url: &Uri) -> String {
     format!("{host}:{port}")
 }
 
-/// Whether the host would be another machine for a proxy.
-fn is_local(host: &str) -> bool {
+/// Whether the URL has a loopback or link-local host.
+fn is_local(url: &Uri) -> bool {
+    let host = url.host().unwrap_or_default();
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     match address.map(|address| address.to_canonical()) {
         Ok(IpAddr::V4(address)) => address.is_loopback() || address.is_link_local(),

@@ -6,7 +6,7 @@ use crate::configs::key::{NoDefault, NodeKey, config_keys};
 config_keys! {
     NodeKey, ReadOnly;
 
-    /// A PEM file with certificate authorities that are trusted for Kafka Connect, in addition to the system's.
+    /// A PEM file with authorities or server certificates that are trusted for Kafka Connect, in addition to the system's.
     OTTLA_CONNECT_CA_FILE: NoDefault = string("ottla.connect.ca.file");
 
     /// A file with a line `NAME=USER:PASSWORD` for each Kafka Connect cluster that needs basic authentication. Changes to

@@ -35,7 +35,7 @@ config_keys! {
     /// test guessed passwords against them.
     OTTLA_TIER_BACKUP_USERS: bool = boolean("ottla.tier.backup.users").default("false");
 
-    /// A PEM file with certificate authorities that are trusted for the object store, in addition to the system's.
+    /// A PEM file with authorities or server certificates that are trusted for the object store, in addition to the system's.
     OTTLA_TIER_CA_FILE: NoDefault = string("ottla.tier.ca.file").valid(NonEmpty);
 
     /// The memory for records, indexes and manifests that the broker downloads from the object store. Unless this is

@@ -50,8 +50,8 @@ fn of_keys(broker: BrokerId, listener: &str, status: &SigningKeyStatus) -> Optio
         check: CheckKind::IdentityProvider,
         subject: format!("{}, listener {listener}", NodeRole::Broker(broker)),
         problem: format!("The signing keys cannot be loaded from {url}: {problem}. {effect}"),
-        next_step: "Check that the provider is running and that this URL is right. The broker reads HTTPS_PROXY for a proxy, \
-                    and SSL_CERT_FILE for a private CA. It keeps trying, and needs no restart once the provider is back."
+        next_step: "Remove that cause. The broker reads HTTPS_PROXY for a proxy, \
+                    and SSL_CERT_FILE for a private CA or a self-signed certificate. It keeps trying, and needs no restart once the provider is back."
             .to_owned(),
     })
 }
