@@ -229,7 +229,7 @@ fi
 
 # A CI service may keep only the end of the output.
 for name in "${selected[@]}"; do
-  if [ "${#selected[@]}" -gt 1 ] && grep -qs FAILED "$work/$name.result"; then
+  if grep -qs FAILED "$work/$name.result"; then
     printf '\n== %s failed\n' "$name"
     grep -aE -m 3 -A 25 '(FAIL|ERROR): |^---- .* ----$|^___+ .* ___+$' "$work/$name.output" || tail -n 60 "$work/$name.output"
   fi
