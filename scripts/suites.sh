@@ -263,7 +263,7 @@ suite_switchover() {
 suite migration full "java javac mvn openssl python3" "imports, exports and mirror links with real Kafka clusters"
 suite_migration() { slow_tests migration; }
 
-suite tiering full "openssl faketime ip user-namespaces weed node curl python3" "ownership, restores, credentials, SeaweedFS and Azurite"
+suite tiering full "openssl faketime ip user-namespaces weed node curl python3" "ownership, restores, credentials, SeaweedFS, Azurite and slow links"
 suite_tiering() {
   slow_tests tiering
   tests/system/run.sh --isolated tiering
