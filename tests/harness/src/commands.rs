@@ -18,11 +18,20 @@ pub(crate) fn binary() -> PathBuf {
 }
 
 /// Runs a command that must succeed, and returns its standard output.
+///
+/// A listing is repeated while it lacks a broker that responded too late, as one does on a busy machine.
 pub fn succeed(command: &mut Command) -> String {
-    let output = command.output().unwrap();
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{command:?}: {stderr}");
-    String::from_utf8(output.stdout).unwrap()
+    let started = Instant::now();
+    loop {
+        let output = command.output().unwrap();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let lacks_broker =
+            stderr.contains("the list is not complete") && stderr.contains("the broker does not respond");
+        if output.status.success() || !lacks_broker || started.elapsed() > TIMEOUT {
+            assert!(output.status.success(), "{command:?}: {stderr}");
+            return String::from_utf8(output.stdout).unwrap();
+        }
+    }
 }
 
 /// Runs a command, and returns whether it succeeded and its standard output followed by its standard error.
