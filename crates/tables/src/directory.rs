@@ -16,7 +16,7 @@ use schemas::rows::Mapping;
 use crate::data::DataFile;
 use crate::format::{
     COPY_ENDING, DataFileInfo, EntryStatus, FileKind, FileName, ManifestEntry, ManifestFile, TableMetadata,
-    VERSION_HINT, read_manifest, read_manifest_list,
+    VERSION_HINT, is_bundled, read_bundle, read_manifest, read_manifest_list, write_bundle,
 };
 use crate::host::TableHost;
 use crate::memory::MAX_CONCATENATED_BYTES;
@@ -64,9 +64,38 @@ async fn read_intact(host: &dyn TableHost, name: FileName, key: &str) -> Result<
     contents.ok_or_else(|| ReadError::Lost(host.url(key)))
 }
 
-/// Reads the object `key`, or else restores it from `other`. A store error also counts, because a bad sector causes one.
+/// The files in the bundle `key`. There are none if it is missing or damaged, or if it is a single file's copy.
+async fn bundled_files(host: &dyn TableHost, key: &str) -> Result<Vec<(FileName, Bytes)>, ReadError> {
+    let stored = host.read_file(key, READ_BYTES).await.map_err(ReadError::Store)?;
+    Ok(stored.and_then(|bundle| read_bundle(&bundle)).unwrap_or_default())
+}
+
+/// Looks for a file in the bundles of its commit. Only a listing shows their names, which is rarely needed.
+async fn find_bundled(
+    host: &dyn TableHost,
+    directory: &str,
+    name: FileName,
+) -> Result<Option<Bytes>, ReadError> {
+    if !is_bundled(name.kind) {
+        return Ok(None);
+    }
+    for key in host.list_files(directory).await.map_err(ReadError::Store)? {
+        let list = key.strip_suffix(COPY_ENDING).and_then(FileName::parse);
+        if list.is_some_and(|list| list.kind == FileKind::ManifestList && list.sequence == name.sequence) {
+            let mut files = bundled_files(host, &key).await?.into_iter();
+            if let Some((_, contents)) = files.find(|(bundled, _)| *bundled == name) {
+                return Ok(Some(contents));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Reads the object `key`, or else restores it from `other` or from a bundle. A store error also counts, because a bad
+/// sector causes one.
 async fn read_or_restore(
     host: &dyn TableHost,
+    directory: &str,
     name: FileName,
     key: &str,
     other: &str,
@@ -76,7 +105,7 @@ async fn read_or_restore(
         Err(error) => error,
     };
     let contents = match read_intact(host, name, other).await {
-        Err(ReadError::Lost(_)) => return Err(error),
+        Err(ReadError::Lost(_)) => find_bundled(host, directory, name).await?.ok_or(error)?,
         read => read?,
     };
     let file = host.url(key);
@@ -88,7 +117,6 @@ async fn read_or_restore(
         ),
         Err(error) => tracing::warn!(
             file,
-            copy = host.url(other),
             error,
             "cannot restore a file of an Iceberg table from its other copy"
         ),
@@ -102,7 +130,7 @@ async fn read_file(host: &dyn TableHost, directory: &str, path: &str) -> Result<
     let name = FileName::parse(path).ok_or_else(|| ReadError::Lost(path.to_owned()))?;
     let key = name.within(directory);
     match name.copy_within(directory) {
-        Some(copy) => read_or_restore(host, name, &key, &copy).await,
+        Some(copy) => read_or_restore(host, directory, name, &key, &copy).await,
         None => read_intact(host, name, &key).await,
     }
 }
@@ -138,6 +166,30 @@ impl TableDirectory<'_> {
         writes.await.map(drop)
     }
 
+    /// Writes a commit's files in their order, and their copies.
+    async fn write_all(self, files: &[(FileName, Bytes)]) -> Result<(), String> {
+        let directory = &self.pointer.directory;
+        let list = files.iter().find(|(name, _)| name.kind == FileKind::ManifestList);
+        // The previous release would take a bundle for a damaged copy.
+        let list = list.filter(|_| self.host.image().metadata_version() >= SAFE_DEFAULTS);
+        let bundle = list.and_then(|(name, _)| name.copy_within(directory));
+        if let Some(key) = &bundle {
+            let mut bundled = files.to_vec();
+            bundled.retain(|(name, _)| is_bundled(name.kind));
+            self.host.write_file(key, write_bundle(&bundled).into()).await?;
+        }
+        for (name, contents) in files {
+            if bundle.is_some() && is_bundled(name.kind) {
+                self.host
+                    .write_file(&name.within(directory), contents.clone())
+                    .await?;
+            } else {
+                self.write(*name, contents.clone()).await?;
+            }
+        }
+        Ok(())
+    }
+
     fn settings(self) -> Result<TableSettings, String> {
         let image = self.host.image();
         let topic = image
@@ -161,15 +213,25 @@ impl TableDirectory<'_> {
         HistoryLimits::new(settings, serves_streams, self.host.expiry_ms())
     }
 
-    /// Restores the copy of a file, if it should have one. Nothing else reads a copy before it is needed.
-    pub(crate) async fn check_copy(self, key: &str) -> Result<(), ReadError> {
-        if let Some(name) = FileName::parse(key)
-            && let Some(copy) = name.copy_within(&self.pointer.directory)
-        {
-            read_or_restore(self.host, name, &copy, key).await?;
-            // A sweep reads the other originals anyway.
-            if name.kind == FileKind::Deletes {
-                self.read(key).await?;
+    /// Restores the copies of one snapshot's files. Nothing else reads a copy before it is needed. Single copies replace a
+    /// lost bundle.
+    pub(crate) async fn check_copies(self, keys: &BTreeSet<String>) -> Result<(), ReadError> {
+        let directory = &self.pointer.directory;
+        let mut names: Vec<_> = keys.iter().filter_map(|key| FileName::parse(key)).collect();
+        let list = names.iter().find(|name| name.kind == FileKind::ManifestList);
+        if let Some(bundle) = list.and_then(|list| list.copy_within(directory)) {
+            // An unreadable bundle counts as lost. If the whole store is failing, so do the next reads.
+            let bundled = bundled_files(self.host, &bundle).await.unwrap_or_default();
+            names.retain(|name| bundled.iter().all(|(other, _)| other != name));
+        }
+        for name in names {
+            if let Some(copy) = name.copy_within(directory) {
+                let key = name.within(directory);
+                read_or_restore(self.host, directory, name, &copy, &key).await?;
+                // A sweep reads the other originals anyway.
+                if name.kind == FileKind::Deletes {
+                    self.read(&key).await?;
+                }
             }
         }
         Ok(())
@@ -245,7 +307,9 @@ impl TableDirectory<'_> {
     /// Every metadata file has the offsets that match its rows, so the table can continue from a newer one, committed or
     /// not. An older one would give up rows. Only a new table starts empty.
     pub(crate) async fn find_newest(self) -> Result<(TableVersion, u64), String> {
-        let mut names = self.list().await?;
+        let (mut names, current) = (self.list().await?, FileName::parse(&self.pointer.metadata_file));
+        // It may be left only in a bundle.
+        names.extend(current);
         names.sort_by_key(|name| Reverse(name.sequence));
         let sequence = names
             .first()
@@ -254,7 +318,6 @@ impl TableDirectory<'_> {
             + 1;
         let stored: BTreeSet<_> = names.iter().map(FileName::to_string).collect();
         let mut first_loss = None;
-        let current = FileName::parse(&self.pointer.metadata_file);
         let is_candidate = |name: &&FileName| {
             name.kind == FileKind::Metadata
                 && (name.sequence > self.pointer.sequence || Some(**name) == current)
@@ -349,8 +412,8 @@ impl TableDirectory<'_> {
         let ((version, files), mut pointer) = (base.next(change, context), self.pointer.clone());
         pointer.offsets = self.offsets_of(&version);
         // The metadata file is last, so an engine that finds it by listing also finds its manifests.
-        for (name, contents) in files {
-            self.write(name, contents).await?;
+        self.write_all(&files).await?;
+        if let Some((name, _)) = files.last() {
             (pointer.sequence, pointer.metadata_file) = (sequence, name.to_string());
         }
         let commit = TableCommit {

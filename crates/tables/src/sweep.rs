@@ -160,10 +160,11 @@ async fn find_unused(
     if let Some(current) = snapshots.next_back() {
         add_files(directory, &current.manifest_list, &mut used).await?;
     }
-    for key in &used {
-        directory.check_copy(key).await?;
-    }
-    if let Some(missing) = used.difference(&names.iter().map(key).collect()).next() {
+    directory.check_copies(&used).await?;
+    // All other files have just been read, and perhaps restored.
+    let is_data =
+        |key: &&String| FileName::parse(key).is_some_and(|name| matches!(name.kind, FileKind::Data(_)));
+    if let Some(missing) = used.difference(&names.iter().map(key).collect()).find(is_data) {
         return Err(ReadError::Lost(directory.host.url(missing)));
     }
     for list in pinned_manifest_lists(directory, metadata).await? {

@@ -84,7 +84,7 @@ impl FileName {
     }
 
     /// The key of the file's second copy. Only data files have none: losing one costs its own rows, and losing any other
-    /// file would cost the whole table.
+    /// file would cost the whole table. A bundle can stand in for it.
     pub(crate) fn copy_within(self, directory: &str) -> Option<String> {
         (!matches!(self.kind, FileKind::Data(_))).then(|| self.within(directory) + COPY_ENDING)
     }

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use metadata::tiering::TABLES_DIRECTORY;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::plan::CatalogTable;
@@ -47,7 +46,7 @@ pub(super) enum CatalogEntry {
     Deleted,
     /// A table whose metadata file the catalog cannot find in this directory of the cluster.
     Lost(String),
-    Table(CatalogTable),
+    Table(Box<CatalogTable>),
 }
 
 /// The tables' namespace in the catalog.
@@ -129,27 +128,27 @@ impl CatalogNamespace<'_> {
                 && !host.list_files(directory).await?.iter().any(is_own)))
     }
 
+    pub(super) async fn parse_table(self, body: Bytes) -> Result<CatalogTable, String> {
+        compute(self.host, move |_| {
+            CatalogTable::parse(&body).map_err(invalid_response)
+        })
+        .await
+    }
+
     /// Loads a table. `needs_name` says that the caller is about to publish under this name, and needs all snapshots.
     pub(super) async fn load(self, name: &str, needs_name: bool) -> Result<CatalogEntry, String> {
-        #[derive(Deserialize)]
-        struct Response {
-            metadata: CatalogTable,
-        }
         let path = format!(
             "/tables/{name}?snapshots={}",
             if needs_name { "all" } else { "refs" }
         );
         let (directory, entry) = match self.request("GET", &path, None).await {
             Ok(body) => {
-                let parsed = compute(self.host, move |_| {
-                    serde_json::from_slice::<Response>(&body).map_err(invalid_response)
-                });
-                let table = parsed.await?.metadata;
+                let table = self.parse_table(body).await?;
                 // This store says nothing about a table in another one.
                 let directory = self
                     .directory_in(&table.location)
                     .filter(|own| self.host.url(own) == table.location);
-                (directory, Ok(CatalogEntry::Table(table)))
+                (directory, Ok(CatalogEntry::Table(Box::new(table))))
             }
             Err(error) => {
                 // Once the files are gone, only the path in the error shows whose table it was.

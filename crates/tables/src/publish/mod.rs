@@ -5,7 +5,7 @@
 mod entries;
 mod plan;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::entries::{CatalogEntry, CatalogNamespace};
 pub use self::entries::{CatalogError, ExternalCatalog};
-use self::plan::PublishStep;
+use self::plan::{CatalogTable, FOLDER_PROPERTY, PublishStep};
 use crate::directory::{ReadError, TableDirectory};
 use crate::format::{FileName, TableMetadata};
 use crate::host::{TableHost, compute};
@@ -34,6 +34,8 @@ const FOLDER: &str = "catalog";
 /// The file in a table's directory that names the manifest lists of the snapshots that may be current in the catalog.
 const PIN_FILE: &str = "catalog/published.text";
 const PIN_FILE_BYTES: u64 = 1 << 16;
+/// How many of the metadata files that a catalog has abandoned are kept, because engines may be about to read them.
+const KEPT_FILES: usize = 10;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest pause after a table's failure, and how long it fails before that is logged.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
@@ -135,54 +137,72 @@ async fn pin(host: &dyn TableHost, table: &CommittedTable, lists: &str) -> Resul
 }
 
 /// Registers a copy of the metadata file, because the sweep deletes the original. Creating a table would change the field ids.
+///
+/// If the catalog has a version of the table, that is `replaced`. Not every catalog can do that.
 async fn register(
     namespace: CatalogNamespace<'_>,
     name: &str,
     table: &Arc<CommittedTable>,
+    replaced: Option<&CatalogTable>,
 ) -> Result<(), String> {
     let (host, folder) = (namespace.host, format!("{}/{FOLDER}", table.pointer.directory));
+    let before = replaced.and_then(CatalogTable::current_list);
+    let lists: Vec<_> = before.into_iter().chain([current_list(table)]).collect();
+    pin(host, table, &lists.join("\n")).await?;
     namespace.create_if_absent().await?;
     // Failed attempts have left these.
     let mut earlier = host.list_files(&folder).await?;
-    earlier.retain(|key| FileName::parse(key).is_some_and(|name| name.sequence < table.pointer.sequence));
+    earlier.retain(|key| {
+        FileName::parse(key).is_some_and(|name| name.sequence < table.pointer.sequence)
+            && replaced.is_none_or(|theirs| !theirs.file.ends_with(key))
+    });
     if !earlier.is_empty() {
         host.delete_files(earlier).await?;
     }
-    let (key, table) = (
-        format!("{folder}/{}", table.pointer.metadata_file),
-        Arc::clone(table),
-    );
-    let contents = compute(host, move |_| {
-        plan::first_metadata(&table.version.metadata).map_err(|error| error.to_string())
-    });
-    host.write_file(&key, contents.await?.into()).await?;
-    let request = json!({"name": name, "metadata-location": host.url(&key)});
-    namespace.request("POST", "/register", Some(request)).await?;
-    Ok(())
+    let key = format!("{folder}/{}", table.pointer.metadata_file);
+    let mut request = json!({"name": name, "metadata-location": host.url(&key)});
+    if replaced.is_some() {
+        request["overwrite"] = true.into();
+    }
+    let mut names_folder = true;
+    loop {
+        let table = Arc::clone(table);
+        let contents = compute(host, move |_| {
+            plan::first_metadata(&table.version.metadata, names_folder).map_err(|error| error.to_string())
+        });
+        host.write_file(&key, contents.await?.into()).await?;
+        match namespace
+            .request("POST", "/register", Some(request.clone()))
+            .await
+        {
+            // Lakekeeper rejects the property, and always writes into `metadata/`.
+            Err(error) if names_folder && error.message.contains(FOLDER_PROPERTY) => names_folder = false,
+            result => return Ok(result.map(drop)?),
+        }
+    }
 }
 
-/// Makes at most one change to the catalog's copy. Returns whether that then equals `table`.
+fn current_list(table: &CommittedTable) -> &str {
+    let current = table.version.metadata.snapshots.last();
+    &current.expect("a committed version has a snapshot").manifest_list
+}
+
+/// Makes at most one change to the catalog's copy. Returns whether that then equals `table`. `abandoned` gets the key of a
+/// metadata file that the catalog no longer knows.
 async fn step(
     namespace: CatalogNamespace<'_>,
     name: &str,
     table: &Arc<CommittedTable>,
+    abandoned: &mut VecDeque<String>,
 ) -> Result<bool, String> {
     let (host, ours) = (namespace.host, &table.version.metadata);
-    let current = &ours
-        .snapshots
-        .last()
-        .expect("a committed version has a snapshot")
-        .manifest_list;
-    let step = match namespace.load(name, true).await? {
-        CatalogEntry::Absent => {
-            pin(host, table, current).await?;
-            return register(namespace, name, table).await.map(|()| true);
+    let theirs = match namespace.load(name, true).await? {
+        CatalogEntry::Absent => return register(namespace, name, table, None).await.map(|()| true),
+        CatalogEntry::Table(theirs) if theirs.table_uuid == ours.table_uuid => *theirs,
+        CatalogEntry::Deleted => return namespace.drop_table(name).await.map(|()| false),
+        CatalogEntry::Lost(directory) if directory == table.pointer.directory => {
+            return namespace.drop_table(name).await.map(|()| false);
         }
-        CatalogEntry::Table(theirs) if theirs.table_uuid == ours.table_uuid => {
-            plan::next_step(ours, table.pointer.sequence, theirs)?
-        }
-        CatalogEntry::Deleted => PublishStep::Replace,
-        CatalogEntry::Lost(directory) if directory == table.pointer.directory => PublishStep::Replace,
         CatalogEntry::Table(_) | CatalogEntry::Lost(_) => {
             return Err(
                 "the catalog has another table with this name. Rename or drop it there, or change \
@@ -191,24 +211,52 @@ async fn step(
             );
         }
     };
-    match step {
-        PublishStep::UpToDate => {}
-        PublishStep::Replace => return namespace.drop_table(name).await.map(|()| false),
+    // The catalog may have returned to an earlier file.
+    abandoned.retain(|key| !theirs.file.ends_with(key));
+    if abandoned.len() > KEPT_FILES {
+        let old = abandoned.drain(..abandoned.len() - KEPT_FILES).collect();
+        host.delete_files(old).await?;
+    }
+    match plan::next_step(ours, table.pointer.sequence, &theirs)? {
+        // A commit leaves the previous snapshot pinned, which saves a write while the table is active.
+        PublishStep::UpToDate => pin(host, table, current_list(table)).await.map(|()| true),
+        // A drop removes the table's grants, and Lakekeeper may reserve a dropped table's UUID for days.
+        PublishStep::Replace => match register(namespace, name, table, Some(&theirs)).await {
+            Ok(()) => Ok(true),
+            Err(_) => namespace.drop_table(name).await.map(|()| false),
+        },
         PublishStep::Commit {
             request,
             manifest_lists,
+            skips_snapshots,
+            is_last,
         } => {
             // If the response is lost, either snapshot may be the current one.
             pin(host, table, &manifest_lists.join("\n")).await?;
-            namespace
+            match namespace
                 .request("POST", &format!("/tables/{name}"), Some(request))
-                .await?;
-            if manifest_lists.last() != Some(current) {
-                return Ok(false);
+                .await
+            {
+                Ok(body) => {
+                    let after = namespace.parse_table(body).await?;
+                    let path = after.abandoned_file(&theirs);
+                    abandoned.extend(path.map(|path| format!("{}/{path}", table.pointer.directory)));
+                    Ok(is_last)
+                }
+                // Lakekeeper accepts no gap between sequence numbers. A rival's commit would have caused status 409.
+                Err(error) if skips_snapshots && error.status == Some(400) => {
+                    let registered = register(namespace, name, table, Some(&theirs)).await;
+                    registered.map(|()| true).map_err(|second| {
+                        format!(
+                            "{}. Registering the table again has also failed: {second}",
+                            error.message
+                        )
+                    })
+                }
+                Err(error) => Err(error.into()),
             }
         }
     }
-    pin(host, table, current).await.map(|()| true)
 }
 
 /// Publishes the versions that a writer reports in `status`. It returns only if the broker has no external catalog.
@@ -230,7 +278,7 @@ pub(crate) async fn publish_table(
         name: format!("{}.{name}", catalog.namespace()),
         ..PublicationStatus::default()
     };
-    let (mut checked, mut has_warned) = (Instant::now(), false);
+    let (mut checked, mut has_warned, mut abandoned) = (Instant::now(), false, VecDeque::new());
     loop {
         status.lock().publication = Some(state.clone());
         let failing = state.failure.as_ref().map(|(_, since)| since.elapsed());
@@ -244,7 +292,7 @@ pub(crate) async fn publish_table(
             continue;
         }
         checked = Instant::now();
-        let result = step(namespace, &name, &table).await;
+        let result = step(namespace, &name, &table, &mut abandoned).await;
         let since = state.failure.take().map_or(checked, |(_, since)| since);
         let is_lasting = result.is_err() && since.elapsed() >= RETRY_DELAY;
         state.metadata_file = (result == Ok(true)).then(|| file.clone());

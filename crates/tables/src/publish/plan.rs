@@ -13,6 +13,9 @@ const ADDED_SNAPSHOTS: usize = 500;
 /// Iceberg's Java library can reject a snapshot that is older than the table's last change by more than this.
 const CLOCK_TOLERANCE_MS: i64 = 60_000;
 
+/// The property that tells a catalog where to write its metadata files.
+pub(super) const FOLDER_PROPERTY: &str = "write.metadata.path";
+
 /// A table's metadata in the catalog. Any writer may have created it.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
@@ -26,9 +29,46 @@ pub(super) struct CatalogTable {
     current_snapshot_id: Option<i64>,
     schemas: Vec<Value>,
     snapshots: Vec<CatalogSnapshot>,
+    metadata_log: Vec<Value>,
+    /// The URL of the catalog's current metadata file.
+    #[serde(skip)]
+    pub(super) file: String,
 }
 
 impl CatalogTable {
+    /// Reads the response to a request that loads or changes a table.
+    pub(super) fn parse(body: &[u8]) -> Result<Self, serde_json::Error> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "kebab-case")]
+        struct Response {
+            metadata: CatalogTable,
+            metadata_location: Option<String>,
+        }
+        let response: Response = serde_json::from_slice(body)?;
+        Ok(Self {
+            file: response.metadata_location.unwrap_or_default(),
+            ..response.metadata
+        })
+    }
+
+    /// The manifest list of the current snapshot.
+    pub(super) fn current_list(&self) -> Option<&str> {
+        let mut snapshots = self.snapshots.iter();
+        let current = snapshots.find(|snapshot| Some(snapshot.snapshot_id) == self.current_snapshot_id);
+        current.map(|current| current.manifest_list.as_str())
+    }
+
+    /// The path of the metadata file of `before` within the table's directory, if the commit that has resulted in this version
+    /// has left it behind. A catalog deletes only the files that pass through its log, and Nessie keeps none.
+    pub(super) fn abandoned_file<'a>(&self, before: &'a Self) -> Option<&'a str> {
+        let path = before.file.strip_prefix(&self.location)?.strip_prefix('/')?;
+        let (folder, name) = path.split_once('/')?;
+        // An operator may have registered one of the writer's own files.
+        let is_theirs = folder == FOLDER || (folder == "metadata" && FileName::parse(name).is_none());
+        let is_replaced = !self.file.is_empty() && self.file != before.file && self.metadata_log.is_empty();
+        (is_theirs && is_replaced && name.ends_with(".metadata.json") && !name.contains('/')).then_some(path)
+    }
+
     /// The id of a snapshot that no writer of Ottla has created.
     pub(super) fn foreign_snapshot(&self) -> Option<i64> {
         let mut snapshots = self.snapshots.iter();
@@ -56,23 +96,34 @@ pub(super) enum PublishStep {
         request: Value,
         /// The manifest lists of the catalog's current snapshot before and after the commit.
         manifest_lists: Vec<String>,
+        /// Whether snapshots have expired before the catalog got them.
+        skips_snapshots: bool,
+        /// Whether the copy then equals the table.
+        is_last: bool,
     },
 }
 
-/// The copy's properties. The catalog keeps a few metadata files in a folder of its own, and engines delete no files.
-fn properties(table: &TableMetadata) -> Value {
+/// The copy's properties. The catalog keeps few metadata files, and engines delete no files.
+fn properties() -> Value {
     json!({
         "gc.enabled": "false",
-        "write.metadata.path": format!("{}/{FOLDER}", table.location),
         "write.metadata.delete-after-commit.enabled": "true",
         "write.metadata.previous-versions-max": "10",
     })
 }
 
 /// The metadata file to register. It lacks the writer's properties, which would become outdated and may quote a record.
-pub(super) fn first_metadata(table: &TableMetadata) -> Result<Vec<u8>, serde_json::Error> {
+///
+/// With `names_folder`, the catalog keeps its files apart from those among which engines look for the newest version.
+pub(super) fn first_metadata(
+    table: &TableMetadata,
+    names_folder: bool,
+) -> Result<Vec<u8>, serde_json::Error> {
     let mut metadata: Value = serde_json::from_slice(&table.to_json())?;
-    metadata["properties"] = properties(table);
+    metadata["properties"] = properties();
+    if names_folder {
+        metadata["properties"][FOLDER_PROPERTY] = format!("{}/{FOLDER}", table.location).into();
+    }
     serde_json::to_vec(&metadata)
 }
 
@@ -122,7 +173,7 @@ fn find_or_add(schemas: &mut Vec<Value>, schema: &Value) -> i64 {
 pub(super) fn next_step(
     ours: &TableMetadata,
     sequence: u64,
-    mut theirs: CatalogTable,
+    theirs: &CatalogTable,
 ) -> Result<PublishStep, String> {
     let mut known = BTreeMap::new();
     for snapshot in &theirs.snapshots {
@@ -150,50 +201,61 @@ pub(super) fn next_step(
         return Ok(PublishStep::Replace);
     };
 
-    let (old_schemas, mut ids, mut current_schema) = (theirs.schemas.len(), BTreeMap::new(), 0);
+    let (mut schemas, mut ids, mut current_schema) = (theirs.schemas.clone(), BTreeMap::new(), 0);
     for schema in &ours.schemas {
-        current_schema = find_or_add(&mut theirs.schemas, schema);
+        current_schema = find_or_add(&mut schemas, schema);
         ids.insert(id_of(schema), current_schema);
     }
     let (mut updates, last_column_id) = (Vec::new(), ours.last_column_id.max(theirs.last_column_id));
-    for schema in &theirs.schemas[old_schemas..] {
+    for schema in &schemas[theirs.schemas.len()..] {
         updates.push(json!({"action": "add-schema", "schema": schema, "last-column-id": last_column_id}));
     }
     if current_schema != theirs.current_schema_id {
         updates.push(json!({"action": "set-current-schema", "schema-id": current_schema}));
     }
     let earliest_ms = theirs.last_updated_ms.saturating_sub(CLOCK_TOLERANCE_MS);
-    for snapshot in added {
-        let mut copy = json!(snapshot);
+    let mut skips_snapshots = false;
+    for (index, snapshot) in added.into_iter().enumerate() {
+        let mut copy = snapshot.clone();
+        // Lakekeeper answers an unknown parent with the status of a conflict, which would be retried without end.
+        if index == 0 && copy.parent_id.take_if(|id| !known.contains_key(id)).is_some() {
+            skips_snapshots = true;
+        }
+        let mut copy = json!(copy);
         copy["schema-id"] = json!(ids.get(&i64::from(snapshot.schema_id)));
         copy["timestamp-ms"] = snapshot.timestamp_ms.max(earliest_ms).into();
         updates.push(json!({"action": "add-snapshot", "snapshot": copy}));
     }
-    let before = theirs.current_snapshot_id.and_then(|id| known.get_key_value(&id));
     if theirs.current_snapshot_id != Some(head.id) {
         updates.push(json!({"action": "set-snapshot-ref", "ref-name": "main", "type": "branch", "snapshot-id": head.id}));
     }
     let kept: BTreeSet<_> = ours.snapshots.iter().map(|snapshot| snapshot.id).collect();
-    // Older catalogs accept only one id in each update.
+    let mut is_last = ours.snapshots.last() == Some(head);
     for id in known.keys().filter(|id| !kept.contains(*id)) {
-        updates.push(json!({"action": "remove-snapshots", "snapshot-ids": [id]}));
+        if Some(*id) == theirs.current_snapshot_id {
+            // Nessie rejects every removal. It lists only the current snapshot, so the next step will not find this one.
+            is_last = false;
+        } else {
+            // Older catalogs accept only one id in each update.
+            updates.push(json!({"action": "remove-snapshots", "snapshot-ids": [id]}));
+        }
     }
     if updates.is_empty() {
         return Ok(PublishStep::UpToDate);
     }
     // An operator may have registered the table without them.
-    updates.push(json!({"action": "set-properties", "updates": properties(ours)}));
+    updates.push(json!({"action": "set-properties", "updates": properties()}));
+    let before = theirs.current_list();
     let requirements = json!([
         {"type": "assert-table-uuid", "uuid": ours.table_uuid},
-        {"type": "assert-ref-snapshot-id", "ref": "main", "snapshot-id": before.map(|(id, _)| id)},
+        {"type": "assert-ref-snapshot-id", "ref": "main", "snapshot-id": before.and(theirs.current_snapshot_id)},
         {"type": "assert-current-schema-id", "current-schema-id": theirs.current_schema_id},
     ]);
-    let lists = before
-        .map(|(_, list)| *list)
-        .into_iter()
-        .chain([&head.manifest_list]);
+    let lists = before.into_iter().chain([head.manifest_list.as_str()]);
     Ok(PublishStep::Commit {
         request: json!({"requirements": requirements, "updates": updates}),
-        manifest_lists: lists.cloned().collect(),
+        manifest_lists: lists.map(str::to_owned).collect(),
+        skips_snapshots,
+        is_last,
     })
 }

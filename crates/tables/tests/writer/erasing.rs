@@ -32,7 +32,7 @@ pub(super) async fn erase(world: &World, broker: &Broker, rows: &[Row]) -> Resul
 }
 
 /// Whether any object has `value`: as it is, in a row, or as a bound.
-fn is_stored(world: &World, value: &[u8]) -> bool {
+pub(super) fn is_stored(world: &World, value: &[u8]) -> bool {
     world.state.lock().files.values().any(|file| {
         let rows = SerializedFileReader::new(file.clone())
             .into_iter()

@@ -1,5 +1,6 @@
 //! The writers of tables in simulated time. `sleep` only advances that time.
 
+mod bundles;
 mod erasing;
 mod holds;
 mod latest;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::{ConfigResource, records};
+use protocol::features::SAFE_DEFAULTS;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{TableDifferenceKind, TierPurgeState};
 use tables::TableHost;
@@ -27,6 +29,10 @@ async fn advance(seconds: u64) {
 /// A world whose files are deleted after `delay_ms`, and whose table is committed every second.
 fn quick_world(seed: u64, partitions: i32, delay_ms: &str) -> World {
     let world = World::new(seed, partitions);
+    // The tests with many seeds then cover single copies as well as bundles.
+    if seed.is_multiple_of(2) {
+        world.upgrade_to(SAFE_DEFAULTS);
+    }
     let key = "ottla.tier.delete.delay.ms";
     world.apply(&[records::config_record(
         &ConfigResource::ClusterDefault,

@@ -1,20 +1,37 @@
-//! Publishing to a catalog in memory. The system tests use Iceberg's own server.
+//! Publishing to a catalog in memory. The system tests use Iceberg's own server and Nessie.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use protocol::features::SAFE_DEFAULTS;
 use protocol::grpc::v1::tiering_change::Change;
 use serde_json::{Value, json};
 use tables::format::{EntryStatus, read_manifest, read_manifest_list};
 use tables::{CatalogError, ExternalCatalog, TableHost};
 
+use super::erasing::{erase, is_stored};
 use super::world::{Broker, World};
 use super::{advance, commit_records, quick_world};
 
+/// Whose further rules the catalog follows.
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Rules {
+    #[default]
+    Plain,
+    /// It rejects `write.metadata.path`, an unknown parent and a gap between sequence numbers. It can replace a table.
+    Lakekeeper,
+    /// It lists one snapshot, rejects removals, and abandons its metadata files.
+    Nessie,
+}
+
 #[derive(Default)]
 struct CatalogState {
+    rules: Rules,
+    /// The URL of the table's metadata file.
+    file: String,
+    registrations: usize,
     /// The metadata of the table `orders`, or null.
     table: Value,
     is_down: bool,
@@ -57,9 +74,18 @@ impl Catalog {
             _ if state.is_down => return Err(503),
             ("GET", "") => {}
             ("GET", "/tables") => return Ok(json!({"identifiers": [{"name": "orders"}]})),
-            ("POST", "/register") if state.table.is_null() => {
-                state.table =
-                    serde_json::from_slice(&self.file(body["metadata-location"].as_str().unwrap())).unwrap();
+            ("POST", "/register")
+                if state.table.is_null()
+                    || (state.rules == Rules::Lakekeeper && body["overwrite"] == true) =>
+            {
+                let file = body["metadata-location"].as_str().unwrap();
+                let table: Value = serde_json::from_slice(&self.file(file)).unwrap();
+                if state.rules == Rules::Lakekeeper && table["properties"]["write.metadata.path"].is_string()
+                {
+                    return Err(UNSUPPORTED_PROPERTY);
+                }
+                (state.table, state.file) = (table, file.to_owned());
+                state.registrations += 1;
             }
             _ if state.table.is_null() => return Err(404),
             ("GET", "/tables/orders?snapshots=all" | "/tables/orders?snapshots=refs") => {}
@@ -69,8 +95,23 @@ impl Catalog {
             ("POST", "/tables/orders")
                 if body["requirements"][1]["snapshot-id"] == state.table["current-snapshot-id"] =>
             {
+                let mut table = state.table.clone();
                 for update in body["updates"].as_array().unwrap() {
-                    apply(&mut state.table, update);
+                    state.rules.check(&table, update)?;
+                    apply(&mut table, update);
+                }
+                state.table = table;
+                if state.rules == Rules::Nessie {
+                    let snapshots = state.table["snapshots"].as_array_mut().unwrap();
+                    snapshots.drain(..snapshots.len() - 1);
+                    let (directory, id) = (self.0.pointer().directory, self.0.random(u64::MAX));
+                    let key = format!("{directory}/metadata/00000-{id}.metadata.json");
+                    state.file = self.0.url(&key);
+                    self.0
+                        .state
+                        .lock()
+                        .files
+                        .insert(key, state.table.to_string().into());
                 }
                 if std::mem::take(&mut state.fails_after_commit) {
                     state.is_down = true;
@@ -79,7 +120,31 @@ impl Catalog {
             }
             _ => return Err(409),
         }
-        Ok(json!({"metadata": state.table}))
+        Ok(json!({"metadata": state.table, "metadata-location": state.file}))
+    }
+}
+
+/// Stands for status 409 with a message that names the property.
+const UNSUPPORTED_PROPERTY: u16 = 0;
+
+impl Rules {
+    fn check(self, table: &Value, update: &Value) -> Result<(), u16> {
+        let (snapshot, known) = (&update["snapshot"], table["snapshots"].as_array().unwrap());
+        let parent = &snapshot["parent-snapshot-id"];
+        let next = table["last-sequence-number"].as_i64().unwrap() + 1;
+        match self {
+            Self::Nessie if update["action"] == "remove-snapshots" => Err(400),
+            Self::Lakekeeper if update["updates"]["write.metadata.path"].is_string() => {
+                Err(UNSUPPORTED_PROPERTY)
+            }
+            Self::Lakekeeper
+                if !parent.is_null() && known.iter().all(|one| one["snapshot-id"] != *parent) =>
+            {
+                Err(409)
+            }
+            Self::Lakekeeper if snapshot["sequence-number"].as_i64() > Some(next) => Err(400),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -114,9 +179,13 @@ impl ExternalCatalog for Catalog {
         let response = self.respond(method, &path, &body.unwrap_or_default());
         let response = response
             .map(|body| body.to_string().into())
-            .map_err(|status| CatalogError {
+            .map_err(|status| match status {
+                UNSUPPORTED_PROPERTY => (409, "unsupported property: 'write.metadata.path'".to_owned()),
+                _ => (status, format!("status {status}")),
+            })
+            .map_err(|(status, message)| CatalogError {
                 status: Some(status),
-                message: format!("status {status}"),
+                message,
             });
         Box::pin(std::future::ready(response))
     }
@@ -124,9 +193,15 @@ impl ExternalCatalog for Catalog {
 
 /// A published table of two rows, whose snapshots expire after ten seconds.
 async fn published() -> (World, Arc<Catalog>, Broker) {
+    published_with(Rules::Plain).await
+}
+
+async fn published_with(rules: Rules) -> (World, Arc<Catalog>, Broker) {
     let mut world = quick_world(1, 1, "60000");
+    world.upgrade_to(SAFE_DEFAULTS);
     world.configure("ottla.iceberg.snapshot.lifetime.ms", "10000");
     let catalog = Arc::new(Catalog(world.clone(), Mutex::default()));
+    catalog.1.lock().rules = rules;
     world.catalog = Some(catalog.clone());
     let broker = world.start_broker();
     commit_records(&world, 2).await;
@@ -159,10 +234,10 @@ async fn the_published_snapshot_outlasts_a_lost_response_an_outage_and_its_write
     catalog.1.lock().is_down = false;
     advance(900).await;
     assert_eq!((catalog.rows(), problem(&broker)), (43, String::new()));
-    assert_eq!(
-        catalog.1.lock().table["snapshots"],
-        json!(world.metadata().unwrap().snapshots)
-    );
+    let mut expected = json!(world.metadata().unwrap().snapshots);
+    // The catalog has never seen the oldest one's parent.
+    expected[0].as_object_mut().unwrap().remove("parent-snapshot-id");
+    assert_eq!(catalog.1.lock().table["snapshots"], expected);
     assert!(world.state.lock().files.len() < files);
     let writes = world.state.lock().writes;
     advance(900).await;
@@ -233,4 +308,49 @@ async fn a_foreign_table_or_snapshot_is_reported_and_left_alone() {
         advance(60).await;
         assert_eq!((catalog.rows(), problem(&broker)), (5, String::new()));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_kind_of_catalog_follows_commits_an_expiry_and_an_erasure_without_a_drop() {
+    for (rules, registrations) in [(Rules::Plain, 1), (Rules::Lakekeeper, 3), (Rules::Nessie, 1)] {
+        let (world, catalog, broker) = published_with(rules).await;
+        let names_folder = catalog.1.lock().table["properties"]["write.metadata.path"].is_string();
+        assert_eq!(names_folder, rules != Rules::Lakekeeper);
+        commit_records(&world, 20).await;
+        catalog.1.lock().is_down = true;
+        commit_records(&world, 10).await;
+        catalog.1.lock().is_down = false;
+        advance(60).await;
+        assert_eq!((catalog.rows(), problem(&broker)), (32, String::new()));
+
+        let erased = world.records().remove(3);
+        erase(&world, &broker, std::slice::from_ref(&erased))
+            .await
+            .unwrap();
+        advance(900).await;
+        assert_eq!((catalog.rows(), problem(&broker)), (31, String::new()));
+        assert!(!is_stored(&world, &erased.2));
+        let topic = Arc::clone(&world.image().topics[&world.topic]);
+        assert_eq!(tables::foreign_files(&world, &topic).await, Ok(None));
+
+        let state = catalog.1.lock();
+        assert_eq!(state.table["snapshots"].as_array().unwrap().len(), 1);
+        assert!(state.drops == 0 && state.registrations <= registrations);
+        assert!(!world.file(&state.file).is_empty());
+        let files = world.state.lock().files.clone();
+        let theirs = files.keys().filter(|key| key.contains("/metadata/00000-"));
+        assert_eq!(theirs.count(), if rules == Rules::Nessie { 11 } else { 0 });
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishing_adds_one_write_to_a_commit() {
+    let (world, catalog, _broker) = published().await;
+    world.configure("ottla.iceberg.snapshot.lifetime.ms", "3600000");
+    let writes = world.state.lock().writes;
+    for _ in 0..10 {
+        commit_records(&world, 1).await;
+        advance(3).await;
+    }
+    assert_eq!((catalog.rows(), world.state.lock().writes - writes), (12, 70));
 }

@@ -1,7 +1,7 @@
 //! The HTTP client for the external Iceberg catalog.
 //!
-//! Credentials go only to the configured URLs: it uses no proxy, and follows neither a redirect nor an address in the
-//! catalog's configuration.
+//! Credentials go only to the configured URLs: it follows neither a redirect nor an address in the catalog's
+//! configuration.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use serde_json::Value;
 use tables::{CatalogError, ExternalCatalog};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-use transport::http_client::{self, Authorities, HttpError, ServiceClient};
+use transport::http_client::{self, Authorities, HttpError, OAuthError, ServiceClient, quote_service};
 
 use crate::config::CatalogSettings;
 
@@ -23,6 +23,10 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// How long the result of a login is used after a failure, and at most. All tables share it.
 const SESSION_LIFETIME: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(300));
 const MAX_RESPONSE_BYTES: usize = 32 << 20;
+const REGISTER_ENDPOINT: &str = "POST /v1/{prefix}/namespaces/{namespace}/register";
+const URL_KEY: &str = "ottla.iceberg.catalog.url";
+const OAUTH_URL_KEY: &str = "ottla.iceberg.catalog.oauth.url";
+const CREDENTIALS_KEY: &str = "ottla.iceberg.catalog.credentials.file";
 
 pub(super) struct CatalogClient {
     settings: CatalogSettings,
@@ -37,6 +41,8 @@ struct Session {
     url: String,
     token: Option<String>,
     lifetime: Duration,
+    /// Whether the catalog lists its endpoints, and that for registering a table is not among them.
+    cannot_register: bool,
 }
 
 fn without_status(message: String) -> CatalogError {
@@ -87,6 +93,7 @@ impl Session {
             url: settings.url.clone(),
             token: None,
             lifetime: SESSION_LIFETIME.1,
+            cannot_register: false,
         };
         if let Some(path) = &settings.credentials_file {
             session
@@ -100,6 +107,9 @@ impl Session {
                 .send(session.http.request(Method::GET, url.trim_end_matches('?')))
                 .await?,
         );
+        let endpoints = config["endpoints"].as_array().filter(|listed| !listed.is_empty());
+        session.cannot_register =
+            endpoints.is_some_and(|listed| listed.iter().all(|one| one != REGISTER_ENDPOINT));
         let prefix = config["overrides"]["prefix"]
             .as_str()
             .or_else(|| config["defaults"]["prefix"].as_str());
@@ -108,7 +118,7 @@ impl Session {
         Ok(session)
     }
 
-    /// Gets a token with the contents of the credentials file. No error quotes the file or the token endpoint's response.
+    /// Gets a token with the contents of the credentials file. No error quotes the file.
     async fn log_in(&mut self, settings: &CatalogSettings, credentials: &str) -> Result<(), String> {
         let [id, secret, token] = ["client.id", "client.secret", "token"].map(|wanted| {
             let mut pairs = credentials
@@ -133,65 +143,114 @@ impl Session {
             ("scope", settings.scope.as_deref()),
         ]);
         let request = self.http.request(Method::POST, &settings.oauth_url).body(form);
-        let no_token = |status: u16| {
+        let request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        let is_own = settings.oauth_url.starts_with(&settings.url);
+        let url_key = if is_own { URL_KEY } else { OAUTH_URL_KEY };
+        let (status, _, response) = self.exchange(request, url_key).await?;
+        let body = parse(&response);
+        let token = body["access_token"]
+            .as_str()
+            .filter(|_| (200..300).contains(&status));
+        let token = token.ok_or_else(|| {
+            let problem = login_problem(status, &response, secret.unwrap_or_default());
             format!(
-                "{} responds with status {status} and no token. Check ottla.iceberg.catalog.credentials.file and the \
-                 ottla.iceberg.catalog.oauth keys",
+                "{} responds with status {status} and {problem}",
                 settings.oauth_url
             )
-        };
-        let body = self
-            .send(request.header(CONTENT_TYPE, "application/x-www-form-urlencoded"))
-            .await;
-        let body = parse(&body.map_err(|error| error.status.map_or(error.message, no_token))?);
-        self.token = Some(
-            body["access_token"]
-                .as_str()
-                .ok_or_else(|| no_token(200))?
-                .to_owned(),
-        );
+        })?;
+        self.token = Some(token.to_owned());
         if let Some(seconds) = body["expires_in"].as_u64() {
             self.lifetime = Duration::from_secs(seconds / 2).clamp(SESSION_LIFETIME.0, SESSION_LIFETIME.1);
         }
         Ok(())
     }
 
+    /// Returns the status, the URL and the body of any response. `url_key` is the key that names the server.
+    async fn exchange(
+        &self,
+        request: RequestBuilder,
+        url_key: &str,
+    ) -> Result<(u16, Url, Bytes), CatalogError> {
+        let response = self.http.send(request).await.map_err(|error| {
+            let remedy = error.remedy(url_key, "ottla.iceberg.catalog.ca.file");
+            without_status(format!("{error}. {remedy}"))
+        })?;
+        let (status, url) = (response.status().as_u16(), response.url().clone());
+        match http_client::read_body(response, MAX_RESPONSE_BYTES).await {
+            Ok(body) => Ok((status, url, body)),
+            Err(HttpError::TooLarge(_)) => Err(without_status(format!("the response of {url} is too large"))),
+            Err(error) => Err(connection_error(&error)),
+        }
+    }
+
     async fn send(&self, mut request: RequestBuilder) -> Result<Bytes, CatalogError> {
         if let Some(token) = &self.token {
             request = request.bearer_auth(token);
         }
-        let response = self
-            .http
-            .send(request)
-            .await
-            .map_err(|error| connection_error(&error))?;
-        let (status, url) = (response.status().as_u16(), response.url().clone());
-        let body = http_client::read_body(response, MAX_RESPONSE_BYTES).await;
-        let body = body.map_err(|error| match error {
-            HttpError::TooLarge(_) => without_status(format!("the response of {url} is too large")),
-            error => connection_error(&error),
-        })?;
-        let advice = match status {
-            200..300 => return Ok(body),
-            300..=399 => "Redirects are not followed, so set ottla.iceberg.catalog.url to the final address",
-            401 | 403 | 419 => "Check ottla.iceberg.catalog.credentials.file, and its rights in the catalog",
-            _ => {
-                "Check the ottla.iceberg.catalog keys, and that the catalog can read and write the table's directory"
-            }
-        };
-        let body = parse(&body);
-        let mut cause = body["error"]["message"]
-            .as_str()
-            .unwrap_or("no reason")
-            .replace(char::is_control, " ");
-        if let Some(token) = &self.token {
-            cause = cause.replace(token, "[hidden]");
+        let (status, url, body) = self.exchange(request, URL_KEY).await?;
+        if (200..300).contains(&status) {
+            return Ok(body);
         }
+        let problem = request_problem(status, &body, self.token.as_deref().unwrap_or_default());
         Err(CatalogError {
             status: Some(status),
-            message: format!("{url} responds with status {status} ({cause:.1000}). {advice}"),
+            message: format!("{url} responds with status {status} {problem}"),
         })
     }
+}
+
+/// The token endpoint's own cause, and the remedy.
+fn login_problem(status: u16, body: &[u8], secret: &str) -> String {
+    let Some(error) = OAuthError::parse(body, &[secret]) else {
+        return match status {
+            300..400 | 404 | 405 | 501 => {
+                format!(
+                    "no token. Set {OAUTH_URL_KEY} to the token endpoint of the catalog's identity provider"
+                )
+            }
+            429 | 500.. => "no token. Check the server's log".to_owned(),
+            _ => format!("no token. Check {CREDENTIALS_KEY} and the ottla.iceberg.catalog.oauth keys"),
+        };
+    };
+    let remedy = error.remedy(CREDENTIALS_KEY, "ottla.iceberg.catalog.oauth.scope");
+    let example = match error.code() {
+        "invalid_scope" => ", such as PRINCIPAL_ROLE:ALL for Polaris",
+        _ => "",
+    };
+    format!("the error {error}. {remedy}{example}")
+}
+
+/// The catalog's own cause, and the remedy.
+fn request_problem(status: u16, body: &[u8], token: &str) -> String {
+    let error = &parse(body)["error"];
+    let parts: Vec<_> = ["type", "message"]
+        .iter()
+        .filter_map(|part| error[part].as_str())
+        .collect();
+    let cause = match OAuthError::parse(body, &[token]) {
+        Some(error) => error.to_string(),
+        None if parts.is_empty() => "no reason".to_owned(),
+        None => quote_service(&parts.join(": "), &[token]),
+    };
+    let mentions = |word: &str| cause.to_lowercase().contains(word);
+    let remedy = match status {
+        300..400 => "Redirects are not followed, so set ottla.iceberg.catalog.url to the final address",
+        400 | 403 if mentions("location") => {
+            "Allow the table's location in the catalog's storage settings. Polaris also needs the catalog property \
+             polaris.config.allow.unstructured.table.location=true"
+        }
+        401 | 419 => "Check ottla.iceberg.catalog.credentials.file",
+        403 => "Check ottla.iceberg.catalog.credentials.file, and its rights in the catalog",
+        400 | 404 if mentions("warehouse") => {
+            "Set ottla.iceberg.catalog.warehouse to one of the catalog's warehouses"
+        }
+        409 => "Ottla tries again. If the conflict stays, remove its cause in the catalog",
+        429 | 502..=504 => "Ottla tries again. Check that the catalog is available",
+        _ => {
+            "Check the ottla.iceberg.catalog keys, and that the catalog can read and write the table's directory"
+        }
+    };
+    format!("({cause}). {remedy}")
 }
 
 impl CatalogClient {
@@ -226,6 +285,12 @@ impl ExternalCatalog for CatalogClient {
     ) -> BoxFuture<'_, Result<Bytes, CatalogError>> {
         Box::pin(async move {
             let session = self.session().await.map_err(without_status)?;
+            if session.cannot_register && path.split('/').nth(2) == Some("register") {
+                return Err(without_status(format!(
+                    "{} offers no endpoint for registering a table. Use a catalog that does, or let engines use Ottla's own",
+                    self.settings.url
+                )));
+            }
             let method = Method::from_bytes(method.as_bytes()).expect("the publisher uses standard methods");
             let mut request = session.http.request(method, format!("{}/{path}", session.url));
             if let Some(body) = body {
@@ -243,5 +308,49 @@ impl ExternalCatalog for CatalogClient {
             }
             result
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_rejected_login_keeps_its_cause_and_hides_the_secret() {
+        let body = json!({"error": "invalid_scope", "error_description": "No scope for hunter2"}).to_string();
+        let problem = login_problem(400, body.as_bytes(), "hunter2");
+        assert!(problem.starts_with(
+            "the error invalid_scope (No scope for [hidden]). Set ottla.iceberg.catalog.oauth.scope"
+        ));
+        assert!(problem.ends_with("PRINCIPAL_ROLE:ALL for Polaris"), "{problem}");
+        assert!(login_problem(404, b"<html>", "hunter2").contains(OAUTH_URL_KEY));
+    }
+
+    #[test]
+    fn a_rejected_request_keeps_its_cause_and_gets_the_remedy_for_it() {
+        for (status, message, remedy) in [
+            (
+                403,
+                "s3://lake/t is not in the list of allowed locations",
+                "allow.unstructured.table.location",
+            ),
+            (403, "The principal may not create tables", "its rights"),
+            (
+                404,
+                "Unable to find warehouse lake",
+                "ottla.iceberg.catalog.warehouse",
+            ),
+            (503, "Overloaded", "is available"),
+        ] {
+            let body = json!({"error": {"type": "SomeException", "message": format!("{message}, hunter2")}});
+            let problem = request_problem(status, body.to_string().as_bytes(), "hunter2");
+            let cause = format!("(SomeException: {message}, [hidden]). ");
+            assert!(
+                problem.starts_with(&cause) && problem.contains(remedy),
+                "{problem}"
+            );
+        }
     }
 }
