@@ -261,6 +261,11 @@ impl<V: Clone + Send + Sync + 'static> Cache<V> {
         }
     }
 
+    /// The weight of the values that are awaited.
+    pub(crate) fn downloading(&self) -> usize {
+        self.state.lock().downloading
+    }
+
     /// Whether at least half of the cache is neither protected nor awaited. Reading ahead may use only the other half.
     pub(crate) fn has_spare_room(&self) -> bool {
         let (state, now) = (self.state.lock(), Instant::now());

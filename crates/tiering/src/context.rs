@@ -23,6 +23,7 @@ use crate::leader_log::READ_BYTES;
 use crate::ownership::OwnershipState;
 use crate::rate::RateLimiter;
 use crate::reader::RemoteReader;
+use crate::scheduler::UploadRates;
 use crate::store::{Bucket, PARTS_IN_MEMORY, StoreError};
 
 /// Why the controller has not confirmed a change.
@@ -129,6 +130,7 @@ pub(crate) struct RemoteStore {
     pub(crate) bucket: Arc<dyn Bucket>,
     pub(crate) reader: RemoteReader,
     pub(crate) upload_rate: RateLimiter,
+    pub(crate) measured_rates: Mutex<UploadRates>,
     /// One permit for each byte of upload buffers.
     upload_memory: Semaphore,
     /// `log.cleaner.io.max.bytes.per.second`.
@@ -149,6 +151,7 @@ impl RemoteStore {
             reader: RemoteReader::new(Arc::clone(&bucket), cache_bytes, runtime),
             bucket,
             upload_rate: RateLimiter::unlimited(),
+            measured_rates: Mutex::default(),
             upload_memory: Semaphore::new(Share::TierUploads.bytes()),
             compaction_rate: RateLimiter::unlimited(),
             compactions: Arc::default(),

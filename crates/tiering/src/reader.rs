@@ -559,11 +559,16 @@ impl RemoteReader {
         Ok(found)
     }
 
-    /// Starts the downloads that a sequential reader at `from` needs next, as far as the cache has spare room. Failures
-    /// are left to the reader that needs the records.
+    /// Whether the cache and the link have room. Reading ahead then delays no block that a reader is waiting for.
+    fn may_read_ahead(&self) -> bool {
+        (self.blocks.downloading() as u64) < self.bucket.download_window() && self.blocks.has_spare_room()
+    }
+
+    /// Starts the downloads that a sequential reader at `from` needs next, as far as there is room. Failures are left to the
+    /// reader that needs the records.
     async fn read_ahead(self, pointer: TierPointer, from: Offset) {
         let (mut offset, mut budget, mut ranges) = (from, READ_AHEAD_BYTES, Vec::new());
-        while budget > 0 && ranges.len() < READ_AHEAD_SEGMENTS && self.blocks.has_spare_room() {
+        while budget > 0 && ranges.len() < READ_AHEAD_SEGMENTS && self.may_read_ahead() {
             let Ok(Some(segment)) = self.segment_with(&pointer, offset, Access::Download).await else {
                 break;
             };
@@ -588,7 +593,7 @@ impl RemoteReader {
                 .blocks
                 .iter()
                 .filter(|block| range.contains(&block.position));
-            for listed in blocks.take_while(|_| reader.blocks.has_spare_room()) {
+            for listed in blocks.take_while(|_| reader.may_read_ahead()) {
                 drop(reader.block(segment, listed));
             }
         });

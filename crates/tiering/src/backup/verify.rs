@@ -3,10 +3,10 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use metadata::configs::SCHEMAS_TOPIC;
 use protocol::grpc::v1::{
-    ClusterBackup, TierVerifyPosition, VerifyTierBackupRequest, VerifyTierBackupResponse,
+    ClusterBackup, RemoteSegment, TierVerifyPosition, VerifyTierBackupRequest, VerifyTierBackupResponse,
 };
 use tokio::time::Instant;
 
@@ -15,14 +15,41 @@ use super::partition::TopicSource;
 use super::restore::{check_topic, coverage, id_of, limit_problems};
 use super::settings::{TABLE_MODE_KEY, cluster_differences, table_mode};
 use super::{Backups, RestoreError, has_objects, metadata_directory, read_first, versions};
+use crate::context::RemoteStore;
 use crate::housekeeping::NON_TOPIC_DIRECTORIES;
-use crate::integrity::check_segment;
+use crate::integrity::{BLOCKS_AT_A_TIME, blocks_with, read_block, read_footer};
 use crate::ownership::last_renewal_ms;
+use crate::store::StoreError;
 
 /// The time after which a request ends, and tells its caller where to continue.
 const REQUEST_TIME: Duration = Duration::from_secs(10);
-/// The number of segments that are read at a time.
+/// The number of small segments that are read at a time. A larger one is read alone, and a request may end inside it.
 const SEGMENTS_AT_A_TIME: usize = 4;
+const SMALL_SEGMENT_BYTES: u64 = 8 << 20;
+
+/// Checks a segment from offset `from` on, and returns the offset that it has reached. It reads no further blocks after `deadline`.
+async fn check_until(
+    store: &RemoteStore,
+    segment: &RemoteSegment,
+    from: i64,
+    deadline: Instant,
+) -> Result<i64, StoreError> {
+    let footer = read_footer(&*store.bucket, segment).await?;
+    for blocks in blocks_with(&footer, from..segment.end_offset).chunks(SEGMENTS_AT_A_TIME * BLOCKS_AT_A_TIME)
+    {
+        let bytes = blocks.iter().map(|block| block.bytes as usize).sum();
+        store.reader.rate.acquire(bytes).await;
+        let checks: Vec<_> = blocks
+            .iter()
+            .map(|block| read_block(&*store.bucket, &segment.key, block))
+            .collect();
+        try_join_all(checks).await?;
+        if segment.batch_bytes > SMALL_SEGMENT_BYTES && Instant::now() >= deadline {
+            return Ok(blocks[blocks.len() - 1].end_offset);
+        }
+    }
+    Ok(segment.end_offset)
+}
 
 /// Names the topics that had an Iceberg table, which a restore does not start again.
 fn omitted_tables(backup: &ClusterBackup) -> Option<String> {
@@ -163,38 +190,41 @@ impl Backups<'_> {
             stored
                 .segments
                 .retain(|segment| !is_continued || segment.end_offset > from.offset);
-            for chunk in stored.segments.chunks(SEGMENTS_AT_A_TIME) {
-                let mut checks = Vec::new();
+            let (start, mut rest) = (if is_continued { from.offset } else { 0 }, &stored.segments[..]);
+            while !rest.is_empty() {
+                let small = rest.iter().take(SEGMENTS_AT_A_TIME);
+                let small = small.take_while(|segment| segment.batch_bytes <= SMALL_SEGMENT_BYTES);
+                let (chunk, later) = rest.split_at(small.count().max(1));
+                let (mut checks, mut reached) = (Vec::new(), 0);
+                rest = later;
                 for segment in chunk {
-                    response.remote_bytes = response.remote_bytes.saturating_add(segment.batch_bytes);
+                    // The previous request has counted the segment in which it ended.
+                    if segment.base_offset >= start {
+                        response.remote_bytes = response.remote_bytes.saturating_add(segment.batch_bytes);
+                    }
                     response.uploaded_ms = response.uploaded_ms.max(segment.uploaded_ms);
                     if !request.quick {
-                        self.0
-                            .configured_store()?
-                            .reader
-                            .rate
-                            .acquire(segment.batch_bytes as usize)
-                            .await;
-                        checks.push(check_segment(source.bucket, segment, 0..segment.end_offset));
+                        checks.push(check_until(self.0.configured_store()?, segment, start, deadline));
                     }
                 }
                 let results = join_all(checks).await;
                 for (segment, result) in chunk.iter().zip(results) {
                     match result {
                         Err(error) if is_isolated(&error) => {
+                            reached = segment.end_offset;
                             let problem = unreadable(segment.base_offset, segment.end_offset, &error);
                             // The last segment's footer has been read before.
                             if !stored.problems.contains(&problem) {
                                 stored.problems.push(problem);
                             }
                         }
-                        result => result?,
+                        result => reached = result?,
                     }
                 }
                 if !request.quick && Instant::now() >= deadline {
-                    response.next = chunk.last().map(|last| TierVerifyPosition {
+                    response.next = Some(TierVerifyPosition {
                         partition,
-                        offset: last.end_offset,
+                        offset: reached,
                     });
                     break;
                 }

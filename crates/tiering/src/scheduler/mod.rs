@@ -4,6 +4,7 @@
 //! records have waited too long, and once per `remote.log.manager.task.interval.ms` for retention.
 
 mod lag;
+mod rates;
 mod status;
 
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -20,6 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use self::lag::UploadLag;
+pub(crate) use self::rates::UploadRates;
 pub use self::status::add_usage;
 use crate::TieredStorage;
 use crate::archiver::PartitionArchiver;
@@ -50,6 +52,8 @@ pub(crate) struct TrackedPartition {
     pub(crate) requested_end: Offset,
     next_check: Instant,
     lag: UploadLag,
+    /// The high watermark at the last tick.
+    produced_end: Option<Offset>,
     failure: Option<TaskFailure>,
     cleanup_failure: Option<TaskFailure>,
     /// Why the last compaction failed.
@@ -160,6 +164,7 @@ impl Scheduler {
             });
         }
         let (mut total, mut tails) = (protocol::grpc::v1::TierUsage::default(), Vec::new());
+        let mut produced_bytes = 0;
         let low_disks = if image.tiering.topics.is_empty() {
             HashSet::new()
         } else {
@@ -198,6 +203,11 @@ impl Scheduler {
                 if let Some(view) = &view {
                     let from = first_pending(&pointer, view);
                     tracked.lag.observe(from, view.high_watermark, now);
+                    if let Some(earlier) = tracked.produced_end.replace(view.high_watermark)
+                        && uploads != UploadPolicy::Disabled
+                    {
+                        produced_bytes += view.log.bytes_between(earlier, view.high_watermark);
+                    }
                     let is_prompt = uploads == UploadPolicy::Prompt && view.stable > from;
                     let sealed = view.log.active_base_offset();
                     tracked.urgency.flush = view.stable > from
@@ -245,6 +255,8 @@ impl Scheduler {
         self.enforce_budget(tails, now);
         if let Some(store) = &storage.context.store {
             store.reader.evict_unused();
+            let link = store.bucket.upload_totals();
+            store.measured_rates.lock().observe(produced_bytes, link, now);
         }
         storage.report_usage(&total, !image.tiering.topics.is_empty());
     }
@@ -368,6 +380,7 @@ impl TrackedPartition {
             requested_end: Offset::ZERO,
             next_check,
             lag: UploadLag::default(),
+            produced_end: None,
             failure: None,
             cleanup_failure: None,
             compaction_error: None,

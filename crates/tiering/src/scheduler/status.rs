@@ -19,6 +19,9 @@ use crate::housekeeping::MAX_UNKNOWN;
 use crate::ownership::Relation;
 use crate::{TieredStorage, metric_names};
 
+/// For how long a topic's uploads must be late before a slow link counts as its problem.
+const SLOW_LINK_OVERDUE_MS: u64 = 30_000;
+
 /// Adds a partition's or another broker's usage to `total`. The error that has lasted longest is kept.
 pub fn add_usage(total: &mut TierUsage, more: &TierUsage) {
     if !more.error.is_empty() && (total.error.is_empty() || more.overdue_ms > total.overdue_ms) {
@@ -104,6 +107,18 @@ impl TieredStorage {
             .filter(|error| *error != TaskError::AwaitsOriginal)
             .filter(|_| is_needed)
             .map(|error| error.to_string())
+    }
+
+    /// Says so, if the broker's link to the store cannot keep up.
+    fn slow_link(&self) -> Option<String> {
+        let (link, producers) = self.context.store.as_ref()?.measured_rates.lock().shortfall()?;
+        Some(format!(
+            "the link from broker {} to the object store carries {:.2} MB/s, but producers write {:.2} MB/s to that broker's \
+             tiered partitions. Give the broker a faster link, compress the records, or tier fewer topics, before its disks fill",
+            self.node_id,
+            link / 1e6,
+            producers / 1e6
+        ))
     }
 
     /// The size of the deleted topics and old cuts that the housekeeper keeps because the store's owner is in doubt.
@@ -259,6 +274,9 @@ impl TieredStorage {
                     log_end_offset: end.get(),
                     usage: Some(usage),
                 }));
+            }
+            if total.error.is_empty() && total.overdue_ms >= SLOW_LINK_OVERDUE_MS {
+                total.error = self.slow_link().unwrap_or_default();
             }
             let offline = topic
                 .partitions

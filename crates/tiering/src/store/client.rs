@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{Error, MultipartUpload, ObjectStore, ObjectStoreExt};
+use object_store::{Error, GetOptions, GetResultPayload, MultipartUpload, ObjectStore, ObjectStoreExt};
 use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -16,18 +16,18 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::causes::{UNOPENED, classify};
 use super::cloud::CloudConnector;
-use super::folder::{Folder, write_in_steps};
-use super::rate_limit::MAX_WAIT;
+use super::folder::{Folder, read_in_steps, write_in_steps};
+use super::link::Link;
+use super::progress::{Load, Stalled, run_while_advancing};
 use super::settings::StoreLocation;
-use super::{Bucket, ListedObject, PartUpload, StoreError, StoreErrorKind, StoreFuture, StoreSettings};
+use super::timeouts::{Operation, READ_TIMEOUT};
+use super::{
+    Bucket, LinkTotals, ListedObject, PartUpload, StoreError, StoreErrorKind, StoreFuture, StoreSettings,
+};
 use crate::metric_names;
 
-/// The time for a read including its retries, plus a second for each MiB. It is short, so that an outage shows soon.
-const READ_TIMEOUT: Duration = Duration::from_secs(8);
-/// The time for a write including its retries. It also bounds a write to a folder whose server hangs.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
-/// The time for a listing or a bulk deletion, which may take many requests.
-const BULK_TIMEOUT: Duration = Duration::from_mins(15);
+/// How long the running downloads may be silent before another one starts beside them.
+const DOWNLOAD_IDLE_LIMIT: Duration = Duration::from_secs(2);
 
 /// A client for the configured store. Clones share its connections.
 #[derive(Clone)]
@@ -37,6 +37,10 @@ pub(crate) struct StoreClient {
     connector: Connector,
     url: Arc<str>,
     runtime: Handle,
+    uploads: Arc<Link>,
+    downloads: Arc<Link>,
+    /// When any operation last succeeded.
+    last_success: Arc<parking_lot::Mutex<Instant>>,
 }
 
 /// The library's handle for the store.
@@ -100,6 +104,9 @@ impl StoreClient {
             },
             url: settings.url.as_str().into(),
             runtime,
+            uploads: Link::new(None),
+            downloads: Link::new(Some(DOWNLOAD_IDLE_LIMIT)),
+            last_success: Arc::new(parking_lot::Mutex::new(Instant::now())),
         }
     }
 
@@ -127,13 +134,13 @@ impl StoreClient {
     /// Like [`Self::run`], for a request that needs the open store.
     fn run_on_store<T: Send + 'static, F: Future<Output = Result<T, Error>> + Send + 'static>(
         &self,
-        operation: &'static str,
+        operation: Operation,
         key: &str,
-        timeout: Duration,
+        load: Option<Load<T>>,
         request: impl FnOnce(OpenStore) -> F + Send + 'static,
     ) -> StoreFuture<T> {
         let client = self.clone();
-        self.run(operation, key, timeout, async move {
+        self.run(operation, key, load, async move {
             let store = client.open(false).await.map_err(|why| Error::Generic {
                 store: UNOPENED,
                 source: why.into(),
@@ -145,45 +152,30 @@ impl StoreClient {
     /// Starts an operation on the store's runtime. Dropping the result cancels it.
     fn run<T: Send + 'static>(
         &self,
-        operation: &'static str,
+        operation: Operation,
         key: &str,
-        timeout: Duration,
+        load: Option<Load<T>>,
         request: impl Future<Output = Result<T, Error>> + Send + 'static,
     ) -> StoreFuture<T> {
-        let (object, started) = (format!("{}/{key}", self.url), Instant::now());
-        let cloud = match &self.connector {
-            Connector::Cloud(cloud) => Some(Arc::clone(cloud)),
-            Connector::Folder(_) => None,
-        };
-        let limits = cloud.as_ref().map(|cloud| cloud.rate_limits.clone());
-        let was_limited = move || {
-            limits
-                .as_ref()
-                .is_some_and(|limits| limits.was_limited_since(started))
-        };
-        let task = supervision::spawn_contained_on(
-            &self.runtime,
-            "object store request",
-            within(timeout, was_limited.clone(), request),
-        );
+        let (object, client) = (format!("{}/{key}", self.url), self.clone());
+        let task = supervision::spawn_contained_on(&self.runtime, "object store request", async move {
+            match run_while_advancing(load, |last| client.deadline(operation, last), request).await {
+                Ok(Ok(value)) => {
+                    *client.last_success.lock() = Instant::now();
+                    Ok(value)
+                }
+                Ok(Err(error)) => Err(classify(&error, matches!(operation, Operation::Read(_)))),
+                Err(stalled) => Err(client.explain(stalled)),
+            }
+        });
+        let (connector, operation) = (self.connector.clone(), operation.name());
         let result = AbortOnDropHandle::new(task).map(move |result| {
             let (kind, cause) = match result {
-                Ok(Ok(Ok(value))) => return Ok(value),
-                Ok(Ok(Err(error))) => classify(&error, operation == "read"),
-                Ok(Err(_elapsed)) if was_limited() => (
-                    StoreErrorKind::RateLimited,
-                    format!(
-                        "the request was not accepted within {} s",
-                        started.elapsed().as_secs()
-                    ),
-                ),
-                Ok(Err(_elapsed)) => (
-                    StoreErrorKind::Unavailable,
-                    format!("no response within {} s", timeout.as_secs()),
-                ),
+                Ok(Ok(value)) => return Ok(value),
+                Ok(Err(failure)) => failure,
                 Err(error) => (StoreErrorKind::Unavailable, error.to_string()),
             };
-            if let Some(cloud) = cloud {
+            if let Connector::Cloud(cloud) = connector {
                 cloud.learn(operation, &cause);
             }
             if kind != StoreErrorKind::Missing {
@@ -193,23 +185,49 @@ impl StoreClient {
         });
         result.boxed()
     }
-}
 
-/// Runs a request for `timeout`, and for the full wait on top of that if the store has limited the rate. Clients' requests have
-/// deadlines of their own.
-async fn within<T>(
-    timeout: Duration,
-    was_limited: impl Fn() -> bool,
-    request: impl Future<Output = T>,
-) -> Result<T, tokio::time::error::Elapsed> {
-    let mut request = std::pin::pin!(request);
-    match tokio::time::timeout(timeout, &mut request).await {
-        Err(_) if was_limited() => tokio::time::timeout(MAX_WAIT, request).await,
-        result => result,
+    fn deadline(&self, operation: Operation, last_advance: Instant) -> Instant {
+        match &self.connector {
+            Connector::Folder(_) => operation.folder_deadline(last_advance, *self.last_success.lock()),
+            Connector::Cloud(cloud) => cloud
+                .rate_limits
+                .extend(operation.bucket_deadline(last_advance), last_advance),
+        }
+    }
+
+    fn explain(&self, Stalled { since }: Stalled) -> (StoreErrorKind, String) {
+        let seconds = since.elapsed().as_secs();
+        match &self.connector {
+            Connector::Cloud(cloud) if cloud.rate_limits.was_limited_since(since) => (
+                StoreErrorKind::RateLimited,
+                format!("the request was not accepted within {seconds} s"),
+            ),
+            _ => (
+                StoreErrorKind::Unavailable,
+                format!("no response within {seconds} s"),
+            ),
+        }
+    }
+
+    fn upload_load(&self, bytes: u64, upload_began: Option<Instant>) -> Load<()> {
+        Load {
+            link: Arc::clone(&self.uploads),
+            max_bytes: bytes,
+            upload_began,
+            size_of: |()| None,
+        }
     }
 }
 
 impl Bucket for StoreClient {
+    fn download_window(&self) -> u64 {
+        self.downloads.window_bytes()
+    }
+
+    fn upload_totals(&self) -> LinkTotals {
+        self.uploads.totals()
+    }
+
     fn reload(&self) -> StoreFuture<()> {
         let client = self.clone();
         Box::pin(async move {
@@ -227,8 +245,9 @@ impl Bucket for StoreClient {
 
     fn put(&self, key: &str, bytes: Bytes) -> StoreFuture<()> {
         let (connector, path, owned_key) = (self.connector.clone(), Path::parse(key), key.to_owned());
-        self.run_on_store("write", key, WRITE_TIMEOUT, move |store| async move {
-            let length = bytes.len() as u64;
+        let length = bytes.len() as u64;
+        let load = Some(self.upload_load(length, None));
+        self.run_on_store(Operation::Write(length), key, load, move |store| async move {
             match store.beside_logs {
                 Some(folder) => write_in_steps(folder.path_to_filesystem(&path?)?, bytes).await?,
                 None => drop(store.objects.put(&path?, bytes.into()).await?),
@@ -241,12 +260,14 @@ impl Bucket for StoreClient {
 
     fn begin_upload(&self, key: &str) -> StoreFuture<Box<dyn PartUpload>> {
         let (client, path, owned_key) = (self.clone(), Path::parse(key), key.to_owned());
-        self.run_on_store("write", key, WRITE_TIMEOUT, move |store| async move {
+        self.run_on_store(Operation::Write(0), key, None, move |store| async move {
             let upload = store.objects.put_multipart(&path?).await?;
             let upload: Box<dyn PartUpload> = Box::new(MultipartWrite {
                 client,
                 key: owned_key,
                 upload,
+                began: Instant::now(),
+                unsynced_bytes: 0,
             });
             Ok(upload)
         })
@@ -254,9 +275,20 @@ impl Bucket for StoreClient {
 
     fn get(&self, key: &str, range: Range<u64>) -> StoreFuture<Bytes> {
         let path = Path::parse(key);
-        let timeout = READ_TIMEOUT + Duration::from_secs(range.end.saturating_sub(range.start) >> 20);
-        self.run_on_store("read", key, timeout, move |store| async move {
-            let bytes = store.objects.get_range(&path?, range).await?;
+        let max_bytes = range.end.saturating_sub(range.start);
+        let load = Some(Load {
+            link: Arc::clone(&self.downloads),
+            max_bytes,
+            upload_began: None,
+            size_of: |bytes: &Bytes| Some(bytes.len() as u64),
+        });
+        self.run_on_store(Operation::Read(max_bytes), key, load, move |store| async move {
+            let options = GetOptions::new().with_range(Some(range));
+            let found = store.objects.get_opts(&path?, options).await?;
+            let bytes = match found.payload {
+                GetResultPayload::File(file, _) => read_in_steps(file, found.range).await?,
+                GetResultPayload::Stream(_) => found.bytes().await?,
+            };
             metrics::counter!(metric_names::DOWNLOADED_BYTES).increment(bytes.len() as u64);
             Ok(bytes)
         })
@@ -264,7 +296,7 @@ impl Bucket for StoreClient {
 
     fn list(&self, directory: &str, limit: usize) -> StoreFuture<Vec<ListedObject>> {
         let path = Path::parse(directory);
-        self.run_on_store("list", directory, BULK_TIMEOUT, move |store| async move {
+        self.run_on_store(Operation::List, directory, None, move |store| async move {
             let listed = store
                 .objects
                 .list(Some(&path?))
@@ -280,7 +312,7 @@ impl Bucket for StoreClient {
 
     fn list_directories(&self, directory: &str) -> StoreFuture<Vec<String>> {
         let path = Path::parse(directory);
-        self.run_on_store("list", directory, BULK_TIMEOUT, move |store| async move {
+        self.run_on_store(Operation::List, directory, None, move |store| async move {
             let listed = store.objects.list_with_delimiter(Some(&path?)).await?;
             Ok(listed.common_prefixes.into_iter().map(String::from).collect())
         })
@@ -288,7 +320,7 @@ impl Bucket for StoreClient {
 
     fn list_unfinished(&self, directory: &str) -> StoreFuture<Vec<String>> {
         let (connector, path) = (self.connector.clone(), Path::parse(directory));
-        self.run("list", directory, BULK_TIMEOUT, async move {
+        self.run(Operation::List, directory, None, async move {
             match connector {
                 Connector::Folder(folder) => folder.list_unfinished(path?.into()).await,
                 Connector::Cloud(_) => Ok(Vec::new()),
@@ -299,7 +331,7 @@ impl Bucket for StoreClient {
     fn delete(&self, keys: Vec<String>) -> StoreFuture<()> {
         let connector = self.connector.clone();
         let first = keys.first().cloned().unwrap_or_default();
-        self.run_on_store("delete", &first, BULK_TIMEOUT, move |store| async move {
+        self.run_on_store(Operation::Delete, &first, None, move |store| async move {
             if let Connector::Folder(folder) = connector {
                 folder.delete_unfinished(keys.clone()).await?;
             }
@@ -320,17 +352,28 @@ struct MultipartWrite {
     client: StoreClient,
     key: String,
     upload: Box<dyn MultipartUpload>,
+    began: Instant,
+    /// A folder's parts go to the page cache, and cross the link when the object is completed.
+    unsynced_bytes: u64,
 }
 
 impl PartUpload for MultipartWrite {
     fn put_part(&mut self, bytes: Bytes) -> StoreFuture<()> {
         let length = bytes.len() as u64;
         let part = self.upload.put_part(bytes.into());
-        self.client.run("write", &self.key, WRITE_TIMEOUT, async move {
-            part.await?;
-            metrics::counter!(metric_names::UPLOADED_BYTES).increment(length);
-            Ok(())
-        })
+        let load = match self.client.connector {
+            Connector::Cloud(_) => Some(self.client.upload_load(length, Some(self.began))),
+            Connector::Folder(_) => {
+                self.unsynced_bytes += length;
+                None
+            }
+        };
+        self.client
+            .run(Operation::Write(length), &self.key, load, async move {
+                part.await?;
+                metrics::counter!(metric_names::UPLOADED_BYTES).increment(length);
+                Ok(())
+            })
     }
 
     fn complete(self: Box<Self>) -> StoreFuture<()> {
@@ -338,9 +381,12 @@ impl PartUpload for MultipartWrite {
             client,
             key,
             mut upload,
+            began,
+            unsynced_bytes,
         } = *self;
         let (connector, owned_key) = (client.connector.clone(), key.clone());
-        client.run("write", &key, WRITE_TIMEOUT, async move {
+        let load = Some(client.upload_load(unsynced_bytes, Some(began)));
+        client.run(Operation::Write(unsynced_bytes), &key, load, async move {
             let completed = upload.complete().await;
             if completed.is_err() {
                 // If this fails too, the bucket's lifecycle rule removes the parts.
@@ -356,8 +402,9 @@ impl PartUpload for MultipartWrite {
             client,
             key,
             mut upload,
+            ..
         } = *self;
-        client.run("delete", &key, READ_TIMEOUT, async move { upload.abort().await })
+        client.run(Operation::Abort, &key, None, async move { upload.abort().await })
     }
 }
 
@@ -367,17 +414,6 @@ mod tests {
 
     use super::*;
     use crate::store::ObjectWriter;
-
-    #[tokio::test(start_paused = true)]
-    async fn only_a_rate_limit_extends_a_timeout() {
-        for (is_limited, seconds, succeeds) in [(true, 30, true), (false, 12, false), (true, 60, false)] {
-            let request = tokio::time::sleep(Duration::from_secs(seconds));
-            assert_eq!(
-                within(READ_TIMEOUT, || is_limited, request).await.is_ok(),
-                succeeds
-            );
-        }
-    }
 
     #[tokio::test]
     async fn a_folder_that_cannot_be_created_is_an_outage_until_it_can() {

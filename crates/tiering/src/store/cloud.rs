@@ -218,10 +218,11 @@ fn build(
     options: ClientOptions,
     http: StoreHttp,
 ) -> Result<Arc<dyn ObjectStore>, object_store::Error> {
-    // Callers retry too, and must learn of an outage soon.
+    // Callers retry too, and must learn of an outage soon. A transfer may break late on a slow link, so the time is limited only
+    // because a retry has the first attempt's signature.
     let retry = RetryConfig {
         max_retries: 3,
-        retry_timeout: Duration::from_secs(20),
+        retry_timeout: Duration::from_mins(5),
         ..RetryConfig::default()
     };
     let prefix = Path::parse(&cloud.prefix)?;
@@ -252,6 +253,8 @@ fn s3(cloud: &CloudBucket, key: Option<AccessKey<'_>>, demands: ServerDemands) -
         .with_bucket_name(&cloud.bucket)
         .with_region(&cloud.region)
         .with_virtual_hosted_style_request(!cloud.path_style)
+        // AWS reserves this ending for directory buckets, which have their own endpoint and login.
+        .with_s3_express(cloud.endpoint.is_none() && cloud.bucket.ends_with("--x-s3"))
         .with_disable_bulk_delete(demands.single_deletions);
     if let Some(endpoint) = &cloud.endpoint {
         builder = builder.with_endpoint(endpoint.trim_end_matches('/'));

@@ -5,7 +5,8 @@
 //! because a mounted bucket may upload the whole file at each sync.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,6 +17,10 @@ use object_store::local::LocalFileSystem;
 use storage::{IncrementallySyncedFile, create_dir_durably};
 
 use super::client::OpenStore;
+use super::progress::Progress;
+
+/// A read reports its progress after this many bytes.
+const READ_STEP_BYTES: usize = 256 << 10;
 
 pub(super) struct Folder {
     pub(super) root: PathBuf,
@@ -99,6 +104,21 @@ fn parents_of_directories(root: &Path, key: &str) -> Vec<PathBuf> {
     parents
         .map(|parent| root.join(parent).components().collect())
         .collect()
+}
+
+/// Reads a range that lies inside a file.
+pub(super) async fn read_in_steps(mut file: File, range: Range<u64>) -> Result<Bytes, Error> {
+    let progress = Progress::current();
+    run_blocking(move || {
+        let mut bytes = vec![0; range.end.saturating_sub(range.start) as usize];
+        file.seek(SeekFrom::Start(range.start))?;
+        for step in bytes.chunks_mut(READ_STEP_BYTES) {
+            file.read_exact(step)?;
+            progress.advance();
+        }
+        Ok(bytes.into())
+    })
+    .await
 }
 
 /// Writes a file atomically and durably, and syncs it in steps.

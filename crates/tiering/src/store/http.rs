@@ -9,10 +9,8 @@ use rand::seq::SliceRandom;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use transport::http_client::{CONNECT_TIMEOUT, HttpTrust, ServiceClient};
 
+use super::http_progress;
 use super::rate_limit::RateLimitWaiter;
-
-/// The time for one attempt at a request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Creates the library's HTTP clients.
 #[derive(Debug)]
@@ -36,7 +34,6 @@ impl HttpConnector for StoreHttp {
                 } else {
                     CONNECT_TIMEOUT
                 })
-                .timeout(REQUEST_TIMEOUT)
         });
         let client = client.map_err(|error| object_store::Error::Generic {
             store: "HTTP client",
@@ -65,10 +62,7 @@ struct RoutedClient(ServiceClient);
 
 impl RoutedClient {
     async fn execute(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let attempt = |client: reqwest::Client| {
-            let request = request.clone();
-            async move { client.call(request).await }
-        };
+        let attempt = |client| http_progress::send(client, request.clone());
         let sent = self.0.route(request.uri(), attempt, HttpResponse::status).await;
         sent.map_err(|(last, explained)| HttpError::new(last.kind(), explained))
     }

@@ -6,8 +6,13 @@ mod cloud;
 mod error;
 mod folder;
 mod http;
+mod http_progress;
+mod link;
+mod progress;
 mod rate_limit;
 mod settings;
+mod timeouts;
+mod window;
 mod writer;
 
 use std::fmt::Debug;
@@ -20,6 +25,7 @@ pub(crate) use client::StoreClient;
 pub use error::StoreError;
 pub(crate) use error::StoreErrorKind;
 pub use settings::{StoreSettings, StoreSettingsError};
+pub(crate) use window::LinkTotals;
 pub(crate) use writer::{ObjectWriter, PARTS_IN_MEMORY};
 
 /// The result of an operation on the store.
@@ -37,7 +43,8 @@ pub(crate) struct ListedObject {
 /// A bucket, or a prefix or folder that serves as one. Keys are relative to it.
 ///
 /// A write is atomic and durable when it succeeds. A write or deletion that fails may still take effect, even later. No
-/// operation is conditional, because the controller orders all changes.
+/// operation is conditional, because the controller orders all changes. Reads and writes wait until the link has room for them,
+/// and an operation times out only when it stops advancing.
 pub(crate) trait Bucket: Debug + Send + Sync {
     /// Writes an object.
     fn put(&self, key: &str, bytes: Bytes) -> StoreFuture<()>;
@@ -61,6 +68,16 @@ pub(crate) trait Bucket: Debug + Send + Sync {
 
     /// Deletes objects and their partial files. A key that does not exist is not an error.
     fn delete(&self, keys: Vec<String>) -> StoreFuture<()>;
+
+    /// The bytes of downloads that keep the link busy. Further ones would wait.
+    fn download_window(&self) -> u64 {
+        u64::MAX
+    }
+
+    /// What the link has carried to the store so far.
+    fn upload_totals(&self) -> LinkTotals {
+        LinkTotals::default()
+    }
 
     /// Applies changed credentials and certificates, and what failed requests have shown about the server. After a failure,
     /// the previous ones stay in use.

@@ -13,7 +13,7 @@ use protocol::Backoff;
 use tokio::time::{Instant, sleep};
 
 /// How long one request waits in all. It extends the operation's timeout.
-pub(super) const MAX_WAIT: Duration = Duration::from_secs(30);
+const MAX_WAIT: Duration = Duration::from_secs(30);
 /// The first and the longest pause, each of which is lengthened by a random part.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(3));
 
@@ -29,6 +29,15 @@ pub(super) struct RateLimitWaiter(Arc<Mutex<Option<Instant>>>);
 impl RateLimitWaiter {
     pub(super) fn was_limited_since(&self, time: Instant) -> bool {
         *self.0.lock() >= Some(time)
+    }
+
+    /// Adds the full wait to a request's deadline, if the store has limited the rate since the request last advanced.
+    pub(super) fn extend(&self, deadline: Instant, last_advance: Instant) -> Instant {
+        if self.was_limited_since(last_advance) {
+            deadline + MAX_WAIT
+        } else {
+            deadline
+        }
     }
 
     /// Makes `client` wait for rate limits.
@@ -136,7 +145,8 @@ mod tests {
             assert_eq!(response.status().as_u16(), expected);
             assert_eq!(response.into_body().bytes().await.unwrap(), body);
             assert!(waited.contains(&started.elapsed().as_secs()), "{status} {body}");
-            assert_eq!(client.waiter.was_limited_since(started), waited.start > 0);
+            let extension = client.waiter.extend(started, started) - started;
+            assert_eq!(extension.as_secs(), if waited.start > 0 { 30 } else { 0 });
         }
     }
 }

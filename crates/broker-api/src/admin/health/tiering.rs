@@ -116,7 +116,7 @@ pub(super) fn problems(tiering: &DescribeTieringResponse) -> Vec<HealthProblem> 
             );
             let (fact, remedy) = match usage.error.as_str() {
                 "" => (
-                    "uploads are slower than the producers",
+                    "its uploads have not caught up with the producers",
                     "Raise `remote.log.manager.copy.max.bytes.per.second`, or check the store's throughput."
                         .to_owned(),
                 ),
