@@ -14,6 +14,8 @@ use super::{ClientError, ClientSettings, MalformedResponse, decode_response, sch
 
 /// The largest response that is accepted before the connection is set up.
 const MAX_SETUP_RESPONSE_BYTES: usize = 1 << 20;
+/// The part of a request that the connection must accept within one timeout.
+const WRITE_STEP_BYTES: usize = 64 << 10;
 /// The first bytes of a TLS alert, which a TLS port sends to a plaintext client.
 const TLS_ALERT: [u8; 2] = [0x15, 0x03];
 
@@ -22,6 +24,8 @@ trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for S {}
 
 /// A connection with at most one request in flight. It must be dropped after an error or a cancelled call.
+///
+/// A call times out only when no byte moves, so a large request or response succeeds on any link.
 pub(super) struct BrokerConnection {
     pub(super) address: HostPort,
     /// When the SASL session must be renewed (KIP-368), if it expires.
@@ -31,6 +35,7 @@ pub(super) struct BrokerConnection {
     broker_versions: BTreeMap<i16, RangeInclusive<i16>>,
     correlation_id: i32,
     max_response_bytes: usize,
+    timeout: Duration,
 }
 
 /// The ApiVersions request with which the client introduces itself.
@@ -53,6 +58,23 @@ pub(super) async fn with_timeout<T>(
     })?
 }
 
+/// Runs one read or write, and classifies its error. With TLS 1.3, a rejected client certificate shows only at the first read.
+async fn transfer<T>(
+    address: &HostPort,
+    api: ApiKey,
+    timeout: Duration,
+    step: impl Future<Output = io::Result<T>>,
+) -> Result<T, ClientError> {
+    let classify = |error: io::Error| {
+        let address = address.clone();
+        match ConnectFailure::from(error) {
+            ConnectFailure::Tls(failure) => ClientError::Tls { address, failure },
+            _ => ClientError::Disconnected { address, api },
+        }
+    };
+    with_timeout(address, timeout, async { step.await.map_err(classify) }).await
+}
+
 fn schema_of<R: Request>() -> &'static ResponseSchema {
     ResponseSchema::find(R::KEY).expect("every request that the client sends has a response schema")
 }
@@ -73,6 +95,7 @@ impl BrokerConnection {
             broker_versions: BTreeMap::new(),
             correlation_id: 0,
             max_response_bytes: MAX_SETUP_RESPONSE_BYTES,
+            timeout: settings.request_timeout,
         };
         connection.negotiate_versions().await?;
         if let Some(login) = &settings.login {
@@ -85,7 +108,9 @@ impl BrokerConnection {
     async fn negotiate_versions(&mut self) -> Result<(), ClientError> {
         let api = ApiKey::ApiVersions;
         let version = *schema_of::<ApiVersionsRequest>().versions.end();
-        let frame = self.exchange(&api_versions_request(), version).await?;
+        let frame = self
+            .exchange(&api_versions_request(), version, Duration::ZERO)
+            .await?;
         // A broker that lacks this version responds in version 0 (KIP-511), whose error code is in the same place.
         if frame.get(4..6) == Some(&ErrorCode::UnsupportedVersion.code().to_be_bytes()[..]) {
             return Err(self.unsupported(api));
@@ -115,13 +140,28 @@ impl BrokerConnection {
         request: &R,
         version_limit: i16,
     ) -> Result<R::Response, ClientError> {
+        self.call_with_wait(request, version_limit, Duration::ZERO).await
+    }
+
+    /// Like [`Self::call`], for a request that the broker may hold for `max_wait` on purpose.
+    pub(super) async fn call_with_wait<R: Request + Sync>(
+        &mut self,
+        request: &R,
+        version_limit: i16,
+        max_wait: Duration,
+    ) -> Result<R::Response, ClientError> {
         let version = self.version::<R>(version_limit)?;
-        let frame = self.exchange(request, version).await?;
+        let frame = self.exchange(request, version, max_wait).await?;
         decode_response::<R>(frame, version, self.correlation_id)
             .map_err(|reason| self.malformed(api_of::<R>(), reason))
     }
 
-    async fn exchange<R: Request + Sync>(&mut self, request: &R, version: i16) -> Result<Bytes, ClientError> {
+    async fn exchange<R: Request + Sync>(
+        &mut self,
+        request: &R,
+        version: i16,
+        max_wait: Duration,
+    ) -> Result<Bytes, ClientError> {
         let api = api_of::<R>();
         self.correlation_id = self.correlation_id.wrapping_add(1) & i32::MAX;
         let frame = self.encode(request, version);
@@ -129,7 +169,13 @@ impl BrokerConnection {
             api,
             reason: error.to_string(),
         })?;
-        let prefix = self.send(&frame).await.map_err(|error| self.broken(api, error))?;
+        let (address, timeout, stream) = (&self.address, self.timeout, &mut self.stream);
+        for step in frame.chunks(WRITE_STEP_BYTES) {
+            transfer(address, api, timeout, stream.write_all(step)).await?;
+        }
+        transfer(address, api, timeout, stream.flush()).await?;
+        let (mut prefix, wait) = ([0; 4], timeout.saturating_add(max_wait));
+        transfer(address, api, wait, stream.read_exact(&mut prefix)).await?;
         if prefix.starts_with(&TLS_ALERT) {
             return Err(ClientError::Tls {
                 address: self.address.clone(),
@@ -140,7 +186,7 @@ impl BrokerConnection {
         let size = usize::try_from(length).ok().filter(|&size| size <= limit);
         let size =
             size.ok_or_else(|| self.malformed(api, MalformedResponse::FrameLength { length, limit }))?;
-        self.receive(size).await.map_err(|error| self.broken(api, error))
+        self.receive(api, size).await
     }
 
     fn encode<R: Request>(&self, request: &R, version: i16) -> anyhow::Result<BytesMut> {
@@ -166,32 +212,15 @@ impl BrokerConnection {
         Ok(frame)
     }
 
-    /// Writes a request, and reads the length prefix of the response.
-    async fn send(&mut self, frame: &[u8]) -> io::Result<[u8; 4]> {
-        self.stream.write_all(frame).await?;
-        self.stream.flush().await?;
-        let mut prefix = [0; 4];
-        self.stream.read_exact(&mut prefix).await?;
-        Ok(prefix)
-    }
-
-    async fn receive(&mut self, size: usize) -> io::Result<Bytes> {
+    async fn receive(&mut self, api: ApiKey, size: usize) -> Result<Bytes, ClientError> {
         let mut frame = BytesMut::with_capacity(size).limit(size);
         while frame.has_remaining_mut() {
-            if self.stream.read_buf(&mut frame).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
+            if transfer(&self.address, api, self.timeout, self.stream.read_buf(&mut frame)).await? == 0 {
+                let address = self.address.clone();
+                return Err(ClientError::Disconnected { address, api });
             }
         }
         Ok(frame.into_inner().freeze())
-    }
-
-    /// Classifies an I/O error. With TLS 1.3, a rejected client certificate shows only at the first read.
-    fn broken(&self, api: ApiKey, error: io::Error) -> ClientError {
-        let address = self.address.clone();
-        match ConnectFailure::from(error) {
-            ConnectFailure::Tls(failure) => ClientError::Tls { address, failure },
-            _ => ClientError::Disconnected { address, api },
-        }
     }
 
     pub(super) fn malformed(&self, api: ApiKey, reason: MalformedResponse) -> ClientError {
@@ -240,4 +269,50 @@ async fn connect(address: &HostPort, settings: &ClientSettings) -> Result<Box<dy
         address: address.clone(),
         failure,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(30);
+
+    /// Exchanges a request for a response of 100 bytes, of which the broker sends `sent`, one in ten seconds.
+    async fn receive_slowly(sent: usize) -> (Result<Bytes, ClientError>, u64) {
+        let ((stream, mut broker), began) = (tokio::io::duplex(1024), Instant::now());
+        let mut connection = BrokerConnection {
+            address: HostPort {
+                host: "127.0.0.1".to_owned(),
+                port: 9092,
+            },
+            reauthenticate_at: None,
+            stream: Box::new(stream),
+            client_id: wire("test"),
+            broker_versions: BTreeMap::new(),
+            correlation_id: 0,
+            max_response_bytes: 100,
+            timeout: TIMEOUT,
+        };
+        let respond = async {
+            broker.write_i32(100).await.unwrap();
+            for _ in 0..sent {
+                sleep(Duration::from_secs(10)).await;
+                broker.write_u8(7).await.unwrap();
+            }
+        };
+        let request = api_versions_request();
+        let (result, ()) = tokio::join!(connection.exchange(&request, 3, Duration::ZERO), respond);
+        (result, began.elapsed().as_secs())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_response_times_out_only_when_it_stops_arriving() {
+        assert!(matches!(receive_slowly(100).await, (Ok(frame), 1000) if frame == [7; 100][..]));
+        assert!(matches!(
+            receive_slowly(50).await,
+            (Err(ClientError::Timeout { .. }), 530)
+        ));
+    }
 }

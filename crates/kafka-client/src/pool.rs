@@ -231,15 +231,11 @@ impl KafkaClient {
             {
                 login.authenticate(&mut connection).await?;
             }
-            connection.call(request, options.version_limit).await
+            connection
+                .call_with_wait(request, options.version_limit, options.max_wait)
+                .await
         };
-        let body = with_timeout(
-            &address,
-            settings.request_timeout.saturating_add(options.max_wait),
-            call,
-        )
-        .await
-        .inspect_err(|error| {
+        let body = call.await.inspect_err(|error| {
             if error.is_retriable() {
                 self.0.generation.fetch_add(1, Ordering::Relaxed);
             }

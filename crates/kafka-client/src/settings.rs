@@ -20,7 +20,7 @@ pub struct ClientSettings {
     pub bootstrap_servers: Vec<HostPort>,
     /// `client.id`, to which the source's quotas apply.
     pub client_id: String,
-    /// `request.timeout.ms`. A fetch may take its `max_wait` in addition.
+    /// `request.timeout.ms`: how long a request may go without a byte sent or received. A fetch may wait its `max_wait` in addition.
     pub request_timeout: Duration,
     /// `socket.connection.setup.timeout.ms`, for DNS, TCP, TLS and SASL together.
     pub connect_timeout: Duration,

@@ -23,7 +23,8 @@ use tokio::time::timeout;
 use super::sync::LinkSync;
 
 const CONCURRENCY: usize = 8;
-const COMPARISON_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for a read in this cluster. A read from the source fails only when it stops advancing.
+const OWN_READ_TIMEOUT: Duration = Duration::from_secs(10);
 const ONE_BATCH: FetchLimits = FetchLimits {
     max_wait: Duration::ZERO,
     min_bytes: 0,
@@ -55,15 +56,8 @@ impl LinkSync<'_> {
         let mut comparisons = Vec::new();
         for (name, offset) in unchecked {
             comparisons.push(async move {
-                let result = timeout(
-                    COMPARISON_TIMEOUT,
-                    self.compare_record_before(source, &name, offset),
-                )
-                .await;
-                (
-                    (name, offset),
-                    result.unwrap_or_else(|elapsed| Err(elapsed.into())),
-                )
+                let result = self.compare_record_before(source, &name, offset).await;
+                ((name, offset), result)
             });
         }
         let results: BTreeMap<_, _> = futures::stream::iter(comparisons)
@@ -116,7 +110,7 @@ impl LinkSync<'_> {
             };
             let batches = match side {
                 ClusterSide::Source => self.read_source_batch(source, name, from).await?,
-                ClusterSide::Target => self.read_own_batch(name, from).await?,
+                ClusterSide::Target => timeout(OWN_READ_TIMEOUT, self.read_own_batch(name, from)).await??,
             };
             comparison.on_read(side, batches);
         }
