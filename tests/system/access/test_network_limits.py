@@ -101,3 +101,8 @@ def test_a_grpc_message_that_is_too_large_is_logged(method: str) -> None:
         subprocess.run(["curl", *options, f"http://{cluster.address(1)}/ottla.v1.{method}"], input=message, timeout=TIMEOUT, check=False)
         wait_for("the warning", lambda: TOO_LARGE in cluster.log(1))
         assert f"found {size} bytes, the limit is: {4 << 20} bytes" in cluster.log(1)
+
+
+def test_a_stated_memory_limit_sizes_the_node() -> None:
+    with Cluster(brokers=1, settings={"ottla.memory.limit.bytes": 600 << 20}) as cluster:
+        assert "sized for this memory limit mib=600" in cluster.log(1)

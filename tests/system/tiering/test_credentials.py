@@ -3,8 +3,11 @@ because a broker whose identity is incomplete asks the cloud's metadata service.
 
 import json
 import os
+import select
 import socket
+import threading
 from pathlib import Path
+from socketserver import StreamRequestHandler, ThreadingTCPServer
 from unittest import mock
 
 import pytest
@@ -47,6 +50,42 @@ class Credentials(TieringTest):
     def test_an_unknown_authority_is_rejected_with_the_remedy(self):
         settings = {key: value for key, value in self.mock.settings().items() if key != "ottla.tier.ca.file"}
         self.cluster(settings, has_store=False).wait_for_problem("ottla.tier.ca.file")
+
+    def test_an_error_has_the_stores_code_and_its_remedy_and_no_token(self) -> None:
+        cluster = self.cluster(self.mock.settings())
+        for status, code, remedy in (
+            (403, "RequestTimeTooSkewed", "Synchronize the clocks"),
+            (400, "InvalidToken", "Renew the token"),
+            (301, "PermanentRedirect", "ottla.tier.region"),
+        ):
+            response = status, f"<Error><Code>{code}</Code><Token-0>hunter2</Token-0></Error>"
+            self.mock.intercept = lambda _, response=response: response
+            cluster.wait_for_problem(code)
+            cluster.wait_for_problem(remedy)
+        self.assertNotIn("hunter2", cluster.log(1))
+
+    def test_a_store_that_only_the_proxy_reaches(self) -> None:
+        store = self.mock.server_address
+
+        class Tunnel(StreamRequestHandler):
+            def handle(self) -> None:
+                while self.rfile.readline().strip():
+                    pass
+                self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
+                with socket.create_connection(store) as upstream:
+                    other = {self.connection: upstream, upstream: self.connection}
+                    while data := (source := select.select(list(other), [], [])[0][0]).recv(65536):
+                        other[source].sendall(data)
+
+        proxy = self.enterContext(ThreadingTCPServer(("127.0.0.1", 0), Tunnel))
+        proxy.daemon_threads = True
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        self.addCleanup(proxy.shutdown)
+        closed = self.enterContext(socket.socket())
+        closed.bind(("127.0.0.1", 0))
+        os.environ["HTTPS_PROXY"] = f"http://127.0.0.1:{proxy.server_address[1]}"
+        cluster = self.check_tiering(self.mock.settings() | {"ottla.tier.endpoint": f"https://127.0.0.1:{closed.getsockname()[1]}"})
+        self.assertEqual(cluster.log(1).count("use the proxy, because"), 1)
 
     def test_a_session_token_is_rotated_without_a_restart(self):
         file = self.folder / "credentials"

@@ -12,6 +12,7 @@ use super::settings::CA_FILE;
 
 /// Marks the error of a store that could not be opened.
 pub(super) const UNOPENED: &str = "unopened";
+const DENIED: &str = "access is denied";
 /// A longer word of a response is hidden. Requests carry no key, but tokens and signatures, all of which are longer.
 const MAX_WORD_BYTES: usize = 40;
 
@@ -120,6 +121,11 @@ pub(super) fn remedy_for(cause: &str) -> Option<&'static str> {
         return Some(
             "Files of workload identity federation are not supported. Use the pod's or instance's own identity, or \
              ottla.tier.service.account.file",
+        );
+    }
+    if cause.starts_with(DENIED) && cause.contains("(os error ") {
+        return Some(
+            "Let the broker's user read and write the folder of ottla.tier.url, and mount it for writing",
         );
     }
     known_code(cause).map(|(_, remedy)| remedy)
@@ -242,7 +248,7 @@ fn classify_cause(
             "Read-only file system",
         ])
     {
-        return (Denied, format!("access is denied: {cause}"));
+        return (Denied, format!("{DENIED}: {cause}"));
     }
     if is_missing {
         return (StoreErrorKind::Missing, "the object does not exist".to_owned());
@@ -260,6 +266,13 @@ fn classify_cause(
 mod tests {
     use super::*;
     use crate::store::StoreError;
+
+    #[test]
+    fn a_folder_that_denies_access_needs_no_credentials() {
+        let (kind, cause) = classify_cause(None, "Permission denied (os error 13)".to_owned(), false, false);
+        let message = StoreError::new(kind, "write", "key", cause).to_string();
+        assert!(message.ends_with("and mount it for writing"), "{message}");
+    }
 
     #[test]
     fn an_error_has_the_services_code_and_its_remedy_and_no_token() {
