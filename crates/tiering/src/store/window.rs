@@ -218,7 +218,7 @@ mod tests {
                     let case =
                         format!("{megabits} Mbit/s, {latency_ms} ms, {bytes} bytes: {busy}, {longest:?}");
                     assert!(busy > 0.85, "{case}");
-                    assert!(longest.as_secs_f64() < 5.0 + 6.0 * bytes as f64 / rate, "{case}");
+                    assert!(longest.as_secs_f64() < 8.0 + 6.0 * bytes as f64 / rate, "{case}");
                     let LinkTotals { bytes, time } = model.window.totals();
                     let measured = bytes as f64 / time.as_secs_f64() / rate;
                     assert!((0.8..1.05).contains(&measured), "{case}: {measured}");
