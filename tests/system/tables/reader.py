@@ -103,7 +103,7 @@ def duckdb():
             if query["way"] == "catalog":
                 headers = f"MAP {{'Authorization': '{basic(query)}'}}"
                 db.sql(f"CREATE SECRET login (TYPE http, SCOPE '{table['catalog']}', EXTRA_HTTP_HEADERS {headers})")
-                db.sql(f"ATTACH '' AS lake (TYPE iceberg, URI '{table['catalog']}', AUTHORIZATION_TYPE 'none')")
+                db.sql(f"ATTACH '' AS lake (TYPE iceberg, URI '{table['catalog']}', AUTHORIZATION_TYPE 'none', ACCESS_DELEGATION_MODE 'none')")
                 source = f'lake.ottla."{table["topic"]}"'
             condition = where(query, "TIMESTAMPTZ '{}+00:00'")
             return rows_of(db.sql(f"SELECT * FROM {source} WHERE {condition}").to_arrow_table())

@@ -40,7 +40,7 @@ class Handler(BaseHTTPRequestHandler):
         if authorization != f"Bearer {gateway.token}":
             return 401, error
         if self.path == "/api/v1/config?warehouse=s3%3A%2F%2Flake":
-            return 200, {"defaults": {"prefix": "elsewhere"}, "overrides": {"prefix": PREFIX, "uri": f"{gateway.url}/elsewhere"}}
+            return 200, {"defaults": {"prefix": "elsewhere"}, "overrides": {"prefix": PREFIX, "uri": f"{gateway.url}/elsewhere"}} | gateway.config
         response = gateway.ask(self.command, self.path.removeprefix(f"/api/v1/{PREFIX}/"), data=body)
         return response.status_code, response.json() if response.content else None
 
@@ -71,6 +71,7 @@ class Gateway(ThreadingHTTPServer):
         self.upstream, self.url = upstream, f"https://127.0.0.1:{self.server_port}"
         self.failure, self.token = 0, f"{MARKER}-token"
         self.paths: list[str] = []
+        self.config: dict[str, Any] = {}
         self.credentials = folder / "credentials"
         self.credentials.write_text(f"client.id=ottla\nclient.secret={SECRET}\n")
         keys = {"url": f"{self.url}/api/", "warehouse": "s3://lake", "ca.file": folder / "ca.pem", "credentials.file": self.credentials}

@@ -21,8 +21,8 @@ def path_of(url):
 
 
 class PublishingLake(Lake):
-    def __init__(self, external):
-        super().__init__()
+    def __init__(self, external, s3=None):
+        super().__init__(s3)
         self.external = external
         self.settings |= external.settings | {"ottla.tier.delete.delay.ms": 3000}
 
@@ -51,7 +51,8 @@ class PublishingLake(Lake):
 
     def check_copy(self, engine, topic, expected):
         table = self.table(topic) | {"topic": topic.replace(".", "_"), "catalog": self.external.upstream}
-        assert difference(engine, {"table": table, "way": "catalog", "login": ["any", "any"], "s3": None}, None, expected) is None
+        found = difference(engine, {"table": table, "way": "catalog", "login": ["any", "any"], "s3": self.s3}, None, expected)
+        assert found is None, found
 
 
 class TestPublishing:
@@ -153,6 +154,16 @@ class TestPublishing:
         lake.create_table("again")
         for topic in ("foreign", "again"):
             assert lake.wait_for_copy(topic)["location"] == lake.table(topic)["location"]
+
+    def test_a_catalog_that_cannot_register_tables_is_named(self, lake):
+        # A new token makes the brokers read the configuration again.
+        lake.external.config = {"endpoints": ["GET /v1/{prefix}/namespaces/{namespace}/tables/{table}"]}
+        lake.external.token += "-limited"
+        lake.create_table("unregistered")
+        lake.wait_for_failure("unregistered", "no endpoint for registering")
+        lake.external.config["endpoints"].append("POST /v1/{prefix}/namespaces/{namespace}/register")
+        lake.external.token += "-complete"
+        lake.wait_for_copy("unregistered")
 
     def test_credentials_are_renewed_and_never_shown_or_redirected(self, lake):
         orders, external = lake.create_table("logins"), lake.external
