@@ -26,53 +26,51 @@ class ShapedLink:
     """Each direction has the full rate. `UP` leads to `port`. `carried` counts whole packets, including repeated ones."""
 
     def __init__(self, port: int) -> None:
-        context = multiprocessing.get_context("fork")
-        self._port = port
-        self._shape = context.RawArray("d", [float("inf"), 0.0])
-        self.carried = context.RawArray("q", 2)
-        self._process = context.Process(target=self._forward, daemon=True)
+        self._port, self._name = port, f"link{port}"
+        self._shape = multiprocessing.RawArray("d", [float("inf"), 0.0])
+        self.carried = multiprocessing.RawArray("q", 2)
 
     def __enter__(self) -> Self:
-        self._device = os.open("/dev/net/tun", os.O_RDWR | os.O_NONBLOCK)
-        fcntl.ioctl(self._device, TUNSETIFF, struct.pack("16sH", self._name().encode(), IFF_TUN | IFF_NO_PI))
+        self._ip(f"tuntap add {self._name} mode tun")
         # With an IPv6 address, the C library would stop resolving IPv4 addresses in this namespace.
         for setting in ("ipv4/conf/{}/route_localnet", "ipv4/conf/{}/accept_local", "ipv6/conf/{}/disable_ipv6"):
-            if (path := Path("/proc/sys/net", setting.format(self._name()))).exists():
+            if (path := Path("/proc/sys/net", setting.format(self._name))).exists():
                 path.write_text("1")
-        self._ip(f"link set {self._name()} up txqueuelen 10000 mtu 65000")
-        self._ip(f"route add {FAR} dev {self._name()} src 127.0.0.1 table local")
-        self._process.start()
+        self._ip(f"link set {self._name} up txqueuelen 10000 mtu 65000")
+        self._ip(f"route add {FAR} dev {self._name} src 127.0.0.1 table local")
+        process = multiprocessing.get_context("spawn").Process(target=self._forward, daemon=True)
+        process.start()
+        self._process = process
         return self
 
     def __exit__(self, *_: object) -> None:
         self._process.kill()
         self._process.join()
-        os.close(self._device)
+        self._ip(f"link delete {self._name}")
 
     def shape(self, megabits: float, round_trip_ms: float) -> None:
         """Faster links get larger packets, so that Python can forward them."""
-        self._ip(f"link set {self._name()} mtu {1500 if megabits <= 25 else 9000 if megabits <= 100 else 65000}")
+        self._ip(f"link set {self._name} mtu {1500 if megabits <= 25 else 9000 if megabits <= 100 else 65000}")
         self._shape[:] = [megabits * 125_000, round_trip_ms / 1000]
-
-    def _name(self) -> str:
-        return f"link{self._port}"
 
     @staticmethod
     def _ip(command: str) -> None:
         subprocess.run(["ip", *command.split()], check=True)
 
     def _forward(self) -> None:
+        device = os.open("/dev/net/tun", os.O_RDWR)
+        fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH", self._name.encode(), IFF_TUN | IFF_NO_PI))
         queues: list[collections.deque[tuple[float, bytes]]] = [collections.deque(), collections.deque()]
         free_at = [0.0, 0.0]
         while True:
             now, (rate, round_trip) = time.monotonic(), self._shape[:]
             for direction, queue in enumerate(queues):
                 while queue and queue[0][0] <= now:
-                    self.carried[direction] += os.write(self._device, queue.popleft()[1])
+                    self.carried[direction] += os.write(device, queue.popleft()[1])
             wait = min((queue[0][0] - now for queue in queues if queue), default=1)
-            if not select.select([self._device], [], [], wait)[0]:
+            if not select.select([device], [], [], wait)[0]:
                 continue
-            packet, now = os.read(self._device, 1 << 16), time.monotonic()
+            packet, now = os.read(device, 1 << 16), time.monotonic()
             # TCP over IPv4, without options.
             if packet[0] != 0x45 or packet[9] != 6:
                 continue
