@@ -8,7 +8,9 @@ use bytes::Bytes;
 use super::avro::{read_file, write_file};
 use super::{FileKind, FileName};
 
-const SCHEMA: &str = r#"{"type":"record","name":"file","fields":[{"name":"name","type":"string"},{"name":"contents","type":"bytes"}]}"#;
+/// It has field ids, so that Iceberg's libraries can inspect a bundle.
+const SCHEMA: &str = r#"{"type":"record","name":"file","fields":[
+{"field-id":1,"name":"name","type":"string"},{"field-id":2,"name":"contents","type":"bytes"}]}"#;
 
 /// Whether a snapshot's bundle has the copy of its file of this kind.
 pub(crate) fn is_bundled(kind: FileKind) -> bool {
