@@ -67,7 +67,7 @@ check_chart() {
     fail "empty lists must be applied and recorded too, so that the last ACL is revoked"
   local setting
   [ "$(stateful_sets | grep -c 'resource: requests.memory')" = 4 ] || fail "a node without a memory limit must get its request"
-  for setting in resources.limits.memory=2Gi resources.requests.memory=0Mi resources=null 'config.ottla\.memory\.limit\.bytes=4000000000'; do
+  for setting in resources.limits.memory=2Gi resources.requests.memory={0Mi,512m} resources=null 'config.ottla\.memory\.limit\.bytes=4000000000'; do
     [ "$(stateful_sets --set "brokers.$setting" | grep -c 'resource: requests.memory')" = 2 ] ||
       fail "with brokers.$setting, only the controllers must get their memory request"
   done

@@ -1,15 +1,18 @@
 """The keys with which a Kafka operator raises a limit of the network layer."""
 
+import re
 import shutil
 import subprocess
 from contextlib import ExitStack, suppress
 from pathlib import Path
+from typing import Any
 
 import pytest
 import requests
 
 from support import kafka_requests, wire
 from support.cluster import Cluster
+from support.paths import ROOT
 from support.waiting import TIMEOUT, wait_for
 
 OVERRIDES = "max.connections.per.ip.overrides"
@@ -103,6 +106,13 @@ def test_a_grpc_message_that_is_too_large_is_logged(method: str) -> None:
         assert f"found {size} bytes, the limit is: {4 << 20} bytes" in cluster.log(1)
 
 
-def test_a_stated_memory_limit_sizes_the_node() -> None:
-    with Cluster(brokers=1, settings={"ottla.memory.limit.bytes": 600 << 20}) as cluster:
+def test_the_memory_request_that_the_chart_passes_sizes_the_node() -> None:
+    template = (ROOT / "deploy/helm/ottla/templates/_node-pod.tpl").read_text()
+    (variable,) = re.findall(r"name: (\w+)\s+valueFrom:\s+resourceFieldRef: \{resource: requests.memory", template)
+
+    class Pods(Cluster):
+        def server_command(self, config: Path) -> list[Any]:
+            return ["env", f"{variable}={600 << 20}", *super().server_command(config)]
+
+    with Pods(brokers=1) as cluster:
         assert "sized for this memory limit mib=600" in cluster.log(1)

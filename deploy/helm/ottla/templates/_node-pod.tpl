@@ -143,10 +143,12 @@ topologySpreadConstraints:
     fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
   {{- end }}
 {{- $request := toString ((.values.resources).requests).memory }}
-{{- $isStated := or (contains "ottla.memory.limit.bytes=" .properties) (contains "OTTLA_MEMORY_LIMIT_BYTES" (toJson .root.Values.extraEnv)) }}
-{{- if and ((.values.resources).requests).memory (not (or (regexMatch "^0+[A-Za-z]*$" $request) ((.values.resources).limits).memory $isStated)) }}
+{{- $isStated := or (contains "ottla.memory.limit.bytes=" .properties) (contains "OTTLA_OTTLA_MEMORY_LIMIT_BYTES" (toJson .root.Values.extraEnv)) }}
+{{- /* Kubernetes accepts 512m, which is half a byte. The node would not start with it. */}}
+{{- $isTiny := regexMatch "^(0+[A-Za-z]*|[0-9]{1,6}m?)$" $request }}
+{{- if and ((.values.resources).requests).memory (not (or $isTiny ((.values.resources).limits).memory $isStated)) }}
 {{- /* The kubelet first evicts pods that exceed their request. Older images warn of the variable, and ignore it. */}}
-- name: OTTLA_MEMORY_LIMIT_BYTES
+- name: OTTLA_OTTLA_MEMORY_LIMIT_BYTES
   valueFrom:
     resourceFieldRef: {resource: requests.memory, divisor: "1"}
 {{- end }}
