@@ -49,6 +49,7 @@ pub(super) struct Transfer {
     was_window_used: bool,
     crowded_starts: u64,
     shared_time: Duration,
+    total_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -104,6 +105,7 @@ impl TransferWindow {
             was_window_used: self.is_used(),
             crowded_starts,
             shared_time,
+            total_bytes: self.totals.bytes,
         }
     }
 
@@ -113,6 +115,7 @@ impl TransferWindow {
         let was_used = transfer.was_window_used || self.is_used();
         self.running -= 1;
         self.in_flight -= transfer.weight;
+        let mut floor = MIN_BYTES;
         let factor = match outcome {
             Outcome::Abandoned => return,
             Outcome::Stalled => 0.5,
@@ -121,6 +124,9 @@ impl TransferWindow {
                 self.totals.time += link_time;
                 let seconds = (now - transfer.started).as_secs_f64().max(1e-6);
                 let rate = bytes as f64 / seconds;
+                // One unlucky connection is no sign of a slow link, if the others have carried much meanwhile.
+                let link_rate = (self.totals.bytes - transfer.total_bytes) as f64 / seconds;
+                floor = floor.max((link_rate * TARGET.as_secs_f64()) as u64);
                 let was_alone = transfer.crowded_starts == self.crowded_starts;
                 if bytes > SMALL_BYTES && (was_alone || rate > self.solo_rate) {
                     self.solo_rate = rate;
@@ -131,7 +137,7 @@ impl TransferWindow {
         };
         let fitting = (transfer.limit as f64 * factor) as u64;
         if factor < 1.0 {
-            self.limit = self.limit.min(fitting).max(MIN_BYTES);
+            self.limit = self.limit.min(fitting.max(floor));
         } else if was_used {
             self.limit = fitting.clamp(self.limit, self.limit + GROWTH * transfer.weight);
         }
@@ -259,6 +265,16 @@ mod tests {
             window.finish(transfer, Outcome::Stalled, now);
         }
         assert_eq!(window.limit(), before / 2);
+    }
+
+    #[test]
+    fn one_straggler_leaves_the_window_as_large_as_the_link_needs() {
+        let (mut model, rate) = (Model::new(150, 100.0 * MEGABIT), 100.0 * MEGABIT);
+        model.run(rate, BLOCK, 20);
+        let straggler = model.window.start(BLOCK, model.now);
+        model.run(rate, BLOCK, 20);
+        model.window.finish(straggler, Outcome::Carried(BLOCK), model.now);
+        assert!(model.window.limit() as f64 > 1.5 * rate, "{:?}", model.window);
     }
 
     #[test]
