@@ -88,7 +88,7 @@ pub(crate) fn run(seed: u64, choices: &Choices) {
             // The doctor then always looks twice, which would make the scripts with many health checks slow.
             has_harmful_file: [0, 3, 7, 8, 9].contains(&kind) && (seed / 10).is_multiple_of(3),
         };
-        let store = [3, 8, 9].contains(&kind).then(tiering::add_store);
+        let store = [3, 8, 9].contains(&kind).then(|| tiering::add_store(seed));
         let further = match kind {
             _ if [2, 5].contains(&kind) || environment::is_slow() => DEFAULT_SETTINGS,
             1 | 4 => episodes::SETTINGS,

@@ -17,6 +17,8 @@ use crate::{
 };
 
 const STORE: &str = "/store/tier";
+/// The bytes per second of the link to the store, in the runs in which it has a limit.
+const LINKS: [Option<u64>; 4] = [None, Some(1_250_000), None, Some(12_500_000)];
 const TIERED: (&str, &str) = ("remote.storage.enable", "true");
 
 pub(crate) const SETTINGS: &[(&str, &[&str])] = &[
@@ -37,9 +39,15 @@ struct Snapshot {
 }
 
 /// Adds the store's disk. Brokers need it to start.
-pub(crate) fn add_store() -> DiskId {
+pub(crate) fn add_store(seed: u64) -> DiskId {
     let machine = kernel(Kernel::add_machine);
     let disk = kernel(|kernel| kernel.add_disk(machine, "store"));
+    if let Some(bytes_per_second) = LINKS[(seed / 10) as usize % LINKS.len()] {
+        kernel(|kernel| {
+            kernel.set_disk_throughput(machine, bytes_per_second);
+            kernel.disk(disk).is_remote = true;
+        });
+    }
     fs::create_dir(STORE).expect("the driver's disk operations succeed");
     kernel(|kernel| kernel.disk(disk).sync_all());
     disk

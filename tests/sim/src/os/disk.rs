@@ -96,6 +96,8 @@ impl DiskFaults {
 pub(crate) struct Disk {
     pub(crate) faults: DiskFaults,
     pub(crate) machine: MachineId,
+    /// Whether the disk is behind a link, which every read has to cross.
+    pub(crate) is_remote: bool,
     /// The longest that a sync takes without a fault.
     pub(super) sync_time: Duration,
     pub(super) queue: Queue,
@@ -167,6 +169,7 @@ impl Disk {
         let mut disk = Self {
             faults: DiskFaults::default(),
             machine,
+            is_remote: false,
             sync_time: Duration::from_micros([200, 1_000, 8_000][rng.random_range(0..3)]),
             queue: Queue::default(),
             synced_files: BTreeSet::new(),

@@ -240,14 +240,15 @@ pub(super) fn read(fd: c_int, buffer: &mut [u8], at: Option<usize>) -> Result<is
     let file = describe(fd)?;
     let loaded = kernel(|kernel| {
         let (start, is_driver) = (at.unwrap_or(file.position), kernel.thread().process == DRIVER);
-        let contents = kernel
-            .disk(file.disk)
-            .contents(file.inode)
-            .ok()
-            .filter(|_| !is_driver)?;
+        let disk = kernel.disk(file.disk);
+        let is_uncached = file.flags & libc::O_DIRECT != 0 || disk.is_remote;
+        let contents = disk.contents(file.inode).ok().filter(|_| !is_driver)?;
         let len = buffer.len().min(contents.len().saturating_sub(start));
-        let is_direct = file.flags & libc::O_DIRECT != 0;
-        let bytes = if is_direct { len } else { contents.load(start, len) };
+        let bytes = if is_uncached {
+            len
+        } else {
+            contents.load(start, len)
+        };
         kernel.thread().read_bytes += bytes;
         (bytes > 0).then_some(bytes)
     });
