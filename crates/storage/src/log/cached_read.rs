@@ -6,6 +6,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{
     fs::File,
+    io::ErrorKind,
     ops::Range,
     sync::Arc,
     time::{Duration, Instant},
@@ -394,9 +395,13 @@ impl PreparedLogRead {
             return Some(());
         }
         let read = crate::os::read_if_cached(file, position, &mut buffer[..from_file]);
-        if read.is_none() {
+        if let Err(error) = &read {
             self.has_missed.store(true, Ordering::Relaxed);
             let mut caches = self.log.caches.lock();
+            // Only some kernels start to load the pages now, which would mark the read too.
+            if error.kind() == ErrorKind::WouldBlock && self.left() >= FILE_BYTES_MIN {
+                caches.cold.mark(self.request.from);
+            }
             // From here on, the kernel's read-ahead loads data from the disk.
             caches.verified.forget(self.version());
             caches.last_miss = Some(PageCacheMiss {
@@ -405,7 +410,7 @@ impl PreparedLogRead {
                 start: self.bytes.start,
             });
         }
-        read
+        read.ok()
     }
 
     fn note_end(&self, offset: Offset, position: u64) {

@@ -1,7 +1,8 @@
 //! Counts what reads take from the disk, and makes their readers join the directory's queue.
 //!
 //! Whether a read will need the disk is known only afterwards. So a read that did marks the offset at which its reader will
-//! continue, and only a read at such an offset asks for a turn. Readers of the page cache therefore do not wait.
+//! continue, and a miss of the page cache marks its own. Only a read at such an offset asks for a turn.
+//! Readers of the page cache therefore do not wait.
 
 use std::collections::VecDeque;
 
@@ -30,7 +31,7 @@ impl ColdOffsets {
         at.and_then(|at| self.0.remove(at)).is_some()
     }
 
-    fn mark(&mut self, offset: Offset) {
+    pub(super) fn mark(&mut self, offset: Offset) {
         if !self.contains(offset) {
             self.0.truncate(MAX_MARKS - 1);
             self.0.push_front(offset);

@@ -80,7 +80,7 @@ impl Log {
         };
         // The cleaner may have replaced the segment, and the file system may lack non-blocking reads.
         let mut header = [0; HEADER_LEN];
-        read_if_cached(&*segment.file_if_open()?, bytes.start, &mut header)?;
+        read_if_cached(&*segment.file_if_open()?, bytes.start, &mut header).ok()?;
         (read.bytes.starts_with(&header) && bytes.end <= verified_end.min(segment.written_size())).then(
             || FileRange {
                 log: Arc::clone(self),
@@ -108,10 +108,7 @@ impl FileRange {
             return Ok(None);
         }
         let ends = [self.bytes.start, self.bytes.start + len.saturating_sub(1) as u64];
-        let is_cached = |file: &Arc<File>| {
-            ends.iter()
-                .all(|&at| read_if_cached(file, at, &mut [0]).is_some())
-        };
+        let is_cached = |file: &Arc<File>| ends.iter().all(|&at| read_if_cached(file, at, &mut [0]).is_ok());
         let Some(file) = self.segment.file_if_open().filter(is_cached) else {
             return Ok(None);
         };

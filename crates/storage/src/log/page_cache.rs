@@ -21,7 +21,7 @@ pub(crate) fn try_evict(file: &File, position: u64) -> bool {
     let start = position / STEP_BYTES * STEP_BYTES;
     // If the advice fails, the page stays and the read finds it.
     evict(file, start, NonZeroU64::new(STEP_BYTES));
-    read_if_cached(file, position, &mut [0]).is_none()
+    read_if_cached(file, position, &mut [0]).is_err()
 }
 
 /// How far the active segment's pages have been evicted.

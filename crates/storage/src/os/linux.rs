@@ -13,16 +13,19 @@ use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate, fcntl_getfl
 use rustix::io::{ReadWriteFlags, preadv2};
 use rustix::process::{Rlimit, getpriority_process, nice, setpriority_process};
 
-/// Fills `buffer` from `position` on if the data is in the page cache. It does not read if that would wait for the
-/// disk, or if the file system does not support non-blocking reads.
-pub(crate) fn read_if_cached(file: &File, position: u64, buffer: &mut [u8]) -> Option<()> {
+/// Fills `buffer` from `position` on if the data is in the page cache. Fails with `WouldBlock` if that would
+/// wait for the disk, and with another error if the file system does not support non-blocking reads.
+pub(crate) fn read_if_cached(file: &File, position: u64, buffer: &mut [u8]) -> io::Result<()> {
     let read = preadv2(
         file,
         &mut [IoSliceMut::new(buffer)],
         position,
         ReadWriteFlags::NOWAIT,
-    );
-    (read == Ok(buffer.len())).then_some(())
+    )?;
+    if read < buffer.len() {
+        return Err(io::ErrorKind::WouldBlock.into());
+    }
+    Ok(())
 }
 
 /// The bytes that the calling thread has ever requested from a device, including the kernel's read-ahead for it. It stays 0

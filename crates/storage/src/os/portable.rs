@@ -8,8 +8,8 @@ use rustix::process::Rlimit;
 /// macOS reports no hard limit on open files, but its `setrlimit` may reject a soft limit above this.
 const OPEN_MAX: u64 = 10_240;
 
-pub(crate) fn read_if_cached(_file: &File, _position: u64, _buffer: &mut [u8]) -> Option<()> {
-    None
+pub(crate) fn read_if_cached(_file: &File, _position: u64, _buffer: &mut [u8]) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 pub(crate) fn bytes_read_by_thread() -> u64 {

@@ -380,6 +380,33 @@ fn an_idle_disk_gives_readers_all_of_it() {
 }
 
 #[test]
+fn a_rare_write_does_not_wait_behind_all_readers() {
+    for case @ (capacity, max_sync_ms) in [(5, 1200), (125, 300)] {
+        let mut world = World::new(capacity, 1, 0, 1);
+        world.batch_bytes = 100;
+        world.add_readers(ReaderKind::Client, 64);
+        for _ in 0..3 {
+            world.run(5);
+            world.offered.push_back(world.now);
+            let outcome = world.run(2);
+            let is_quick = outcome.longest_sync < Duration::from_millis(max_sync_ms);
+            expect(case, &outcome, outcome.written_mb_per_s > 0.0 && is_quick);
+        }
+    }
+}
+
+#[test]
+fn reads_that_keep_their_turns_do_not_stop_the_others() {
+    let mut world = World::new(125, 1, 0, 1);
+    for log in 100..103 {
+        world.schedule.reads.push(ReaderKind::Broker, log, READ_BYTES);
+    }
+    world.add_readers(ReaderKind::Client, 200);
+    let outcome = world.measure_after(2);
+    expect((), &outcome, outcome.read_mb_per_s[0] > 118.0);
+}
+
+#[test]
 fn one_reader_of_the_broker_keeps_its_share_among_overloading_producers_and_consumers() {
     let mut world = World::new(60, 1, 200, 6);
     world.add_readers(ReaderKind::Client, 50);

@@ -2,8 +2,11 @@
 //!
 //! Only the kernel knows which bytes a read takes from the disk, including those that it reads ahead. So they are charged
 //! afterwards, and the next reads wait until that debt is paid. A granted read counts with its expected size until it has ended.
+//!
+//! The rate follows the syncs, so it is unlimited between rare ones. The reads that run at once therefore have a limit too, and a
+//! sync never finds all readers ahead of it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::fair_queue::{FairQueue, RequestKey};
@@ -11,6 +14,10 @@ use super::fair_queue::{FairQueue, RequestKey};
 /// The reads of this time may begin at once, because no timer is exact.
 const BURST: Duration = Duration::from_millis(5);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Each waiting read adds at least this to the interval at which all of them ask.
+const POLL_STEP: Duration = Duration::from_micros(100);
+/// A read that keeps its turn for longer is held up by something else, and must not stop the others.
+const MAX_TURN: Duration = Duration::from_secs(1);
 
 /// Who reads. While both kinds wait, each gets half of what the writers leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +47,8 @@ pub(super) struct ReadQueue {
     debt: f64,
     /// In bytes per second.
     allowance: f64,
+    /// The expected size and the age of each granted read, by its serial number.
+    running: BTreeMap<u64, (u64, Duration)>,
 }
 
 impl ReadQueue {
@@ -59,6 +68,7 @@ impl ReadQueue {
         if self.waiting.remove(&key.request.serial) {
             self.kinds[key.kind as usize].remove(key.request);
         } else {
+            self.running.remove(&key.request.serial);
             self.debt = (self.debt - key.bytes as f64).max(0.0);
         }
     }
@@ -71,11 +81,16 @@ impl ReadQueue {
     pub(super) fn pay(&mut self, allowance: f64, elapsed: Duration) {
         self.allowance = allowance;
         self.debt = (self.debt - allowance * elapsed.as_secs_f64()).max(0.0);
+        self.running.retain(|_, (_, age)| {
+            *age += elapsed;
+            *age < MAX_TURN
+        });
     }
 
-    /// Grants the reads that may begin now.
-    pub(super) fn grant(&mut self) {
-        while self.debt <= self.allowance * BURST.as_secs_f64() {
+    /// Grants the reads that may begin now. None begins while more than `window` bytes are being read.
+    pub(super) fn grant(&mut self, window: u64) {
+        let mut running: u64 = self.running.values().map(|&(bytes, _)| bytes).sum();
+        while running <= window && self.debt <= self.allowance * BURST.as_secs_f64() {
             let [clients, broker] = &mut self.kinds;
             if clients.is_empty() || broker.is_empty() {
                 // A kind with one reader has no waiting read between two of them, so its place outlasts that.
@@ -87,6 +102,8 @@ impl ReadQueue {
             };
             self.client_lead += if is_client { bytes as i64 } else { -(bytes as i64) };
             self.waiting.remove(&request.serial);
+            self.running.insert(request.serial, (bytes, Duration::ZERO));
+            running += bytes;
             self.charge(bytes);
         }
     }
@@ -98,7 +115,8 @@ impl ReadQueue {
     /// When a read should ask again, or `None` if it is granted. All waiting reads together ask about once for each grant.
     pub(super) fn retry_in(&self, key: ReadKey) -> Option<Duration> {
         self.waiting.contains(&key.request.serial).then(|| {
-            let wait = Duration::try_from_secs_f64(self.debt / self.allowance * self.waiting.len() as f64);
+            let next_grant = (self.debt / self.allowance).max(POLL_STEP.as_secs_f64());
+            let wait = Duration::try_from_secs_f64(next_grant * self.waiting.len() as f64);
             wait.map_or(MAX_POLL_INTERVAL, |wait| wait.clamp(BURST, MAX_POLL_INTERVAL))
         })
     }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use super::latency_check::{LatencyCheck, ProbeOutcome};
 use super::queue::{DirectoryLoad, WriteQueue};
 use super::read_queue::ReadQueue;
-use crate::disk_model::DiskModel;
+use crate::disk_model::{DiskModel, MIN_BOUND};
 
 /// What the models of a directory's volumes say at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -99,7 +99,7 @@ impl<T> DiskSchedule<T> {
         if self.check.holds(now) {
             return Vec::new();
         }
-        self.reads.grant();
+        self.reads.grant(load.limit.saturating_sub(MIN_BOUND));
         self.writes.grant(load, now)
     }
 }
