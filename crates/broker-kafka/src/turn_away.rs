@@ -44,6 +44,9 @@ const MAX_HOLD: Duration = Duration::from_secs(8);
 const RETURN_DELAY: Duration = Duration::from_millis(500);
 /// How long a connection gets refusals instead of being closed, so that a Metadata request behind the refused ones is answered.
 const REFUSAL_PERIOD: Duration = Duration::from_secs(1);
+/// How long a client has to read a redirection before its connection is closed. kafka-python discards a response that it finds
+/// together with the end of the stream, and its consumer fails if it loses its coordinator's address and then the metadata.
+const READ_DELAY: Duration = Duration::from_millis(500);
 
 /// What a connection is about to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -329,6 +332,9 @@ impl TurnAwayGate {
     /// anything beyond ApiVersions and its login.
     pub(super) async fn close(&self, stream: &mut SniffedStream, has_responses: bool) {
         metrics::counter!(metric_names::CONNECTIONS_TURNED_AWAY).increment(1);
+        if self.history.is_redirected && self.role != ClientRole::LacksAcks {
+            sleep(READ_DELAY).await;
+        }
         // franz-go takes an orderly close before its first response for a wrong security protocol, and fails its records. KafkaJS,
         // which reconnects without ApiVersions, forgets a broker only after an orderly close. A producer with `acks=0` may never
         // read, so only a reset stops its writes.

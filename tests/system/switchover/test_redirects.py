@@ -68,6 +68,13 @@ class TestFormerPrimary:
             response = wire.send(east.address, FindCoordinatorRequest(version=version, key="g", key_type=0, coordinator_keys=["g"]))
             assert (response.coordinators[0] if version >= 4 else response).port == port(west.address), version
 
+    def test_only_a_client_that_names_its_software_gets_a_coordinator_id_that_it_may_know(self, sites: tuple[Site, Site]) -> None:
+        find = FindCoordinatorRequest(version=2, key="g", key_type=0)
+        with wire.Connection(sites[0].address) as connection:
+            assert connection.ask(find).node_id == 1 << 30
+            connection.ask(ApiVersionsRequest(version=3, client_software_name="test", client_software_version="1"))
+            assert connection.ask(find).node_id == 1
+
     def test_a_client_that_checks_the_cluster_id_must_fetch_metadata_before_it_gets_a_coordinator(self, sites: tuple[Site, Site]) -> None:
         east, west = sites
         cluster_id = wire.send(west.address, metadata(9)).cluster_id.encode()

@@ -23,6 +23,10 @@ use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult, Top
 /// A request's unknown tagged fields, or a response's.
 type TaggedFields = BTreeMap<i32, Bytes>;
 
+/// The coordinator's id for a client that does not name its software, as KafkaJS does not. That library ignores the address, and
+/// would go to the old broker with the real id. An id that it does not know makes it fetch metadata.
+const UNKNOWN_BROKER: BrokerId = BrokerId(1 << 30);
+
 impl CallerScopedBrokerService {
     /// The listener whose addresses a request with `fields` gets, and the fields that confirm it in the response. Only a caller
     /// that may describe the cluster can name another listener than its own.
@@ -85,8 +89,12 @@ impl CallerScopedBrokerService {
         } else {
             ResourceType::TransactionalId
         };
-        let visible = response.coordinators.into_iter().map(|found| {
+        let names_software = self.caller().connection.software.get().is_some();
+        let visible = response.coordinators.into_iter().map(|mut found| {
             if found.error_code == 0 && view.may(Operation::Describe, kind, &found.key) {
+                if !names_software {
+                    found.node_id = UNKNOWN_BROKER;
+                }
                 return found;
             }
             Coordinator::default()
