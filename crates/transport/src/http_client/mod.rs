@@ -199,7 +199,11 @@ impl ServiceClient {
         match (first, attempt_with(second).await) {
             (Ok(forbidden), Ok(response)) if is_forbidden(&response) => Ok(forbidden),
             (_, Ok(response)) => {
-                proxies.remember(url, !is_proxied);
+                // A store may deny the proxy's address, and a proxy may serve its own error page. After one failed direct
+                // connection, neither may keep the requests from the route that works.
+                if is_proxied || !(is_forbidden(&response) || status(&response).is_server_error()) {
+                    proxies.remember(url, !is_proxied);
+                }
                 Ok(response)
             }
             (Ok(forbidden), Err((_, error))) if error.is_unsent() => Ok(forbidden),

@@ -124,6 +124,7 @@ async fn the_proxy_gets_only_requests_that_cannot_connect_or_are_forbidden() {
         (500, 200, 500, (2, 0)),
         (403, 200, 200, (1, 2)),
         (403, 403, 403, (2, 2)),
+        (403, 503, 503, (2, 2)),
     ] {
         let (server, direct) = serve(&tls, direct, false).await;
         let (proxy, proxied) = serve(&tls, proxied, true).await;
@@ -152,6 +153,19 @@ async fn the_proxy_gets_only_requests_that_cannot_connect_or_are_forbidden() {
         "{message}"
     );
     assert!(!message.contains("hunter2"), "{message}");
+}
+
+#[tokio::test]
+async fn one_failed_connection_does_not_move_requests_to_a_proxy_that_gets_only_errors() {
+    let ((trusted, tls), (_socket, closed)) = (self_signed(HOST), closed_port());
+    for (proxied, is_remembered) in [(403, false), (503, false), (404, true)] {
+        let (proxy, _) = serve(&tls, proxied, true).await;
+        let client = client(&trusted, closed, Some(proxy));
+        assert_eq!(post(&client).await.unwrap().0, proxied);
+        let (_, proxies) = client.proxied.unwrap();
+        let url = format!("https://{HOST}/").parse().unwrap();
+        assert_eq!(proxies.starts_with_proxy(&url), is_remembered, "{proxied}");
+    }
 }
 
 #[test]
