@@ -13,6 +13,9 @@ use super::settings::CA_FILE;
 /// Marks the error of a store that could not be opened.
 pub(super) const UNOPENED: &str = "unopened";
 const DENIED: &str = "access is denied";
+const HAS_STATUS: &str = "the response has status";
+const REDIRECT_REMEDY: &str =
+    "Set ottla.tier.region and ottla.tier.endpoint to the bucket's own, because redirects are not followed";
 /// A longer word of a response is hidden. Requests carry no key, but tokens and signatures, all of which are longer.
 const MAX_WORD_BYTES: usize = 40;
 
@@ -67,7 +70,7 @@ const KNOWN_CODES: [(&[&str], StoreErrorKind, &str); 11] = [
             "InvalidRegion",
         ],
         Unavailable,
-        "Set ottla.tier.region and ottla.tier.endpoint to the bucket's own, because redirects are not followed",
+        REDIRECT_REMEDY,
     ),
     (
         &["InvalidObjectState", "BlobArchived", "BlobBeingRehydrated"],
@@ -128,6 +131,10 @@ pub(super) fn remedy_for(cause: &str) -> Option<&'static str> {
             "Let the broker's user read and write the folder of ottla.tier.url, and mount it for writing",
         );
     }
+    // A load balancer's redirect, such as one from `http:` to `https:`, has no code.
+    if cause.starts_with(&format!("{HAS_STATUS} 30")) {
+        return Some(REDIRECT_REMEDY);
+    }
     known_code(cause).map(|(_, remedy)| remedy)
 }
 
@@ -181,7 +188,12 @@ fn quote_response(body: &str) -> String {
     };
     let words = text.split_whitespace();
     let words = words.map(|word| {
-        if word.len() > MAX_WORD_BYTES {
+        // AWS names the role and the resource that a policy denies.
+        let is_name = word
+            .trim_start_matches("&quot;")
+            .trim_start_matches('"')
+            .starts_with("arn:");
+        if word.len() > MAX_WORD_BYTES && !is_name {
             "[hidden]"
         } else {
             word
@@ -207,8 +219,8 @@ pub(super) fn classify(error: &Error, is_read: bool) -> (StoreErrorKind, String)
     let response = find_source::<RetryError>(error).and_then(|error| Some((error.status()?, error.body())));
     let cause = match response {
         Some((status, body)) => match quote_response(body.unwrap_or_default()) {
-            quote if quote.is_empty() => format!("the response has status {status}"),
-            quote => format!("the response has status {status}: {quote}"),
+            quote if quote.is_empty() => format!("{HAS_STATUS} {status}"),
+            quote => format!("{HAS_STATUS} {status}: {quote}"),
         },
         // The library drops this response of S3.
         None if text.contains("redirect without LOCATION") => {
@@ -272,6 +284,20 @@ mod tests {
         let (kind, cause) = classify_cause(None, "Permission denied (os error 13)".to_owned(), false, false);
         let message = StoreError::new(kind, "write", "key", cause).to_string();
         assert!(message.ends_with("and mount it for writing"), "{message}");
+    }
+
+    #[test]
+    fn a_redirect_without_a_code_gets_the_remedy_for_redirects() {
+        let cause = format!("{HAS_STATUS} 308 Permanent Redirect");
+        assert_eq!(remedy_for(&cause), Some(REDIRECT_REMEDY));
+    }
+
+    #[test]
+    fn a_denial_keeps_the_role_and_the_resource() {
+        let message = "User: arn:aws:sts::123456789012:assumed-role/brokers/session is not authorized to perform: \
+                       s3:PutObject on resource: &quot;arn:aws:s3:::company-events/production/marker&quot;";
+        let body = format!("<Error><Code>AccessDenied</Code><Message>{message}</Message></Error>");
+        assert_eq!(quote_response(&body), format!("AccessDenied ({message})"));
     }
 
     #[test]
