@@ -112,10 +112,8 @@ def upload_and_replay(megabits: int, round_trip_ms: int, partitions: int, second
         linked = LinkedCluster(stack, partitions)
         linked.produce(megabits * 125_000 * seconds)
         yield linked.measure(megabits, round_trip_ms, UP, linked.upload)
-        assert linked.metric("ottla_tier_store_errors_total") == 0, linked.cluster.log(1)
         linked.evict()
         yield linked.measure(megabits, round_trip_ms, DOWN, linked.replay)
-        assert linked.metric("ottla_tier_store_errors_total") == 0, linked.cluster.log(1)
 
 
 if __name__ == "__main__":

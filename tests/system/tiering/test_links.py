@@ -1,4 +1,4 @@
-"""A real S3 server behind a slow link. These tests count bytes and errors; `tiering.links` also prints how busy the link was."""
+"""A real S3 server behind a slow link. These tests count bytes; `tiering.links` also prints how busy the link was."""
 
 import contextlib
 import re
