@@ -75,7 +75,6 @@ pub(crate) struct DevArgs {
 
 impl DevArgs {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
-        memory_budget::detect_limit(None);
         if let [parent, arguments @ ..] = &self.child_of[..] {
             return child::execute(parent, arguments);
         }
@@ -104,6 +103,8 @@ impl DevArgs {
             .as_ref()
             .map_or(self.data.as_path(), tempfile::TempDir::path);
         let layout = Layout::new(data, self.port, self.brokers, &self.settings, !self.temporary)?;
+        // The defaults of other keys follow the limit, so the configuration is read again.
+        memory_budget::detect_limit(NodeConfig::stated_memory_limit(&layout.own_node()?.properties)?);
         let node = layout.own_node()?;
         reject_kafka_directories(&node)?;
         format(&node)?;
