@@ -1,5 +1,5 @@
 # Alert rules for Prometheus. Scrape each node once, and all nodes of a cluster under one job, of any name.
-# docs/operations.md has a section for each alert; alerts.test.yml tests them.
+# docs/alerts.md has a section for each alert; alerts.test.yml tests them.
 groups:
   - name: ottla
     rules:
@@ -12,7 +12,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The cluster does not have exactly one active controller."
-          runbook: docs/operations.md#noactivecontroller
+          runbook: docs/alerts.md#noactivecontroller
 
       - alert: PartitionsWithoutLeader
         # Only the active controller is sure to have the current metadata.
@@ -21,7 +21,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions are offline because they have no leader."
-          runbook: docs/operations.md#partitionswithoutleader
+          runbook: docs/alerts.md#partitionswithoutleader
 
       - alert: PartitionsBelowMinIsr
         expr: sum by (job) (ottla_replica_manager_under_min_isr_partition_count) > 0
@@ -29,14 +29,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions are below min.insync.replicas and reject produce requests with acks=all."
-          runbook: docs/operations.md#partitionsbelowminisr
+          runbook: docs/alerts.md#partitionsbelowminisr
 
       - alert: UncleanLeaderElection
         expr: sum by (job) (increase(ottla_controller_unclean_leader_elections_total[15m])) > 0
         labels: {severity: critical}
         annotations:
           summary: "An unclean leader election made an out-of-sync replica the leader. Acknowledged records may be lost."
-          runbook: docs/operations.md#uncleanleaderelection
+          runbook: docs/alerts.md#uncleanleaderelection
 
       - alert: BrokerNotReady
         # The second line is a target that was a broker and is down, or is still opening its logs.
@@ -48,7 +48,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Broker {{ $labels.instance }} is down or not ready."
-          runbook: docs/operations.md#brokernotready
+          runbook: docs/alerts.md#brokernotready
 
       - alert: LogDirectoryOffline
         expr: ottla_log_directory_offline > 0
@@ -56,14 +56,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Log directory {{ $labels.directory }} on {{ $labels.instance }} is offline."
-          runbook: docs/operations.md#logdirectoryoffline
+          runbook: docs/alerts.md#logdirectoryoffline
 
       - alert: FlushFailed
         expr: ottla_log_flush_failures_total > 0
         labels: {severity: critical}
         annotations:
           summary: "An fsync failed on {{ $labels.instance }}."
-          runbook: docs/operations.md#flushfailed
+          runbook: docs/alerts.md#flushfailed
 
       - alert: DiskFillsUp
         expr: ottla_log_directory_usable_bytes / ottla_log_directory_total_bytes < 0.1
@@ -71,7 +71,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Log directory {{ $labels.directory }} on {{ $labels.instance }} has only {{ $value | humanizePercentage }} free disk space."
-          runbook: docs/operations.md#diskfillsup
+          runbook: docs/alerts.md#diskfillsup
 
       - alert: DiskFull
         expr: ottla_log_directory_full > 0
@@ -79,7 +79,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Log directory {{ $labels.directory }} on {{ $labels.instance }} is full and rejects produce requests."
-          runbook: docs/operations.md#diskfull
+          runbook: docs/alerts.md#diskfull
 
       - alert: PartitionsUnderReplicated
         expr: sum by (job) (ottla_replica_manager_under_replicated_partitions) > 0
@@ -87,7 +87,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} partitions are under-replicated."
-          runbook: docs/operations.md#partitionsunderreplicated
+          runbook: docs/alerts.md#partitionsunderreplicated
 
       - alert: PartitionsAtMinIsr
         # A partition with one replica is always at its minimum, so only leaders that miss a replica count.
@@ -99,7 +99,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Some partitions are at min.insync.replicas. If they lose another replica, they reject produce requests with acks=all."
-          runbook: docs/operations.md#partitionsatminisr
+          runbook: docs/alerts.md#partitionsatminisr
 
       - alert: BrokersFenced
         expr: max by (job) (ottla_controller_fenced_broker_count and ottla_controller_active_count == 1) > 0
@@ -107,7 +107,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} registered brokers are fenced."
-          runbook: docs/operations.md#brokersfenced
+          runbook: docs/alerts.md#brokersfenced
 
       - alert: ControllerDown
         expr: up == 0 and last_over_time(ottla_controller_active_count[1d])
@@ -115,7 +115,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Controller {{ $labels.instance }} is down."
-          runbook: docs/operations.md#controllerdown
+          runbook: docs/alerts.md#controllerdown
 
       - alert: ReplicasOffline
         expr: ottla_replica_manager_offline_replica_count > 0
@@ -123,7 +123,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} are offline."
-          runbook: docs/operations.md#replicasoffline
+          runbook: docs/alerts.md#replicasoffline
 
       - alert: IsrShrinks
         expr: |
@@ -132,7 +132,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "ISRs are shrinking although no broker was restarted."
-          runbook: docs/operations.md#isrshrinks
+          runbook: docs/alerts.md#isrshrinks
 
       - alert: LeadersImbalanced
         expr: max by (job) (ottla_controller_preferred_replica_imbalance_count and ottla_controller_active_count == 1) > 0
@@ -140,14 +140,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} partitions are not led by their preferred replica."
-          runbook: docs/operations.md#leadersimbalanced
+          runbook: docs/alerts.md#leadersimbalanced
 
       - alert: RecordsUnreadable
         expr: ottla_replica_unrepairable_ranges > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} damaged ranges on {{ $labels.instance }} have no intact copy. Consumers stop at them."
-          runbook: docs/operations.md#recordsunreadable
+          runbook: docs/alerts.md#recordsunreadable
 
       - alert: ReplicaDamaged
         # Most repairs end between two scrapes, so the counter is their only trace.
@@ -155,21 +155,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has a damaged replica, or has just repaired one."
-          runbook: docs/operations.md#replicadamaged
+          runbook: docs/alerts.md#replicadamaged
 
       - alert: ScrubberOverdue
         expr: ottla_scrub_last_pass_age_seconds > 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: "The scrubber of {{ $labels.instance }} has not completed a pass for two weeks."
-          runbook: docs/operations.md#scrubberoverdue
+          runbook: docs/alerts.md#scrubberoverdue
 
       - alert: LogNotCleaned
         expr: ottla_log_cleaner_uncleanable_partitions > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} partitions on {{ $labels.instance }} cannot be compacted by the log cleaner."
-          runbook: docs/operations.md#lognotcleaned
+          runbook: docs/alerts.md#lognotcleaned
 
       - alert: ControllersReplaceEachOther
         # increase() extrapolates: two elections come out as a little more than 2.
@@ -177,7 +177,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "There were more than two controller elections in 15 minutes."
-          runbook: docs/operations.md#controllersreplaceeachother
+          runbook: docs/alerts.md#controllersreplaceeachother
 
       - alert: MetadataBehind
         # Against the offset of a minute ago: nodes are not scraped at the same moment.
@@ -188,14 +188,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Broker {{ $labels.instance }} lags behind the metadata log and uses stale metadata."
-          runbook: docs/operations.md#metadatabehind
+          runbook: docs/alerts.md#metadatabehind
 
       - alert: MetadataContradicts
         expr: ottla_controller_metadata_errors_total > 0
         labels: {severity: warning}
         annotations:
           summary: "Controller {{ $labels.instance }} skipped an inconsistent record in the metadata log."
-          runbook: docs/operations.md#metadatacontradicts
+          runbook: docs/alerts.md#metadatacontradicts
 
       - alert: DiskSlow
         # The syncs of a saturated disk are long because of their bytes. DiskSaturated covers it.
@@ -206,7 +206,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The p99 fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
-          runbook: docs/operations.md#diskslow
+          runbook: docs/alerts.md#diskslow
 
       - alert: DiskSaturated
         # Below the threshold that silences DiskSlow, so that a disk near it raises at least one of them.
@@ -215,7 +215,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Writers wait for log directory {{ $labels.directory }} on {{ $labels.instance }} {{ $value | humanizePercentage }} of the time."
-          runbook: docs/operations.md#disksaturated
+          runbook: docs/alerts.md#disksaturated
 
       - alert: FollowerSlow
         expr: rate(ottla_follower_wait_seconds_total[5m]) > 0.25
@@ -223,7 +223,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Writes on {{ $labels.instance }} wait long for broker {{ $labels.follower }} {{ $value | humanizePercentage }} of the time."
-          runbook: docs/operations.md#followerslow
+          runbook: docs/alerts.md#followerslow
 
       - alert: ControllerDiskSlow
         expr: histogram_quantile(0.99, rate(ottla_controller_log_flush_seconds_bucket[5m])) > 0.25
@@ -231,7 +231,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The p99 fsync latency on controller {{ $labels.instance }} is {{ $value | humanizeDuration }}."
-          runbook: docs/operations.md#controllerdiskslow
+          runbook: docs/alerts.md#controllerdiskslow
 
       - alert: DiskTooBusy
         expr: increase(ottla_disk_busy_total[5m]) > 0
@@ -239,7 +239,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Broker {{ $labels.instance }} rejects requests because its disks are overloaded."
-          runbook: docs/operations.md#disktoobusy
+          runbook: docs/alerts.md#disktoobusy
 
       - alert: ProduceSlow
         expr: histogram_quantile(0.99, rate(ottla_request_seconds_bucket{request="Produce"}[5m])) > 0.5
@@ -247,7 +247,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The p99 latency of produce requests on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
-          runbook: docs/operations.md#produceslow
+          runbook: docs/alerts.md#produceslow
 
       - alert: RequestsFail
         # A change of leader makes a burst of errors, which has left the window before the alert fires.
@@ -256,7 +256,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.request }} requests keep failing with {{ $labels.error }}."
-          runbook: docs/operations.md#requestsfail
+          runbook: docs/alerts.md#requestsfail
 
       - alert: FileDescriptorsLow
         expr: ottla_process_open_fds / ottla_process_max_fds > 0.8
@@ -264,14 +264,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors."
-          runbook: docs/operations.md#filedescriptorslow
+          runbook: docs/alerts.md#filedescriptorslow
 
       - alert: TaskPanicked
         expr: ottla_process_recent_panics > 0
         labels: {severity: warning}
         annotations:
           summary: "A task on {{ $labels.instance }} has panicked."
-          runbook: docs/operations.md#taskpanicked
+          runbook: docs/alerts.md#taskpanicked
 
       - alert: CertificateExpires
         expr: ottla_certificate_expiry_seconds < 14 * 86400
@@ -279,7 +279,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of listener {{ $labels.listener }} on {{ $labels.instance }} expires within 14 days."
-          runbook: docs/operations.md#certificateexpires
+          runbook: docs/alerts.md#certificateexpires
 
       - alert: ClockWrong
         expr: abs(ottla_clock_ahead_seconds) > 5
@@ -287,7 +287,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}."
-          runbook: docs/operations.md#clockwrong
+          runbook: docs/alerts.md#clockwrong
 
       - alert: ClusterTimeUnknown
         expr: ottla_deletion_clock_known == 0
@@ -295,7 +295,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Time-based retention is paused on {{ $labels.instance }} because the broker does not know the cluster time."
-          runbook: docs/operations.md#clustertimeunknown
+          runbook: docs/alerts.md#clustertimeunknown
 
       - alert: DataLiesAside
         expr: ottla_aside_bytes > 0
@@ -303,7 +303,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.path }} on {{ $labels.instance }} is a stray replica that uses disk space."
-          runbook: docs/operations.md#dataliesaside
+          runbook: docs/alerts.md#dataliesaside
 
       - alert: TransactionHangs
         expr: ottla_partition_hanging_transactions > 0
@@ -311,7 +311,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} hanging transactions on {{ $labels.instance }} block read_committed consumers."
-          runbook: docs/operations.md#transactionhangs
+          runbook: docs/alerts.md#transactionhangs
 
       - alert: MirrorStalled
         expr: ottla_mirror_stalled_partitions + ottla_mirror_sync_problems > 0
@@ -319,7 +319,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Mirror link {{ $labels.link }} has {{ $value }} problems on {{ $labels.instance }}."
-          runbook: docs/operations.md#mirrorstalled
+          runbook: docs/alerts.md#mirrorstalled
 
       - alert: TieringStalled
         expr: ottla_tier_store_available == 0 or ottla_tier_overdue_seconds > 60 or ottla_tier_ownership_in_doubt == 1
@@ -327,14 +327,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot use the object store, or its uploads or deletions are overdue."
-          runbook: docs/operations.md#tieringstalled
+          runbook: docs/alerts.md#tieringstalled
 
       - alert: TieredObjectDamaged
         expr: increase(ottla_tier_damaged_objects_total[15m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} needs an object in tiered storage that is missing or damaged."
-          runbook: docs/operations.md#tieredobjectdamaged
+          runbook: docs/alerts.md#tieredobjectdamaged
 
       - alert: TableHoldsCleanup
         expr: ottla_replica_manager_table_held_bytes > 0
@@ -342,7 +342,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has kept records for an hour that wait for an Iceberg table."
-          runbook: docs/operations.md#tableholdscleanup
+          runbook: docs/alerts.md#tableholdscleanup
 
       - alert: MetricNamesWithheld
         expr: ottla_metrics_names_withheld == 1
@@ -350,7 +350,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Prometheus is not authorized to read the topic and group series of {{ $labels.instance }}, so lag alerts cannot fire."
-          runbook: docs/operations.md#metricnameswithheld
+          runbook: docs/alerts.md#metricnameswithheld
 
       - alert: ConsumerBehind
         expr: max by (job, group, topic) (ottla_group_lag_seconds > 300 unless deriv(ottla_group_lag_seconds[10m]) < 0)
@@ -358,7 +358,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Consumer group {{ $labels.group }} has a lag of {{ $value | humanizeDuration }} on topic {{ $labels.topic }}."
-          runbook: docs/operations.md#consumerbehind
+          runbook: docs/alerts.md#consumerbehind
 
       - alert: RecordsNotProcessed
         # The count has appeared or risen. The range bridges a change of coordinator.
@@ -370,4 +370,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Group {{ $labels.group }} has not processed {{ $value }} records of topic {{ $labels.topic }} ({{ $labels.reason }})."
-          runbook: docs/operations.md#recordsnotprocessed
+          runbook: docs/alerts.md#recordsnotprocessed

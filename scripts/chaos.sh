@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Faults on a schedule against a real cluster, and a checker that judges what clients saw.
-# docs/internals/chaos.md says what is done and what is checked.
+# docs/internals/chaos-tests.md says what is done and what is checked.
 #
 #   scripts/chaos.sh [--deck usual|slow|operator|moving|voters|healing|tiered|outages] [--minutes N | --seconds N] [--seed S] [--runs R] [--dir DIR] [--debug]
 #   scripts/chaos.sh --jobs N --runs R …    N runs at a time, a line for each, and a total

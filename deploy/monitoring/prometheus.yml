@@ -8,7 +8,7 @@ rule_files: [../alerts.yml]
 scrape_configs:
   # One job for the whole cluster: rules compare brokers with controllers by it.
   - job_name: ottla
-    # With an authorizer, the series that name topics and groups need Describe on the cluster (docs/security.md, "Metrics").
+    # With an authorizer, the series that name topics and groups need Describe on the cluster (docs/metrics.md, "Permissions").
     # Give Prometheus a certificate of the cluster's CA and an ACL for its subject:
     #   scheme: https
     #   tls_config: {ca_file: ca.pem, cert_file: prometheus.pem, key_file: prometheus.pem}

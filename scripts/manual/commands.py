@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from .markdown import inline
 
-INTRODUCTION = """# All commands
+INTRODUCTION = """# Command reference
 
 This page is generated from `ottla COMMAND --help`. [Command line](command-line.md) explains the common tasks."""
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from .markdown import table
 
-INTRODUCTION = """# All metrics
+INTRODUCTION = """# Metric reference
 
 This page is generated from the metrics' declarations. Some series appear only once their feature is used, or their event has occurred.
 [Metrics](metrics.md) has further explanations."""

@@ -1,6 +1,6 @@
 """The differences from a real Kafka that are meant: a pattern of `case: path`, and why.
 
-docs/coming-from-kafka.md has what a user may notice. Both lists are kept true by compare_with_kafka.py: it fails on a
+docs/differences-from-kafka.md has what a user may notice. Both lists are kept true by compare_with_kafka.py: it fails on a
 difference that is not here, and on a line here that nothing meets any more.
 """
 

@@ -4,7 +4,7 @@
     tests/clients/run.sh --script tests/clients/compare_with_kafka.py [--only WORD] [--show]
 
 One broker and one controller on either side, and for some cases three brokers, of which one dies. What cannot be equal (ids, ports, texts of messages) is made
-equal first. A difference that EXPECTED names is meant (docs/coming-from-kafka.md says why); any other is printed,
+equal first. A difference that EXPECTED names is meant (docs/differences-from-kafka.md says why); any other is printed,
 and the exit code is 1. So is an expectation that nothing meets any more. --show prints every answer.
 """
 

@@ -19,7 +19,7 @@ OTTLA_PORT, EXPORTER_PORT = 9092, 9404
 SETTINGS = ["offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0"]
 # kafka_exporter's series, Strimzi's spelling of three others, and those that need a remote storage plugin in Kafka.
 NOT_COMPARED = re.compile(r"^(ottla_|kafka_(broker|topic|consumergroup))|_(raft|brokermetadata)metrics_|metrics_remote")
-# The labels that docs/kafka-metrics.md lists as absent.
+# The labels that docs/kafka-metric-names.md lists as absent.
 ABSENT_LABELS = {
     "requests_total": {"version"},
     "socket_server_metrics": {"listener", "networkProcessor"},

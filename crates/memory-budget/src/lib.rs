@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_the_table() {
-        let manual = include_str!("../../../docs/node-reference.md");
+        let manual = include_str!("../../../docs/memory.md");
         for (share, _) in SHARES {
             let cells = share.row().map(|mib| mib.to_string()).join(" | ");
             assert!(manual.contains(&format!("| {cells} |")), "{share:?}: {cells}");

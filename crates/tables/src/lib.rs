@@ -1,4 +1,4 @@
-//! Topics as Apache Iceberg tables (`docs/internals/tables.md`).
+//! Topics as Apache Iceberg tables (`docs/internals/iceberg-tables.md`).
 //!
 //! **Owns** the files of tables: it converts a topic's committed records to Parquet, writes Iceberg's metadata, merges small
 //! files, and deletes those that no snapshot names.

@@ -1,4 +1,4 @@
-//! Tiered storage: partitions' older records in an object store (`docs/internals/tiering.md`).
+//! Tiered storage: partitions' older records in an object store (`docs/internals/tiered-storage.md`).
 //!
 //! **Owns** the objects in the store: remote segments, manifests and backups. It uploads and compacts them for the
 //! partitions that this broker leads, reads them through a cache of fixed size, and deletes them.

@@ -1,4 +1,4 @@
-//! Checks that the workspace compiles everything once, and runs every test. See docs/internals/build.md.
+//! Checks that the workspace compiles everything once, and runs every test. See docs/internals/build-time.md.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 

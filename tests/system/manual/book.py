@@ -1,5 +1,6 @@
 """Builds the book with mdBook, and checks its HTML. Links to other sites are not followed."""
 
+import re
 import subprocess
 import tempfile
 import unittest
@@ -38,6 +39,11 @@ class BookTest(unittest.TestCase):
         index = next(self.book.glob("searchindex*.js")).read_text("utf-8")
         pages = [file.relative_to(ROOT / "docs") for file in ROOT.glob("docs/**/*.md") if file.name != "SUMMARY.md"]
         self.assertEqual([page for page in pages if f'"{page.with_suffix(".html")}#' not in index], [], "add them to docs/SUMMARY.md")
+
+    def test_every_file_is_named_after_its_title(self) -> None:
+        titles = {file: file.read_text("utf-8").partition("\n")[0] for file in ROOT.glob("docs/**/*.md")}
+        names = {file: re.sub("^# (A |The )?", "", title).lower().replace(" ", "-") for file, title in titles.items()}
+        self.assertEqual({file: name for file, name in names.items() if file.stem.lower() != name}, {})
 
     def test_links_resolve(self) -> None:
         # The page for printing repeats all others.

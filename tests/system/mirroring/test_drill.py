@@ -19,7 +19,7 @@ from support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.slow
 
-MANUAL = Path(__file__).parents[3] / "docs" / "migration-reference.md"
+MANUAL = Path(__file__).parents[3] / "docs" / "disaster-recovery.md"
 CLAIM = "ottla.acl.groups.claim=groups"
 TOPICS = ("orders", "changes", "jobs", "dlq.jobs", "payments")
 CHANGES, ERASED = 50, 7
@@ -56,7 +56,7 @@ class Drill:
 
     def follow(self, heading: str) -> str:
         """Runs the commands under one of the manual's headings, and returns their output."""
-        section = MANUAL.read_text().split(f"\n### {heading}\n")[1]
+        section = MANUAL.read_text().split(f"\n## {heading}\n")[1]
         output = ""
         for line in re.findall(r"```sh\n(.*?)```", section, re.DOTALL)[0].splitlines():
             names = {"east-1:9092": self.east.address, "west-1:9092": self.west.address, "cluster.yaml": str(self.file)}

@@ -1,4 +1,4 @@
-"""Drops one site's packets in each layout of docs/sites.md, and compares what stops with the doctor's prediction."""
+"""Drops one site's packets in each layout of docs/racks-and-sites.md, and compares what stops with the doctor's prediction."""
 
 import json
 import re

@@ -6,7 +6,7 @@ import shutil
 from support.paths import ROOT
 from support.segments import flip_bit, stored_batches
 
-PAGE = ROOT / "docs/internals/files.md"
+PAGE = ROOT / "docs/internals/files-on-disk.md"
 
 
 def declared(heading):

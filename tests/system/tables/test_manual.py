@@ -1,4 +1,4 @@
-"""The five commands with which docs/iceberg.md begins, from the page's text. Only the port is replaced."""
+"""The five commands with which docs/iceberg-tables.md begins, from the page's text. Only the port is replaced."""
 
 import json
 import os
@@ -13,7 +13,7 @@ from tables import engines
 
 def test_five_commands_lead_from_an_empty_cluster_to_a_query(tmp_path):
     engines.install()
-    commands, printed = re.search(r"```sh\n(.*?)```.*?```text\n(.*?)```", (ROOT / "docs/iceberg.md").read_text(), re.DOTALL).groups()
+    commands, printed = re.search(r"```sh\n(.*?)```.*?```text\n(.*?)```", (ROOT / "docs/iceberg-tables.md").read_text(), re.DOTALL).groups()
     start, *steps, query = commands.replace("\\\n", "").splitlines()
     assert len(steps) == 3
     (tmp_path / "ottla").symlink_to(os.environ["OTTLA_BIN"])

@@ -1,4 +1,4 @@
-//! One entry of the audit trail. Its JSON form is a public interface (`docs/audit.md`).
+//! One entry of the audit trail. Its JSON form is a public interface (`docs/audit-trail.md`).
 
 use serde::Serialize;
 use serde_json::{Map, Value};

@@ -10,8 +10,8 @@ use super::log_store::LogStoreError;
 
 /// The next step for a controller whose metadata log or vote is damaged.
 pub(super) const DAMAGE_ADVICE: &str = "Restore the original disk, or replace this controller as if its disk were lost \
-    (docs/recovery.md). If there is no majority of controllers without it, move __cluster_metadata-0 out of its log \
-    directory, and run `ottla quorum recover` (docs/operations.md)";
+    (docs/controller-failures.md). If there is no majority of controllers without it, move __cluster_metadata-0 out of its log \
+    directory, and run `ottla quorum recover`";
 
 /// Why a controller's Raft could not be started.
 #[derive(Debug, thiserror::Error)]
@@ -20,7 +20,7 @@ pub enum RaftStartError {
     #[error(
         "quorum-state and backup-quorum-state in {directory} are missing or outdated, so this controller could vote \
          twice in a term. Replace it with `ottla quorum replace`, or run `ottla quorum recover` if the other \
-         controllers have no majority (docs/operations.md)",
+         controllers have no majority (docs/controller-failures.md)",
         directory = directory.display()
     )]
     VoteLost {

@@ -4,7 +4,7 @@ use super::{
     ConfigDef, ConfigType, IGNORED_CONFIGS, NODE_CONFIGS, TOPIC_CONFIGS, is_known_but_absent, list_items,
 };
 
-/// The Kafka keys whose default differs in Ottla. `docs/coming-from-kafka.md` and the key descriptions give the
+/// The Kafka keys whose default differs in Ottla. `docs/differences-from-kafka.md` and the key descriptions give the
 /// reasons.
 const OUR_DEFAULTS: [&str; 16] = [
     "broker.heartbeat.interval.ms",

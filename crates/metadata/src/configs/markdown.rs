@@ -41,7 +41,7 @@ pub fn to_markdown() -> String {
             UpdateMode::ClusterWide => "at runtime, cluster-wide",
         };
         let stored = super::stored::read_by(def.name)
-            .map(|nodes| format!("; [stored](node-reference.md#stored-settings) from the {nodes}s' files"));
+            .map(|nodes| format!("; [stored](stored-settings.md) from the {nodes}s' files"));
         row(
             &mut page,
             def,

@@ -58,7 +58,7 @@ pub(super) fn run(node: &mut NodeConfig, settings: &AutoFormatSettings) -> anyho
                 || settings.no_initial_controllers,
             "{} has a broker's data, but {} has no metadata log, so this node does not start a new cluster. Mount the \
              controller's volume, or check process.roles and controller.quorum.voters. If the volume is lost, start with \
-             OTTLA_NO_INITIAL_CONTROLLERS=true, and use `ottla quorum replace` or `ottla quorum recover` (docs/operations.md)",
+             OTTLA_NO_INITIAL_CONTROLLERS=true, and use `ottla quorum replace` or `ottla quorum recover` (docs/controller-failures.md)",
             used.display(),
             dir.display()
         );

@@ -83,7 +83,7 @@ pub(super) fn credentials_of(
 pub(super) fn warn_not_added(dir: &std::path::Path) {
     eprint_line!(
         "ottla: --add-scram has no effect on {}, which is already formatted: no user was added or changed. Use `ottla \
-         users set-password`. If no administrator can log in, see \"Locked out\" in docs/security.md",
+         users set-password`. If no administrator can log in, see docs/locked-out.md",
         dir.display()
     );
 }

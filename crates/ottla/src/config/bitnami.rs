@@ -354,7 +354,7 @@ impl BitnamiVariables {
                     if is_controller && mechanism == own_mechanism && own.is_some() && own_user.is_none() {
                         draft.bootstrap_blockers.push(format!(
                             "listener {name} accepts Bitnami's well-known default password, although other \
-                             passwords are configured. Set KAFKA_CONTROLLER_PASSWORD on every node (docs/security.md, \
+                             passwords are configured. Set KAFKA_CONTROLLER_PASSWORD on every node (docs/traffic-between-nodes.md, \
                              \"Bitnami's default controller password\")"
                         ));
                     }

@@ -190,7 +190,7 @@ impl NodeConfig {
                 broker.listeners.first()?.name
             )
         } else {
-            format!("a listener for nodes and name it in {NAME_KEY} (docs/security.md)")
+            format!("a listener for nodes and name it in {NAME_KEY} (docs/inter-broker-listener.md)")
         };
         Some(format!(
             "this broker serves other nodes only on {}, but the controller at {} is not on this machine. Brokers on \

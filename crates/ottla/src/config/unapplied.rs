@@ -45,7 +45,7 @@ pub(super) fn reject_plugins(values: &ConfigValuesByKey) -> anyhow::Result<()> {
             ensure!(
                 class.is_empty() || name.is_some_and(|name| built_in.contains(&name)),
                 "{key}={class}: Ottla cannot load Java plugins. Remove the key, and use the built-in logins and \
-                 ssl.principal.mapping.rules (docs/security.md)"
+                 ssl.principal.mapping.rules (docs/tls.md)"
             );
         }
     }

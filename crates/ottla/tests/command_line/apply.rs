@@ -24,7 +24,7 @@ fn a_file_is_validated_applied_and_pruned() {
         ];
         kinds.map(|(kind, name)| succeed(command(&node, &format!("{kind} list")), "").contains(name))
     };
-    let manual = include_str!("../../../../docs/apply.md");
+    let manual = include_str!("../../../../docs/declarative-configuration.md");
     let yaml = manual
         .split("```")
         .nth(1)

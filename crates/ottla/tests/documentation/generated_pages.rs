@@ -24,10 +24,10 @@ each value comes from.
 Change dynamic keys with `kafka-configs`, `ottla configs` or any Kafka admin client. If a topic key is set in several
 places, the order of precedence is: the topic, this broker's dynamic value, the cluster-wide dynamic default, the
 node's file, the built-in default. Removing a value uncovers the next one at once. For the keys that delete or protect
-data, a [stored value](node-reference.md#stored-settings) takes the place of the node's file.
+data, a [stored value](stored-settings.md) takes the place of the node's file.
 `min.insync.replicas` comes from the controllers' files, and is never set for a single
 broker ([why](internals/design.md#mininsyncreplicas-resolves-the-same-on-every-node)). Some defaults [differ from
-Kafka's](coming-from-kafka.md#defaults).
+Kafka's](differences-from-kafka.md#defaults).
 
 ";
 
@@ -36,7 +36,7 @@ const PROTOCOL_SUPPORT: &str = "\
 
 This page lists the Kafka APIs and versions that brokers advertise in ApiVersions. A request for any other API or version
 closes the connection, as in Kafka. The exception is an ApiVersions request that is too new, whose response contains
-the supported range (KIP-511). [Coming from Kafka](coming-from-kafka.md) lists the APIs that behave differently.
+the supported range (KIP-511). [Differences from Kafka](differences-from-kafka.md) lists the APIs that behave differently.
 
 | API | Key | Versions |
 |---|---|---|

@@ -145,18 +145,18 @@ fn every_alert_has_its_section_and_its_test() {
     let shipped = names("deploy/alerts.yml", r"- alert: (\w+)");
     assert!(!shipped.is_empty());
     assert_eq!(
-        names("docs/operations.md", r"(?m)^#### ((?:[A-Z][a-z]+){2,})$"),
+        names("docs/alerts.md", r"(?m)^### ((?:[A-Z][a-z]+){2,})$"),
         shipped
     );
     assert_eq!(names("deploy/alerts.test.yml", r#"alertname="(\w+)""#), shipped);
     let sections = shipped.iter().map(|alert| anchor(alert)).collect();
     assert_eq!(
-        names("deploy/alerts.yml", r"runbook: docs/operations.md#(\w+)"),
+        names("deploy/alerts.yml", r"runbook: docs/alerts.md#(\w+)"),
         sections
     );
 }
 
-/// `docs/troubleshooting.md` quotes log and error messages, with `…` in place of names and numbers.
+/// `docs/error-messages.md` quotes log and error messages, with `…` in place of names and numbers.
 #[test]
 fn documented_messages_exist_in_the_source() {
     let continued = Regex::new(r"\\\n\s*").unwrap();
@@ -164,12 +164,11 @@ fn documented_messages_exist_in_the_source() {
         .iter()
         .map(|text| continued.replace_all(text, ""))
         .collect();
-    let page = fs::read_to_string(root().join("docs/troubleshooting.md")).unwrap();
-    let (_, rejections) = page.split_once("<!-- refusals -->").unwrap();
+    let page = fs::read_to_string(root().join("docs/error-messages.md")).unwrap();
     let quoted = Regex::new("`([^`]+)`").unwrap();
     let mut unknown = Vec::new();
     let mut known = 0;
-    for row in rejections.lines().filter(|line| line.starts_with("| `")) {
+    for row in page.lines().filter(|line| line.starts_with("| `")) {
         let messages = row.split(" | ").next().unwrap_or_default();
         for message in quoted.captures_iter(messages) {
             let words = message[1]

@@ -14,7 +14,7 @@ use protocol::wall_time;
 use regex::Regex;
 
 const RULES: &str = include_str!("../../../../deploy/alerts.yml");
-const KAFKA_METRICS: &str = include_str!("../../../../docs/kafka-metrics.md");
+const KAFKA_METRICS: &str = include_str!("../../../../docs/kafka-metric-names.md");
 const DASHBOARD: &str = include_str!("../../../../deploy/monitoring/dashboard.json");
 
 /// Series that appear only with a fault, a certificate, a mirror link, a measured group or a quota. Other suites cover them.

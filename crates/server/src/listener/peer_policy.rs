@@ -456,7 +456,7 @@ pub fn warn_of_exposure(listener: &InterNodeListenerSecurity, address: SocketAdd
         tracing::warn!(
             %address,
             "the internal port is unauthenticated and reachable from other machines: keep this inter-broker or \
-             controller listener behind a firewall, or give the nodes certificates or SASL logins (docs/security.md)"
+             controller listener behind a firewall, or give the nodes certificates or SASL logins (docs/traffic-between-nodes.md)"
         );
     }
 }

@@ -67,7 +67,7 @@ def jars():
 
 
 def recipe():
-    manual = (ROOT / "docs/iceberg-reference.md").read_text()
+    manual = (ROOT / "docs/latest-row-per-key.md").read_text()
     lines = re.search(r"## Copy a PostgreSQL table.*?```properties\n(.*?)```", manual, re.DOTALL)[1].splitlines()
     return dict(line.split("=", 1) for line in lines)
 

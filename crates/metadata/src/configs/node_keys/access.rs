@@ -14,7 +14,7 @@ config_keys! {
     /// client may perform every operation.
     AUTHORIZER_CLASS_NAME: String = string("authorizer.class.name").default("");
 
-    /// The names of the [config providers](security.md#secrets-from-files-and-the-environment) that placeholders in
+    /// The names of the [config providers](secrets.md) that placeholders in
     /// this node's configuration may use. Each needs `config.providers.NAME.class`.
     CONFIG_PROVIDERS: String = list("config.providers").default("");
 

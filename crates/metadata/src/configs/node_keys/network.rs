@@ -60,7 +60,7 @@ config_keys! {
     MAX_REQUEST_PARTITION_SIZE_LIMIT: usize =
         int("max.request.partition.size.limit").default("2000").valid(AtLeast(1));
 
-    /// The [memory](node-reference.md#memory) for which the node sizes its caches and buffers, if that is less than the machine's and
+    /// The [memory](memory.md) for which the node sizes its caches and buffers, if that is less than the machine's and
     /// its cgroup's. A value below 512 MiB counts as 512 MiB. -1 means no limit of its own.
     OTTLA_MEMORY_LIMIT_BYTES: i64 =
         long("ottla.memory.limit.bytes").default("-1").valid(DefaultOr(1_000_000, i64::MAX));
@@ -73,7 +73,7 @@ config_keys! {
         long("ottla.client.memory.bytes").default("-1").valid(DefaultOr(16 << 20, i64::MAX));
 
     /// Whether brokers stop serving Kafka clients, so that they [move to another
-    /// cluster](migration-reference.md#move-running-clients). `ottla mirror reverse --move-clients` sets it, and uses the other
+    /// cluster](move-running-clients.md). `ottla mirror reverse --move-clients` sets it, and uses the other
     /// values while it runs. A promotion or failover removes it. It can be set only at runtime.
     OTTLA_CLIENTS_TURNED_AWAY: String = string("ottla.clients.turned.away")
         .default("false")

@@ -32,7 +32,7 @@ pub const STORED_AUTHORIZER_KEY: &str = "ottla.stored.authorizer.class.name";
 #[error(
     "this cluster enforces ACLs, but the configuration of {} {node} has no {AUTHORIZER}, so it would let every client do \
      everything. Give it the {AUTHORIZER} and {SUPER_USERS} of the other nodes. To turn ACLs off, first run `ottla acls disable` \
-     while the nodes still have them. If no administrator can log in, see docs/security.md, \"Locked out\"",
+     while the nodes still have them. If no administrator can log in, see docs/locked-out.md",
     role.noun()
 )]
 pub struct MissingAuthorizer {

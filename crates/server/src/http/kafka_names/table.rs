@@ -1,4 +1,4 @@
-//! Kafka's name for each of Ottla's series that has one. A test compares the result with `docs/kafka-metrics.md`.
+//! Kafka's name for each of Ottla's series that has one. A test compares the result with `docs/kafka-metric-names.md`.
 
 use super::label;
 use Derivation::{ByRequest, Convert, Only, Quantiles, Relabel, Same, Sum, SumIf};

@@ -44,7 +44,7 @@ fn check_internal_ports(cluster: &CollectedClusterDiagnostics, report: &mut Doct
             listed(&open)
         ),
         next_step: "Give brokers and controllers certificates (`ottla certificates --help`), and set their internal listeners \
-                    to SSL (docs/security.md, \"Between nodes\"). If they use SASL, replace the password \
+                    to SSL (docs/traffic-between-nodes.md). If they use SASL, replace the password \
                     (\"Bitnami's default controller password\")."
             .to_owned(),
     });
