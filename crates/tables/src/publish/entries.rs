@@ -33,6 +33,22 @@ pub struct CatalogError {
     pub message: String,
 }
 
+impl CatalogError {
+    /// Whether the same request would fail again. Catalogs reject what they do not support with all kinds of statuses.
+    pub(super) fn is_rejection(&self) -> bool {
+        !matches!(self.status, None | Some(401 | 408 | 419 | 429 | 502..=504))
+    }
+}
+
+impl From<String> for CatalogError {
+    fn from(message: String) -> Self {
+        Self {
+            status: None,
+            message,
+        }
+    }
+}
+
 impl From<CatalogError> for String {
     fn from(error: CatalogError) -> Self {
         error.message
@@ -98,16 +114,17 @@ impl CatalogNamespace<'_> {
         Ok(())
     }
 
-    /// The directory of one of this cluster's tables, if `text` has its URL.
+    /// The directory of one of this cluster's tables, if `text` has the URL of a file in it. Only the slash shows that the
+    /// name is whole: a quoted error may be cut short, and part of a name would look like a deleted table.
     fn directory_in(self, text: &str) -> Option<String> {
         let lineage = self.host.image().lineage.map_or_default(|lineage| lineage.id);
         let parent = format!("{lineage}/{TABLES_DIRECTORY}/");
-        let name = text
-            .split_once(&parent)?
-            .1
-            .split(|c| !is_name_character(c))
-            .next()?;
-        Some(parent + name)
+        text.split(&parent).skip(1).find_map(|rest| {
+            let (name, _) = rest.split_once('/')?;
+            name.chars()
+                .all(is_name_character)
+                .then(|| format!("{parent}{name}"))
+        })
     }
 
     /// Whether the table in `directory` has been deleted. Its absence from the metadata does not prove that: the metadata
@@ -146,7 +163,7 @@ impl CatalogNamespace<'_> {
                 let table = self.parse_table(body).await?;
                 // This store says nothing about a table in another one.
                 let directory = self
-                    .directory_in(&table.location)
+                    .directory_in(&format!("{}/", table.location))
                     .filter(|own| self.host.url(own) == table.location);
                 (directory, Ok(CatalogEntry::Table(Box::new(table))))
             }
@@ -193,6 +210,6 @@ impl CatalogNamespace<'_> {
     }
 }
 
-fn is_name_character(c: char) -> bool {
+pub(super) fn is_name_character(c: char) -> bool {
     c.is_ascii_alphanumeric() || "._-".contains(c)
 }

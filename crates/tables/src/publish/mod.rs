@@ -36,6 +36,8 @@ const PIN_FILE: &str = "catalog/published.text";
 const PIN_FILE_BYTES: u64 = 1 << 16;
 /// How many of the metadata files that a catalog has abandoned are kept, because engines may be about to read them.
 const KEPT_FILES: usize = 10;
+/// The most of those files that one step deletes.
+const DELETED_FILES: usize = 100;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest pause after a table's failure, and how long it fails before that is logged.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
@@ -144,7 +146,7 @@ async fn register(
     name: &str,
     table: &Arc<CommittedTable>,
     replaced: Option<&CatalogTable>,
-) -> Result<(), String> {
+) -> Result<(), CatalogError> {
     let (host, folder) = (namespace.host, format!("{}/{FOLDER}", table.pointer.directory));
     let before = replaced.and_then(CatalogTable::current_list);
     let lists: Vec<_> = before.into_iter().chain([current_list(table)]).collect();
@@ -177,7 +179,7 @@ async fn register(
         {
             // Lakekeeper rejects the property, and always writes into `metadata/`.
             Err(error) if names_folder && error.message.contains(FOLDER_PROPERTY) => names_folder = false,
-            result => return Ok(result.map(drop)?),
+            result => return result.map(drop),
         }
     }
 }
@@ -197,7 +199,7 @@ async fn step(
 ) -> Result<bool, String> {
     let (host, ours) = (namespace.host, &table.version.metadata);
     let theirs = match namespace.load(name, true).await? {
-        CatalogEntry::Absent => return register(namespace, name, table, None).await.map(|()| true),
+        CatalogEntry::Absent => return Ok(register(namespace, name, table, None).await.map(|()| true)?),
         CatalogEntry::Table(theirs) if theirs.table_uuid == ours.table_uuid => *theirs,
         CatalogEntry::Deleted => return namespace.drop_table(name).await.map(|()| false),
         CatalogEntry::Lost(directory) if directory == table.pointer.directory => {
@@ -213,9 +215,10 @@ async fn step(
     };
     // The catalog may have returned to an earlier file.
     abandoned.retain(|key| !theirs.file.ends_with(key));
-    if abandoned.len() > KEPT_FILES {
-        let old = abandoned.drain(..abandoned.len() - KEPT_FILES).collect();
-        host.delete_files(old).await?;
+    let old = abandoned.len().saturating_sub(KEPT_FILES).min(DELETED_FILES);
+    // The copy does not wait for a store that deletes nothing, which the sweep reports. The next step tries again.
+    if old > 0 && host.delete_files(abandoned.range(..old).cloned().collect()).await == Ok(true) {
+        abandoned.drain(..old);
     }
     match plan::next_step(ours, table.pointer.sequence, &theirs)? {
         // A commit leaves the previous snapshot pinned, which saves a write while the table is active.
@@ -223,7 +226,8 @@ async fn step(
         // A drop removes the table's grants, and Lakekeeper may reserve a dropped table's UUID for days.
         PublishStep::Replace => match register(namespace, name, table, Some(&theirs)).await {
             Ok(()) => Ok(true),
-            Err(_) => namespace.drop_table(name).await.map(|()| false),
+            Err(error) if error.is_rejection() => namespace.drop_table(name).await.map(|()| false),
+            Err(error) => Err(error.into()),
         },
         PublishStep::Commit {
             request,
@@ -248,8 +252,8 @@ async fn step(
                     let registered = register(namespace, name, table, Some(&theirs)).await;
                     registered.map(|()| true).map_err(|second| {
                         format!(
-                            "{}. Registering the table again has also failed: {second}",
-                            error.message
+                            "{}. Registering the table again has also failed: {}",
+                            error.message, second.message
                         )
                     })
                 }

@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::FOLDER;
+use super::entries::is_name_character;
 use crate::format::{FileName, TableMetadata};
 
 /// The most snapshots that one request adds. It keeps the request below the usual limit of a MiB.
@@ -66,7 +67,8 @@ impl CatalogTable {
         // An operator may have registered one of the writer's own files.
         let is_theirs = folder == FOLDER || (folder == "metadata" && FileName::parse(name).is_none());
         let is_replaced = !self.file.is_empty() && self.file != before.file && self.metadata_log.is_empty();
-        (is_theirs && is_replaced && name.ends_with(".metadata.json") && !name.contains('/')).then_some(path)
+        let is_metadata = name.ends_with(".metadata.json") && name.chars().all(is_name_character);
+        (is_theirs && is_replaced && is_metadata).then_some(path)
     }
 
     /// The id of a snapshot that no writer of Ottla has created.

@@ -38,6 +38,8 @@ struct CatalogState {
     /// Whether it goes down between its next commit and the response.
     fails_after_commit: bool,
     drops: usize,
+    /// The error of all requests whose path contains this text.
+    error: Option<(&'static str, CatalogError)>,
 }
 
 struct Catalog(World, Mutex<CatalogState>);
@@ -176,6 +178,10 @@ impl ExternalCatalog for Catalog {
         path: String,
         body: Option<Value>,
     ) -> BoxFuture<'_, Result<Bytes, CatalogError>> {
+        let error = self.1.lock().error.clone();
+        if let Some((_, error)) = error.filter(|(part, _)| path.contains(part)) {
+            return Box::pin(std::future::ready(Err(error)));
+        }
         let response = self.respond(method, &path, &body.unwrap_or_default());
         let response = response
             .map(|body| body.to_string().into())
@@ -353,4 +359,58 @@ async fn publishing_adds_one_write_to_a_commit() {
         advance(3).await;
     }
     assert_eq!((catalog.rows(), world.state.lock().writes - writes), (12, 70));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_passing_failure_of_an_overwrite_does_not_drop_the_table() {
+    for status in [None, Some(401), Some(429), Some(503)] {
+        let (world, catalog, broker) = published_with(Rules::Lakekeeper).await;
+        let message = "not now".to_owned();
+        catalog.1.lock().error = Some(("/register", CatalogError { status, message }));
+        catalog.1.lock().table["last-sequence-number"] = 100.into();
+        commit_records(&world, 1).await;
+        advance(5).await;
+        assert_eq!(
+            (catalog.1.lock().drops, problem(&broker)),
+            (0, "not now".to_owned())
+        );
+        catalog.1.lock().error = None;
+        advance(30).await;
+        assert_eq!((catalog.rows(), catalog.1.lock().drops), (3, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_whole_directory_in_an_error_shows_that_a_table_is_deleted() {
+    let (world, catalog, _broker) = published().await;
+    let location = world.metadata().unwrap().location;
+    let shortened = &location[..location.len() - 1];
+    for (message, is_dropped) in [
+        (format!("(Cannot read {shortened}). Check the catalog"), false),
+        (format!("(No access to {location}. Ask its owner)"), false),
+        (format!("(Cannot read {shortened}/catalog/1.metadata.json)"), true),
+    ] {
+        let status = Some(500);
+        catalog.1.lock().error = Some(("?snapshots=", CatalogError { status, message }));
+        commit_records(&world, 1).await;
+        advance(30).await;
+        assert_eq!(catalog.1.lock().drops > 0, is_dropped);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn abandoned_files_are_deleted_once_deletions_are_possible_again() {
+    let (world, _catalog, _broker) = published_with(Rules::Nessie).await;
+    world.state.lock().defers_deletions = true;
+    commit_records(&world, 30).await;
+    world.state.lock().defers_deletions = false;
+    advance(900).await;
+    let files = world.state.lock().files.clone();
+    assert_eq!(
+        files
+            .keys()
+            .filter(|key| key.contains("/metadata/00000-"))
+            .count(),
+        11
+    );
 }

@@ -54,6 +54,8 @@ pub(crate) struct State {
     pub(crate) unreadable: Option<String>,
     /// Whether the store rejects writes.
     pub(crate) is_full: bool,
+    /// Whether deletions wait, as they do while the store's owner is in doubt.
+    pub(crate) defers_deletions: bool,
     pub(crate) url: String,
     /// Whether listings never end.
     pub(crate) listing_hangs: bool,
@@ -103,6 +105,7 @@ impl World {
             files: BTreeMap::new(),
             unreadable: None,
             is_full: false,
+            defers_deletions: false,
             url: "s3://bucket".to_owned(),
             listing_hangs: false,
             padding_bytes: 0,
@@ -458,6 +461,9 @@ impl TableHost for World {
     fn delete_files(&self, keys: Vec<String>) -> HostFuture<'_, bool> {
         Box::pin(self.request(move |world| {
             let mut state = world.state.lock();
+            if state.defers_deletions {
+                return Ok(false);
+            }
             for key in keys {
                 state.files.remove(&key);
             }
