@@ -31,7 +31,7 @@ pub(super) enum JwksLoadError {
     Unreached(SendError),
     #[error(
         "the response has HTTP status {0}{cause}. {remedy}",
-        cause = .1.as_ref().map(|cause| format!(" and the error {cause}")).unwrap_or_default(),
+        cause = .1.as_ref().map_or_default(|cause| format!(" and the error {cause}")),
         remedy = status_remedy(*.0)
     )]
     Status(StatusCode, Option<OAuthError>),

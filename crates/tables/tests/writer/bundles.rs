@@ -116,5 +116,5 @@ async fn the_bundle_stays_as_long_as_its_snapshot() {
     inject(&world, &newest(&world, ".open.avro"), "missing");
     let _broker = world.start_broker();
     advance(10).await;
-    assert!(world.state.lock().files == files);
+    assert_eq!(world.state.lock().files, files);
 }

@@ -29,7 +29,7 @@ pub(crate) enum StoreErrorKind {
 
 /// A failed operation on the object store. Its message names the object and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("cannot {operation} {object}: {cause}{}", self.remedy().map(|remedy| format!(". {remedy}")).unwrap_or_default())]
+#[error("cannot {operation} {object}: {cause}{}", self.remedy().map_or_default(|remedy| format!(". {remedy}")))]
 pub struct StoreError {
     pub(crate) kind: StoreErrorKind,
     operation: &'static str,
