@@ -12,6 +12,8 @@ use super::window::{LinkTotals, Outcome, Transfer, TransferWindow};
 
 /// Transfers of at least this size take their turns in the order of their arrival.
 const LARGE_BYTES: u64 = 2 << 20;
+/// A part goes next once whole objects of this total size have overtaken it. A table's backlog would otherwise stop all segments.
+const MAX_OVERTAKING_BYTES: u64 = 8 << 20;
 
 /// The order of waiting transfers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,15 +36,30 @@ struct LinkState {
     arrivals: u64,
     /// The bytes that each waiting transfer would have got so far if they had shared the link.
     shared_bytes: u64,
+    /// The bytes of the whole objects that have started in a row while a part was waiting.
+    overtaking_bytes: u64,
     last_advance: Instant,
     last_start: Instant,
 }
 
 impl LinkState {
     fn start_next(&mut self) -> bool {
-        let Some((place, (bytes, signal))) = self.waiting.pop_first() else {
+        let is_part = |place: &Place| matches!(place.0, Rank::Part { .. });
+        let is_part_waiting = self.waiting.keys().next_back().is_some_and(is_part);
+        let is_part_due = is_part_waiting && self.overtaking_bytes >= MAX_OVERTAKING_BYTES;
+        let next = self
+            .waiting
+            .keys()
+            .copied()
+            .find(|place| !is_part_due || is_part(place));
+        let Some((place, (bytes, signal))) = next.and_then(|place| self.waiting.remove_entry(&place)) else {
             return false;
         };
+        if is_part_waiting && !is_part(&place) {
+            self.overtaking_bytes += bytes;
+        } else {
+            self.overtaking_bytes = 0;
+        }
         self.shared_bytes += bytes.min(LARGE_BYTES) / (self.waiting.len() as u64 + 1);
         self.last_start = Instant::now();
         self.running
@@ -74,6 +91,7 @@ impl Link {
             running: BTreeMap::new(),
             arrivals: 0,
             shared_bytes: 0,
+            overtaking_bytes: 0,
             last_advance: now,
             last_start: now,
         });
@@ -159,29 +177,46 @@ impl Drop for Ticket {
 mod tests {
     use super::*;
 
-    #[test]
-    fn small_objects_go_first_and_then_the_parts_of_the_oldest_upload() {
-        let (link, old) = (Link::new(None), Instant::now());
-        let new = old + Duration::from_secs(1);
-        let mut running: Vec<_> = (0..2).map(|_| link.enqueue(8 << 20, None).0).collect();
-        let mut waiting = Vec::from(
-            [
-                ("new part", 8 << 20, Some(new)),
-                ("old part", 8 << 20, Some(old)),
-                ("cancelled", 100 << 10, None),
-                ("segment", 5 << 20, None),
-                ("manifest", 100 << 10, None),
-            ]
-            .map(|(name, bytes, upload)| (name, link.enqueue(bytes, upload))),
-        );
-        waiting.remove(2);
-        for expected in ["manifest", "segment", "old part", "new part"] {
-            running.pop();
-            let started: Vec<_> = waiting
+    /// Queues the transfers behind a full window, cancels the one named so, and returns the order in which the others start.
+    fn order_of(transfers: &[(&'static str, u64, Option<Instant>)]) -> Vec<&'static str> {
+        let (link, mut order) = (Link::new(None), Vec::new());
+        let _first = link.enqueue(8 << 20, None);
+        let mut running = link.enqueue(8 << 20, None).0;
+        let mut waiting: Vec<_> = transfers
+            .iter()
+            .map(|&(name, bytes, upload)| (name, link.enqueue(bytes, upload)))
+            .collect();
+        waiting.retain(|one| one.0 != "cancelled");
+        while !waiting.is_empty() {
+            drop(running);
+            let mut started: Vec<_> = waiting
                 .extract_if(.., |(_, (_, turn))| turn.try_recv().is_ok())
                 .collect();
-            assert_eq!(started.iter().map(|one| one.0).collect::<Vec<_>>(), [expected]);
-            running.extend(started.into_iter().map(|(_, (ticket, _))| ticket));
+            assert_eq!(started.len(), 1);
+            let (name, (ticket, _)) = started.remove(0);
+            order.push(name);
+            running = ticket;
         }
+        order
+    }
+
+    #[test]
+    fn small_objects_go_first_and_then_the_parts_of_the_oldest_upload() {
+        let old = Instant::now();
+        let order = order_of(&[
+            ("new part", 8 << 20, Some(old + Duration::from_secs(1))),
+            ("old part", 8 << 20, Some(old)),
+            ("cancelled", 100 << 10, None),
+            ("segment", 5 << 20, None),
+            ("manifest", 100 << 10, None),
+        ]);
+        assert_eq!(order, ["manifest", "segment", "old part", "new part"]);
+    }
+
+    #[test]
+    fn a_backlog_of_whole_objects_shares_the_link_with_parts() {
+        let (part, file) = (("part", 8 << 20, Some(Instant::now())), ("file", 4 << 20, None));
+        let order = order_of(&[part, part, file, file, file, file, file]);
+        assert_eq!(order, ["file", "file", "part", "file", "file", "part", "file"]);
     }
 }
