@@ -41,7 +41,7 @@ pub use settings::topic_differences;
 use crate::context::{CommitError, RemoteStore, TaskError, TierContext};
 use crate::format::{self, MAX_MESSAGE_BYTES, ObjectName};
 use crate::ownership::delete_owned;
-use crate::store::{Bucket, ListedObject, StoreError};
+use crate::store::{Bucket, ListedObject, StoreError, read_listed};
 
 /// The number of partitions whose manifests are searched for at a time.
 pub(crate) const CONCURRENCY: usize = 64;
@@ -208,12 +208,8 @@ async fn read_first<M: Message + Default>(
     let mut first_error = None;
     for object in versions {
         // The object may have been overwritten by a larger one since it was listed.
-        let bytes = bucket
-            .get(
-                &object.key,
-                0..(2 * object.bytes + (1 << 20)).min(MAX_MESSAGE_BYTES),
-            )
-            .await;
+        let max_bytes = (2 * object.bytes + (1 << 20)).min(MAX_MESSAGE_BYTES);
+        let bytes = read_listed(bucket, object, max_bytes).await;
         match bytes
             .and_then(|bytes| format::decode(&bytes).map_err(|why| StoreError::damaged(&object.key, why)))
         {

@@ -413,7 +413,7 @@ mod tests {
     use std::os::unix::fs::MetadataExt;
 
     use super::*;
-    use crate::store::ObjectWriter;
+    use crate::store::{ObjectWriter, read_listed};
 
     #[tokio::test]
     async fn a_folder_that_cannot_be_created_is_an_outage_until_it_can() {
@@ -432,6 +432,25 @@ mod tests {
         std::fs::remove_file(&share).unwrap();
         client.put("a", Bytes::from_static(b"1")).await.unwrap();
         assert_eq!(client.get("a", 0..1).await.unwrap(), "1");
+    }
+
+    #[tokio::test]
+    async fn a_small_listed_object_bypasses_the_queue_and_is_read_whole_after_it_has_grown() {
+        let dir = tempfile::tempdir().unwrap();
+        let settings = StoreSettings {
+            url: "folder".to_owned(),
+            location: StoreLocation::Folder(dir.path().to_owned()),
+        };
+        let client = StoreClient::new(&settings, Vec::new(), Handle::current());
+        client.put("a/b", Bytes::from_static(b"1")).await.unwrap();
+        let listed = client.list("a", 1).await.unwrap().remove(0);
+        assert_eq!(read_listed(&client, &listed, 1 << 20).await.unwrap(), "1");
+        assert_eq!(client.downloads.totals().bytes, 0);
+
+        let grown = Bytes::from(vec![7; 100_000]);
+        client.put("a/b", grown.clone()).await.unwrap();
+        assert_eq!(read_listed(&client, &listed, 1 << 20).await.unwrap(), grown);
+        assert_eq!(client.downloads.totals().bytes, 100_000);
     }
 
     #[tokio::test]

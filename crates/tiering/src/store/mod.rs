@@ -97,3 +97,18 @@ pub(crate) trait PartUpload: Send {
     /// Discards the parts.
     fn abort(self: Box<Self>) -> StoreFuture<()>;
 }
+
+/// Reads up to `max_bytes` of an object. One that was small when it was listed does not wait for the link, unless it has grown.
+pub(crate) async fn read_listed(
+    bucket: &dyn Bucket,
+    object: &ListedObject,
+    max_bytes: u64,
+) -> Result<Bytes, StoreError> {
+    if object.bytes < window::SMALL_BYTES && max_bytes > window::SMALL_BYTES {
+        let bytes = bucket.get(&object.key, 0..window::SMALL_BYTES).await?;
+        if (bytes.len() as u64) < window::SMALL_BYTES {
+            return Ok(bytes);
+        }
+    }
+    bucket.get(&object.key, 0..max_bytes).await
+}
