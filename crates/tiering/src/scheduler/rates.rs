@@ -35,13 +35,14 @@ impl UploadRates {
     }
 
     /// The bytes per second of the link and of the producers, if the link is slower. The link's rate covers only the time in
-    /// which it was in use, so a configured limit or a lack of work does not make it look slow.
+    /// which it was in use. If it was mostly idle, something else limits the uploads, and a few transfers do not show its capacity.
     pub(super) fn shortfall(&self) -> Option<(f64, f64)> {
         let (first, last) = (self.samples.front()?, self.samples.back()?);
         let (period, link_time) = (last.0 - first.0, last.2.time.checked_sub(first.2.time)?);
         let link = (last.2.bytes - first.2.bytes) as f64 / link_time.as_secs_f64();
         let producers = (last.1 - first.1) as f64 / period.as_secs_f64();
-        (period >= PERIOD.0 && !link_time.is_zero() && producers > MARGIN * link).then_some((link, producers))
+        (period >= PERIOD.0 && link_time >= period / 2 && producers > MARGIN * link)
+            .then_some((link, producers))
     }
 }
 
@@ -71,6 +72,10 @@ mod tests {
             ("too brief", &[(30, 2000, 1000, 1000)][..]),
             ("keeps up", &[(300, 1020, 1000, 1000)]),
             ("limited by a setting", &[(300, 2000, 1000, 100)]),
+            (
+                "limited to less than one connection carries",
+                &[(300, 20_000, 1000, 100)],
+            ),
             ("an outage", &[(300, 2000, 0, 0)]),
             ("catches up", &[slow, (130, 500, 1000, 1000)]),
         ] {

@@ -114,7 +114,8 @@ impl TieredStorage {
         let (link, producers) = self.context.store.as_ref()?.measured_rates.lock().shortfall()?;
         Some(format!(
             "the link from broker {} to the object store carries {:.2} MB/s, but producers write {:.2} MB/s to that broker's \
-             tiered partitions. Give the broker a faster link, compress the records, or tier fewer topics, before its disks fill",
+             tiered partitions. Give the broker a faster link, compress the records, or tier fewer topics, before its disks fill; \
+             if the link is not full, check the load of the store and of the broker's CPUs",
             self.node_id,
             link / 1e6,
             producers / 1e6
