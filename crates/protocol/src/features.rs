@@ -27,7 +27,7 @@ use crate::grpc::v1::SupportedFeature;
 /// | 15 | tables with partitions, delete files, the second mapping of types, or the mode `json` |
 /// | 16 | ACLs for groups; the audit topic |
 /// | 17 | moves that spread replicas over racks or raise an internal topic's replication factor; leader racks; the switchover of clients; group settings on a mirror link; topic policies |
-/// | 18 | a table's offsets, holds and erasures; the objects in use at a reboot; the grace period after a change of password |
+/// | 18 | a table's offsets, holds and erasures; the objects in use at a reboot; the grace period after a change of password; bundles of a table's copies |
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The lowest `metadata.version` at which this binary runs a cluster: the highest level of the previous release. See
