@@ -4,8 +4,9 @@ use storage::ReadTicket;
 
 /// Returns the ticket, if there is one, when its read may begin. Keep it until the read has ended.
 pub async fn read_turn(ticket: Option<ReadTicket>) -> Option<ReadTicket> {
-    while let Some(wait) = ticket.as_ref().and_then(ReadTicket::retry_in) {
-        tokio::time::sleep(wait).await;
+    let ticket = ticket?;
+    while let Some(wait) = ticket.retry_in() {
+        let _ = tokio::time::timeout(wait, std::future::poll_fn(|cx| ticket.poll_granted(cx))).await;
     }
-    ticket
+    Some(ticket)
 }

@@ -389,6 +389,16 @@ impl PreparedLogRead {
         (header.next_offset() == self.request.upper).then_some(shared)
     }
 
+    /// Whether the segment is the active one, and has an append that is running or not yet synced.
+    fn may_be_written(&self) -> bool {
+        let log = &self.log;
+        let is_active = self
+            .segments
+            .last()
+            .is_some_and(|last| Arc::ptr_eq(last, &self.segment));
+        is_active && (log.writer.is_locked() || log.durable_offset() < log.log_end_offset())
+    }
+
     fn read(&self, file: &File, position: u64, buffer: &mut [u8]) -> Option<()> {
         let from_file = self.segment.read_buffered(position, buffer);
         if from_file == 0 {
@@ -397,9 +407,11 @@ impl PreparedLogRead {
         let read = crate::os::read_if_cached(file, position, &mut buffer[..from_file]);
         if let Err(error) = &read {
             self.has_missed.store(true, Ordering::Relaxed);
+            // XFS also refuses a read of cached pages during a write.
+            let is_cold = error.kind() == ErrorKind::WouldBlock && !self.may_be_written();
             let mut caches = self.log.caches.lock();
             // Only some kernels start to load the pages now, which would mark the read too.
-            if error.kind() == ErrorKind::WouldBlock && self.left() >= FILE_BYTES_MIN {
+            if is_cold && self.left() >= FILE_BYTES_MIN {
                 caches.cold.mark(self.request.from);
             }
             // From here on, the kernel's read-ahead loads data from the disk.

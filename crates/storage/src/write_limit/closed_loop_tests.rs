@@ -4,11 +4,14 @@
 //! any number of them do so at once. A sync is two requests in a row, as for an appended file on XFS.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Wake, Waker};
 use std::time::{Duration, Instant};
 
 use super::latency_check::ProbeOutcome;
 use super::queue::{DirectoryLoad, TicketKey};
-use super::read_queue::{ReadKey, ReaderKind};
+use super::read_queue::{ReadKey, ReadQueue, ReaderKind};
 use super::schedule::DiskSchedule;
 use super::{PendingWrite, WriterKind};
 use crate::disk_model::{DiskModel, RunningSync};
@@ -50,7 +53,7 @@ struct Sync {
 }
 
 enum Reader {
-    Waiting(ReadKey, Instant),
+    Waiting(ReadKey),
     Reading(ReadKey, Instant),
 }
 
@@ -120,7 +123,7 @@ impl World {
     fn add_readers(&mut self, kind: ReaderKind, count: usize) {
         for _ in 0..count {
             let key = self.schedule.reads.push(kind, self.readers.len(), READ_BYTES);
-            self.readers.push((kind, Reader::Waiting(key, self.now)));
+            self.readers.push((kind, Reader::Waiting(key)));
         }
     }
 
@@ -254,18 +257,15 @@ impl World {
         let (now, reads) = (self.now, &mut self.schedule.reads);
         for (log, (kind, reader)) in self.readers.iter_mut().enumerate() {
             match *reader {
-                Reader::Waiting(key, due) if due <= now => {
-                    *reader = match reads.retry_in(key) {
-                        Some(wait) => Reader::Waiting(key, now + wait),
-                        None => Reader::Reading(key, self.device.submit(READ_BYTES, now)),
-                    };
+                Reader::Waiting(key) if reads.retry_in(key).is_none() => {
+                    *reader = Reader::Reading(key, self.device.submit(READ_BYTES, now));
                 }
                 Reader::Reading(key, end) if end <= now => {
                     self.model.on_paced_io(READ_BYTES, 0, now);
                     reads.charge(READ_BYTES);
                     reads.remove(key);
                     outcome.read_mb_per_s[*kind as usize] += READ_BYTES as f64 / (seconds * MB) as f64;
-                    *reader = Reader::Waiting(reads.push(*kind, log, READ_BYTES), now);
+                    *reader = Reader::Waiting(reads.push(*kind, log, READ_BYTES));
                 }
                 Reader::Waiting(..) | Reader::Reading(..) => {}
             }
@@ -396,6 +396,29 @@ fn a_rare_write_does_not_wait_behind_all_readers() {
 }
 
 #[test]
+fn the_end_of_a_read_wakes_the_next_reader() {
+    struct Woken(AtomicBool);
+    impl Wake for Woken {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
+    let (mut reads, woken) = (ReadQueue::default(), Arc::new(Woken(AtomicBool::new(false))));
+    reads.pay(f64::MAX, Duration::ZERO);
+    let [first, second] = [0, 0].map(|log| reads.push(ReaderKind::Client, log, READ_BYTES));
+    reads.grant(0);
+    assert!(reads.poll_granted(first, Waker::noop()).is_ready());
+    assert!(
+        reads
+            .poll_granted(second, &Arc::clone(&woken).into())
+            .is_pending()
+    );
+    reads.remove(first);
+    reads.grant(0);
+    assert!(woken.0.load(Ordering::Relaxed));
+}
+
+#[test]
 fn reads_that_keep_their_turns_do_not_stop_the_others() {
     let mut world = World::new(125, 1, 0, 1);
     for log in 100..103 {
@@ -403,7 +426,7 @@ fn reads_that_keep_their_turns_do_not_stop_the_others() {
     }
     world.add_readers(ReaderKind::Client, 200);
     let outcome = world.measure_after(2);
-    expect((), &outcome, outcome.read_mb_per_s[0] > 118.0);
+    expect((), &outcome, outcome.read_mb_per_s[0] > 123.0);
 }
 
 #[test]

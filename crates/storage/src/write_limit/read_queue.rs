@@ -6,7 +6,8 @@
 //! The rate follows the syncs, so it is unlimited between rare ones. The reads that run at once therefore have a limit too, and a
 //! sync never finds all readers ahead of it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use super::fair_queue::{FairQueue, RequestKey};
@@ -15,9 +16,11 @@ use super::fair_queue::{FairQueue, RequestKey};
 const BURST: Duration = Duration::from_millis(5);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Each waiting read adds at least this to the interval at which all of them ask.
-const POLL_STEP: Duration = Duration::from_micros(100);
+const POLL_STEP: Duration = Duration::from_millis(1);
 /// A read that keeps its turn for longer is held up by something else, and must not stop the others.
 const MAX_TURN: Duration = Duration::from_secs(1);
+/// A larger turn, such as the scrubber's, consists of several reads in a row.
+const MAX_BYTES_AT_ONCE: u64 = 1 << 20;
 
 /// Who reads. While both kinds wait, each gets half of what the writers leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,8 +41,8 @@ pub(super) struct ReadKey {
 #[derive(Debug, Default)]
 pub(super) struct ReadQueue {
     kinds: [FairQueue<()>; 2],
-    /// The serial numbers of the waiting reads.
-    waiting: BTreeSet<u64>,
+    /// The serial numbers of the waiting reads, each with the task that its grant wakes.
+    waiting: BTreeMap<u64, Option<Waker>>,
     serial: u64,
     /// The bytes by which clients are ahead of the broker's own work, since both have been waiting.
     client_lead: i64,
@@ -59,13 +62,13 @@ impl ReadQueue {
             serial: self.serial,
         };
         self.kinds[kind as usize].push(request, bytes, ());
-        self.waiting.insert(self.serial);
+        self.waiting.insert(self.serial, None);
         ReadKey { kind, request, bytes }
     }
 
     /// Removes a waiting read, or stops counting the expected size of a granted one.
     pub(super) fn remove(&mut self, key: ReadKey) {
-        if self.waiting.remove(&key.request.serial) {
+        if self.waiting.remove(&key.request.serial).is_some() {
             self.kinds[key.kind as usize].remove(key.request);
         } else {
             self.running.remove(&key.request.serial);
@@ -101,9 +104,12 @@ impl ReadQueue {
                 return;
             };
             self.client_lead += if is_client { bytes as i64 } else { -(bytes as i64) };
-            self.waiting.remove(&request.serial);
-            self.running.insert(request.serial, (bytes, Duration::ZERO));
-            running += bytes;
+            if let Some(Some(waker)) = self.waiting.remove(&request.serial) {
+                waker.wake();
+            }
+            let at_once = bytes.min(MAX_BYTES_AT_ONCE);
+            self.running.insert(request.serial, (at_once, Duration::ZERO));
+            running += at_once;
             self.charge(bytes);
         }
     }
@@ -112,9 +118,18 @@ impl ReadQueue {
         !self.waiting.is_empty()
     }
 
+    /// Ready once the read is granted. Otherwise its grant will wake `waker`.
+    pub(super) fn poll_granted(&mut self, key: ReadKey, waker: &Waker) -> Poll<()> {
+        let Some(waiting) = self.waiting.get_mut(&key.request.serial) else {
+            return Poll::Ready(());
+        };
+        *waiting = Some(waker.clone());
+        Poll::Pending
+    }
+
     /// When a read should ask again, or `None` if it is granted. All waiting reads together ask about once for each grant.
     pub(super) fn retry_in(&self, key: ReadKey) -> Option<Duration> {
-        self.waiting.contains(&key.request.serial).then(|| {
+        self.waiting.contains_key(&key.request.serial).then(|| {
             let next_grant = (self.debt / self.allowance).max(POLL_STEP.as_secs_f64());
             let wait = Duration::try_from_secs_f64(next_grant * self.waiting.len() as f64);
             wait.map_or(MAX_POLL_INTERVAL, |wait| wait.clamp(BURST, MAX_POLL_INTERVAL))

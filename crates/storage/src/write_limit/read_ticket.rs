@@ -1,6 +1,7 @@
 //! How a cold read waits in its directory's queue.
 
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use super::WriteLimiter;
@@ -35,6 +36,12 @@ impl ReadTicket {
         self.limiter.update(|_, _| ());
         self.limiter.check_latency_if_due();
         self.limiter.state.lock().schedule.reads.retry_in(self.key)
+    }
+
+    /// Ready once the end of another read has granted this one. Time alone wakes nobody, so also use [`Self::retry_in`].
+    pub fn poll_granted(&self, cx: &Context<'_>) -> Poll<()> {
+        let mut state = self.limiter.state.lock();
+        state.schedule.reads.poll_granted(self.key, cx.waker())
     }
 }
 

@@ -166,7 +166,8 @@ impl LogDirMoveTask {
                 return Err(LogDirMoveError::Full(remaining));
             }
             self.wait_for_throttle().await;
-            let _read_turn = self.wait_for_source_disk().await;
+            // The turn would stop the source's other readers while the target is busy. The bytes are charged in any case.
+            drop(self.wait_for_source_disk().await);
             let (bytes, _ticket) = self.wait_for_disk().await;
             if self.signals.cancel.is_cancelled() {
                 return Ok(());

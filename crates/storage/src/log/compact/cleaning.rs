@@ -166,7 +166,8 @@ impl CompactionRun<'_> {
     fn pace(&self, bytes: u64) -> Result<(), CompactError> {
         self.yield_if_due();
         let mut pause = self.resources.throttle.take(bytes, Instant::now());
-        let ticket = self.disk_turns.borrow_mut().on_processed(self.log, bytes);
+        // It is queued after the pause, because a granted turn stops other readers.
+        let ticket = std::cell::LazyCell::new(|| self.disk_turns.borrow_mut().on_processed(self.log, bytes));
         loop {
             let log = self.log;
             let interrupted = self.resources.stopping.load(Ordering::Acquire)
