@@ -49,6 +49,8 @@ pub(crate) struct ConnectionState {
     pub(crate) is_redirected: std::sync::atomic::AtomicBool,
     /// Whether the client has named the cluster that it expects (KIP-1242).
     pub(crate) checks_cluster_id: std::sync::atomic::AtomicBool,
+    /// Whether an earlier request was answered with the new primary's brokers.
+    pub(crate) was_redirected: std::sync::atomic::AtomicBool,
     /// Whether a former primary has refused to name a coordinator.
     pub(crate) was_refused_coordinator: std::sync::atomic::AtomicBool,
 }

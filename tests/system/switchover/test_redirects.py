@@ -68,12 +68,14 @@ class TestFormerPrimary:
             response = wire.send(east.address, FindCoordinatorRequest(version=version, key="g", key_type=0, coordinator_keys=["g"]))
             assert (response.coordinators[0] if version >= 4 else response).port == port(west.address), version
 
-    def test_only_a_client_that_names_its_software_gets_a_coordinator_id_that_it_may_know(self, sites: tuple[Site, Site]) -> None:
+    def test_a_client_without_a_software_name_gets_an_unknown_coordinator_id_once(self, sites: tuple[Site, Site]) -> None:
         find = FindCoordinatorRequest(version=2, key="g", key_type=0)
         with wire.Connection(sites[0].address) as connection:
-            assert connection.ask(find).node_id == 1 << 30
-            connection.ask(ApiVersionsRequest(version=3, client_software_name="test", client_software_version="1"))
-            assert connection.ask(find).node_id == 1
+            assert [connection.ask(find).node_id for _ in range(2)] == [1 << 30, 1]
+        for earlier in (metadata(9), ApiVersionsRequest(version=3, client_software_name="test", client_software_version="1")):
+            with wire.Connection(sites[0].address) as connection:
+                connection.ask(earlier)
+                assert connection.ask(find).node_id == 1
 
     def test_a_client_that_checks_the_cluster_id_must_fetch_metadata_before_it_gets_a_coordinator(self, sites: tuple[Site, Site]) -> None:
         east, west = sites

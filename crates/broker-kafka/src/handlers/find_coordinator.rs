@@ -38,7 +38,11 @@ async fn redirect(
     if request.connection.checks_cluster_id.load(Ordering::Relaxed) {
         return refuse_until_metadata(&request, keys).map(Some);
     }
-    let coordinators = request.service.new_primary_coordinators(key_type, keys).await?;
+    let is_first = !request.connection.was_redirected.swap(true, Ordering::Relaxed);
+    let coordinators = request
+        .service
+        .new_primary_coordinators(key_type, keys, is_first)
+        .await?;
     // The client must ask the new primary itself, which may grant the access.
     let close = coordinators.iter().any(|found| found.error_code != 0);
     let encoded = request.response(&in_version(request.version, coordinators))?;

@@ -36,6 +36,10 @@ async fn redirect(
     message: MetadataRequest,
 ) -> Result<Option<EncodedResponse>, FatalRequestError> {
     let wanted = wanted(&request, &message);
+    request
+        .connection
+        .was_redirected
+        .store(true, std::sync::atomic::Ordering::Relaxed);
     let mut response = request.service.new_primary_metadata(wanted.as_deref()).await?;
     for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
         if partition.error_code == ErrorCode::ListenerNotFound.code() {

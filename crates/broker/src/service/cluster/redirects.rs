@@ -24,7 +24,8 @@ use crate::service::{CallerScopedBrokerService, ServiceError, ServiceResult, Top
 type TaggedFields = BTreeMap<i32, Bytes>;
 
 /// The coordinator's id for a client that does not name its software, as KafkaJS does not. That library ignores the address, and
-/// would go to the old broker with the real id. An id that it does not know makes it fetch metadata.
+/// would go to the old broker with the real id. An id that it does not know makes it fetch metadata. A connection gets it only as
+/// its first redirection, because kafka-go and aiokafka ask on the same one again.
 const UNKNOWN_BROKER: BrokerId = BrokerId(1 << 30);
 
 impl CallerScopedBrokerService {
@@ -73,11 +74,12 @@ impl CallerScopedBrokerService {
         Ok(response)
     }
 
-    /// The new primary's coordinator for each of `keys`.
+    /// The new primary's coordinator for each of `keys`. `is_first` says that the connection has had no redirection yet.
     pub async fn new_primary_coordinators(
         &self,
         key_type: i8,
         keys: Vec<StrBytes>,
+        is_first: bool,
     ) -> Result<Vec<Coordinator>, RedirectError> {
         let mirrors = &self.broker(AuthorizationGrant::FREE).mirrors;
         let response = mirrors
@@ -89,10 +91,10 @@ impl CallerScopedBrokerService {
         } else {
             ResourceType::TransactionalId
         };
-        let names_software = self.caller().connection.software.get().is_some();
+        let hides_id = is_first && self.caller().connection.software.get().is_none();
         let visible = response.coordinators.into_iter().map(|mut found| {
             if found.error_code == 0 && view.may(Operation::Describe, kind, &found.key) {
-                if !names_software {
+                if hides_id {
                     found.node_id = UNKNOWN_BROKER;
                 }
                 return found;
