@@ -425,7 +425,8 @@ fn reads_that_keep_their_turns_do_not_stop_the_others() {
         world.schedule.reads.push(ReaderKind::Broker, log, READ_BYTES);
     }
     world.add_readers(ReaderKind::Client, 200);
-    let outcome = world.measure_after(2);
+    // Each of the three counts for a second.
+    let outcome = world.measure_after(4);
     expect((), &outcome, outcome.read_mb_per_s[0] > 123.0);
 }
 
