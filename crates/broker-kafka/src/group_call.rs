@@ -3,8 +3,9 @@
 use std::collections::HashSet;
 use std::hash::Hash;
 
-use coordinator::group::{GroupReply, GroupRequest};
+use coordinator::group::{GroupKind, GroupReply, GroupRequest};
 use futures::StreamExt;
+use kafka_protocol::messages::GroupId;
 
 use super::RequestContext;
 use broker::service;
@@ -24,9 +25,22 @@ pub(super) async fn each<T>(calls: impl Iterator<Item = impl Future<Output = T>>
 
 /// Removes repeated entries. Otherwise a small request could have a large group described many times.
 pub(super) fn distinct<T: Clone + Eq + Hash>(mut groups: Vec<T>) -> impl Iterator<Item = T> {
-    let mut named = HashSet::new();
+    let mut named = HashSet::with_capacity(groups.len());
     groups.retain(|group| named.insert(group.clone()));
     groups.into_iter()
+}
+
+/// Has the local group coordinator describe each [distinct] group, as one of this kind.
+pub(super) async fn describe(
+    request: &RequestContext,
+    kind: GroupKind,
+    groups: Vec<GroupId>,
+) -> impl Iterator<Item = (GroupId, GroupReply)> + use<> {
+    let groups = distinct(groups).collect();
+    request
+        .service
+        .describe_each_group(request.version, kind, groups)
+        .await
 }
 
 /// Sends a request to the local group coordinator.

@@ -1,7 +1,7 @@
 //! ConsumerGroupDescribe (key 69), versions 0–1: describes the epochs, assignor and members of KIP-848 groups, with
 //! each member's current and target assignment. A classic group is reported as not found.
 
-use coordinator::group::{GroupReply, GroupRequest};
+use coordinator::group::{GroupKind, GroupReply};
 use kafka_protocol::{
     messages::{
         ApiKey, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
@@ -27,15 +27,15 @@ async fn handle(
     message: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     let requested = message.include_authorized_operations;
-    let described = group_call::distinct(message.group_ids).map(|group| async {
-        let id = group.clone();
-        let group = match group_call::ask(&request, GroupRequest::DescribeConsumer(group)).await {
+    let replies = group_call::describe(&request, GroupKind::Consumer, message.group_ids).await;
+    let view = request.service.view();
+    let groups = replies.map(|(id, reply)| {
+        let group = match reply {
             GroupReply::DescribeConsumer(group) => group,
             other => DescribedGroup::default()
                 .with_group_id(id)
                 .with_error_code(group_call::mismatch(&other)),
         };
-        let view = request.service.view();
         let mut group = without_hidden(group, &view);
         for member in &mut group.members {
             let topics = &mut member.subscribed_topic_names;
@@ -46,8 +46,7 @@ async fn handle(
         let operations = authorized_operations::of_group(&view, &group.group_id, requested, group.error_code);
         group.with_authorized_operations(operations)
     });
-    let groups = group_call::each(described).await;
-    ConsumerGroupDescribeResponse::default().with_groups(groups)
+    ConsumerGroupDescribeResponse::default().with_groups(groups.collect())
 }
 
 /// As in Kafka, returns an error instead of the group if an assignment includes a topic that the client may not

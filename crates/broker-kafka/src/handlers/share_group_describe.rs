@@ -1,7 +1,7 @@
 //! ShareGroupDescribe (key 77), version 1: describes the epochs and members of share groups, with each member's
 //! assignment. A group of another type is reported as not found.
 
-use coordinator::group::{GroupReply, GroupRequest};
+use coordinator::group::{GroupKind, GroupReply};
 use kafka_protocol::messages::share_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{ApiKey, GroupId, ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -18,14 +18,19 @@ pub(crate) const API: KafkaApi = KafkaApi::new(ApiKey::ShareGroupDescribe, 1, 1,
 
 async fn handle(request: RequestContext, message: ShareGroupDescribeRequest) -> ShareGroupDescribeResponse {
     let with_operations = message.include_authorized_operations;
-    let ids = group_call::distinct(message.group_ids);
-    let groups = group_call::each(ids.map(|id| describe(&request, id, with_operations))).await;
-    ShareGroupDescribeResponse::default().with_groups(groups)
+    let replies = group_call::describe(&request, GroupKind::Share, message.group_ids).await;
+    let groups = replies.map(|(id, reply)| describe(&request, id, reply, with_operations));
+    ShareGroupDescribeResponse::default().with_groups(groups.collect())
 }
 
-async fn describe(request: &RequestContext, id: GroupId, with_operations: bool) -> DescribedGroup {
-    let failed = DescribedGroup::default().with_group_id(id.clone());
-    let mut group = match group_call::ask(request, GroupRequest::DescribeShare(id)).await {
+fn describe(
+    request: &RequestContext,
+    id: GroupId,
+    reply: GroupReply,
+    with_operations: bool,
+) -> DescribedGroup {
+    let failed = DescribedGroup::default().with_group_id(id);
+    let mut group = match reply {
         GroupReply::DescribeShare(group) => group,
         other => return failed.with_error_code(group_call::mismatch(&other)),
     };

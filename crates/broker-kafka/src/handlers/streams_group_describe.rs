@@ -1,7 +1,7 @@
 //! StreamsGroupDescribe (key 89), versions 0–1: describes the topology and members of streams groups, with each member's
 //! current and target tasks. A group of another type is reported as not found.
 
-use coordinator::group::{GroupReply, GroupRequest};
+use coordinator::group::{GroupKind, GroupReply};
 use kafka_protocol::messages::streams_group_describe_response::DescribedGroup;
 use kafka_protocol::messages::{
     ApiKey, GroupId, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, TopicName,
@@ -25,15 +25,16 @@ async fn handle(
     request: RequestContext,
     message: StreamsGroupDescribeRequest,
 ) -> StreamsGroupDescribeResponse {
-    let ids = group_call::distinct(message.group_ids.clone());
-    StreamsGroupDescribeResponse::default()
-        .with_groups(group_call::each(ids.map(|id| describe(&request, &message, id))).await)
+    let replies = group_call::describe(&request, GroupKind::Streams, message.group_ids.clone()).await;
+    let groups = replies.map(|(id, reply)| describe(&request, &message, id, reply));
+    StreamsGroupDescribeResponse::default().with_groups(groups.collect())
 }
 
-async fn describe(
+fn describe(
     request: &RequestContext,
     message: &StreamsGroupDescribeRequest,
     id: GroupId,
+    reply: GroupReply,
 ) -> DescribedGroup {
     let failed = |error_code, why: Option<&'static str>| {
         DescribedGroup::default()
@@ -41,7 +42,7 @@ async fn describe(
             .with_error_code(error_code)
             .with_error_message(why.map(StrBytes::from_static_str))
     };
-    let mut group = match group_call::ask(request, GroupRequest::DescribeStreams(id.0.clone())).await {
+    let mut group = match reply {
         GroupReply::DescribeStreams(group) => group,
         other => return failed(group_call::mismatch(&other), None),
     };

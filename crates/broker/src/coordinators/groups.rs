@@ -1,6 +1,8 @@
 //! The group coordinator's interface for request handlers: routes a request to the group's shard (the coordinator state
 //! for its `__consumer_offsets` partition) and awaits the response.
 
+mod describe_each;
+
 use std::sync::Arc;
 use std::time::Duration;
 

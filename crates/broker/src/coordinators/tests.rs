@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::runtime::ShardRegistry;
-use kafka_protocol::messages::{HeartbeatRequest, ListGroupsRequest, SyncGroupRequest};
+use kafka_protocol::messages::{GroupId, HeartbeatRequest, ListGroupsRequest, SyncGroupRequest};
 use kafka_protocol::protocol::StrBytes;
 use metadata::{BrokerRegistration, ClusterImage, PartitionRegistration, records};
 use protocol::{
@@ -21,7 +21,7 @@ use crate::config::GroupSettings;
 use crate::control_plane::controller_client::{ControllerClient, ControllerLocator};
 use crate::control_plane::identity::NodeIdentity;
 use crate::control_plane::session::{MetadataImageStore, SessionTimings};
-use coordinator::group::{AuthorizedTopicsFilter, GroupReply, GroupRequest, RequestingClientInfo};
+use coordinator::group::{AuthorizedTopicsFilter, GroupKind, GroupReply, GroupRequest, RequestingClientInfo};
 
 const ME: BrokerId = BrokerId(1);
 const OTHER: BrokerId = BrokerId(2);
@@ -115,6 +115,20 @@ async fn list_groups_reports_partitions_that_are_still_loading() {
     // The metadata makes this broker the leader of two partitions, but it has not started loading them.
     assert_eq!(list(&groups).await, [loading]);
     assert_eq!(list(&without_controllers(&[OTHER, OTHER, OTHER])).await, []);
+}
+
+#[tokio::test]
+async fn many_groups_are_described_in_order_with_the_errors_of_their_own_shards() {
+    let groups = without_controllers(&[ME, OTHER, ME]);
+    let ids: Vec<_> = (0..500)
+        .map(|number| GroupId(StrBytes::from_string(format!("group-{number}"))))
+        .collect();
+    let mut alone = Vec::new();
+    for id in &ids {
+        alone.push(groups.call(caller(), GroupRequest::Describe(id.clone())).await);
+    }
+    let together = groups.describe_each(&caller(), GroupKind::Classic, ids).await;
+    assert_eq!(together.collect::<Vec<_>>(), alone);
 }
 
 /// The error codes that a group member gets for each of three requests.

@@ -30,6 +30,8 @@ impl GroupReply {
             }
             // No client receives it.
             Self::Import(_) | Self::InspectMembers(_) | Self::NoteLogStarts => false,
+            // Its caller checks each part, so that one missing group cannot fail the others.
+            Self::DescribeEach(_) => false,
             Self::FetchOffsets(reply) => is_final(reply.error_code),
             Self::Describe(reply) => {
                 is_final(reply.error_code) || reply.group_state.as_str() == replies::DEAD

@@ -14,6 +14,7 @@ use protocol::ErrorCode;
 use uuid::Uuid;
 
 use super::{
+    GroupKind,
     classic::{self, JoinContext},
     consumer::ClassicLeave,
     effects::GroupEventContext,
@@ -53,7 +54,6 @@ impl GroupShard {
         request: GroupRequest,
     ) -> GroupCoordinatorResult {
         let mut outcome = GroupCoordinatorResult::default();
-        let rejection = record_bounds::validation_error(&request, caller, &self.config, &mut outcome);
         let mut handling = GroupRequestHandler {
             shard: self,
             now,
@@ -61,9 +61,8 @@ impl GroupShard {
             token,
             outcome: &mut outcome,
         };
-        if let Some(error) = rejection {
-            let reply = request.refused(caller.api_version, error);
-            handling.fx().respond_now(token, reply);
+        if let Some(reply) = handling.rejection(&request) {
+            handling.respond_now(reply);
             return outcome;
         }
         let group_id = request.group_id().map(GroupId::from);
@@ -145,6 +144,12 @@ impl GroupRequestHandler<'_> {
         self.fx().respond_after_commit(token, reply);
     }
 
+    /// The response to an invalid request.
+    fn rejection(&mut self, request: &GroupRequest) -> Option<GroupReply> {
+        let error = record_bounds::validation_error(request, self.caller, &self.shard.config, self.outcome)?;
+        Some(request.refused(self.caller.api_version, error))
+    }
+
     fn dispatch(&mut self, request: GroupRequest) {
         let (caller, token) = (self.caller, self.token);
         match request {
@@ -192,6 +197,7 @@ impl GroupRequestHandler<'_> {
             GroupRequest::DeleteOffsets(body) => self.delete_offsets(&body),
             GroupRequest::Describe(group) => self.describe(&group),
             GroupRequest::DescribeConsumer(group) => self.describe_consumer(&group),
+            GroupRequest::DescribeEach(kind, groups) => self.describe_each(kind, groups),
             GroupRequest::List(filters) => self.list(&filters),
             GroupRequest::Delete(group) => self.delete(&group),
             GroupRequest::StreamsHeartbeat(body) => self.streams_heartbeat(&body),
@@ -447,6 +453,19 @@ impl GroupRequestHandler<'_> {
                 })
             }
         };
+        self.respond_after_commit(reply);
+    }
+
+    fn describe_each(&mut self, kind: GroupKind, groups: Vec<messages::GroupId>) {
+        let each = groups.into_iter().map(|group| {
+            let request = GroupRequest::describe(kind, group);
+            self.rejection(&request).unwrap_or_else(|| {
+                self.dispatch(request);
+                let response = self.outcome.replies.pop();
+                response.expect("a description waits for no other request").reply
+            })
+        });
+        let reply = GroupReply::DescribeEach(each.collect());
         self.respond_after_commit(reply);
     }
 

@@ -27,6 +27,10 @@ pub(super) fn validation_error(
     config: &GroupConfig,
     outcome: &mut GroupCoordinatorResult,
 ) -> Option<ErrorCode> {
+    // Each of its groups is validated by itself.
+    if matches!(request, GroupRequest::DescribeEach(..)) {
+        return None;
+    }
     let group_id = request.group_id().unwrap_or_default();
     if !fits(group_id) || group_id.is_empty() && needs_group_id(request) {
         return Some(ErrorCode::InvalidGroupId);
@@ -95,6 +99,7 @@ fn needs_group_id(request: &GroupRequest) -> bool {
         GroupRequest::CommitOffsets(_)
         | GroupRequest::FetchOffsets { .. }
         | GroupRequest::Describe(_)
+        | GroupRequest::DescribeEach(..)
         | GroupRequest::List(_)
         | GroupRequest::ScanPositions(_)
         | GroupRequest::NoteLogStarts(_)

@@ -30,6 +30,7 @@ use uuid::Uuid;
 
 use super::streams::{self, StreamsHeartbeatReply};
 use super::{
+    GroupKind,
     record_loss::LogStartOffsets,
     replies,
     share::{ShareOffset, refusals},
@@ -176,6 +177,9 @@ pub enum GroupRequest {
     },
     /// Tells the shard where the logs start, so that commits count the deleted records that they move past.
     NoteLogStarts(Arc<LogStartOffsets>),
+    /// The same question about several groups of one shard, because reaching a shard costs far more than describing a group.
+    /// It is routed by its first group.
+    DescribeEach(GroupKind, Vec<messages::GroupId>),
 }
 
 /// The response to the [`GroupRequest`] variant of the same name.
@@ -229,9 +233,21 @@ pub enum GroupReply {
     InspectMembers(Result<MemberActivity, ErrorCode>),
     /// It has no error, because the next lag measurement repeats the request.
     NoteLogStarts,
+    /// The response to [`GroupRequest::describe`] for each group, even if the whole request was rejected.
+    DescribeEach(Vec<Self>),
 }
 
 impl GroupRequest {
+    /// The request that describes a group, if it is of this kind.
+    pub fn describe(kind: GroupKind, group: messages::GroupId) -> Self {
+        match kind {
+            GroupKind::Classic => Self::Describe(group),
+            GroupKind::Consumer => Self::DescribeConsumer(group),
+            GroupKind::Share => Self::DescribeShare(group),
+            GroupKind::Streams => Self::DescribeStreams(group.0),
+        }
+    }
+
     /// Builds a response that rejects the whole request, in the format of `api_version` and with an error code that
     /// clients handle for this API.
     pub fn refused(&self, api_version: i16, error: ErrorCode) -> GroupReply {
@@ -262,6 +278,10 @@ impl GroupRequest {
             Self::ResetOffsets(reset) => replies::commit_error(&reset.commit, error),
             Self::InspectMembers { .. } => GroupReply::InspectMembers(Err(error)),
             Self::NoteLogStarts(_) => GroupReply::NoteLogStarts,
+            Self::DescribeEach(kind, groups) => {
+                let each = groups.iter().map(|group| Self::describe(*kind, group.clone()));
+                GroupReply::DescribeEach(each.map(|one| one.refused(api_version, error)).collect())
+            }
         }
     }
 
@@ -313,6 +333,7 @@ impl GroupRequest {
             Self::ResetOffsets(reset) => Some(&reset.commit.group_id),
             Self::InspectMembers { group_id, .. } => Some(group_id),
             Self::Import(import) => Some(&import.group_id),
+            Self::DescribeEach(_, groups) => groups.first().map(|group| group.as_str()),
             Self::List(_) | Self::ScanPositions(_) | Self::NoteLogStarts(_) => None,
         }
     }
@@ -343,6 +364,7 @@ impl GroupRequest {
             | Self::DescribeShare(_)
             | Self::DescribeStreams(_)
             | Self::DescribeShareOffsets(_)
+            | Self::DescribeEach(..)
             | Self::NoteLogStarts(_)
             | Self::InspectMembers { .. }
             | Self::List(_) => false,

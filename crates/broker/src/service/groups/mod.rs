@@ -32,9 +32,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::group::{AuthorizedTopicsFilter, GroupReply, GroupRequest, RequestingClientInfo};
-use kafka_protocol::messages::ListGroupsRequest;
+use coordinator::group::{AuthorizedTopicsFilter, GroupKind, GroupReply, GroupRequest, RequestingClientInfo};
 use kafka_protocol::messages::list_groups_response::ListedGroup;
+use kafka_protocol::messages::{GroupId, ListGroupsRequest};
 use kafka_protocol::protocol::StrBytes;
 use protocol::ErrorCode;
 use protocol::grpc::v1::reset_group_offsets_request::To;
@@ -93,6 +93,11 @@ impl CallerScopedBrokerService {
 
     /// Authorizes a request and sends it to the local group coordinator. `api_version` is the request's API version.
     pub async fn call_group_coordinator(&self, api_version: i16, requested: GroupRequest) -> GroupReply {
+        // Only its first group would be authorized.
+        assert!(
+            !matches!(requested, GroupRequest::DescribeEach(..)),
+            "many groups need describe_each_group"
+        );
         // The coordinator rejects requests without a group id.
         let named = requested.group_id().unwrap_or_default();
         let grant = match self.authorize_group(required_operation(&requested), named) {
@@ -120,6 +125,33 @@ impl CallerScopedBrokerService {
             return Box::pin(self.fetch_current_offsets(grant, caller, requested)).await;
         }
         self.broker(grant).groups.call(caller, requested).await
+    }
+
+    /// Like [`Self::call_group_coordinator`] with [`GroupRequest::describe`] for each group, but much cheaper for many.
+    pub async fn describe_each_group(
+        &self,
+        api_version: i16,
+        kind: GroupKind,
+        groups: Vec<GroupId>,
+    ) -> impl Iterator<Item = (GroupId, GroupReply)> + use<> {
+        let (mut allowed, mut denials) = (Vec::with_capacity(groups.len()), Vec::new());
+        for group in &groups {
+            let denial = self.authorize_group(Operation::Describe, group).err();
+            allowed.extend(denial.is_none().then(|| group.clone()));
+            denials.push(denial);
+        }
+        let (coordinator, caller) = (
+            &self.broker(AuthorizationGrant::FREE).groups,
+            self.member(api_version),
+        );
+        let mut replies = coordinator.describe_each(&caller, kind, allowed).await;
+        groups.into_iter().zip(denials).map(move |(group, denial)| {
+            let reply = match denial {
+                Some(denial) => GroupRequest::describe(kind, group.clone()).refused(api_version, denial),
+                None => replies.next().expect("each allowed group has a response"),
+            };
+            (group, reply)
+        })
     }
 
     /// Lists the groups that this broker coordinates and that match the filters.
@@ -309,6 +341,7 @@ fn required_operation(requested: &GroupRequest) -> Operation {
         | GroupRequest::DescribeShare(_)
         | GroupRequest::DescribeStreams(_)
         | GroupRequest::DescribeShareOffsets(_)
+        | GroupRequest::DescribeEach(..)
         | GroupRequest::InspectMembers { .. }
         | GroupRequest::List(_) => Operation::Describe,
         GroupRequest::Delete(_)

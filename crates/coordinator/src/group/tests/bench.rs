@@ -71,6 +71,7 @@ pub(super) fn error_of(reply: &GroupReply) -> ErrorCode {
             _ => reply.error_code,
         },
         GroupReply::Describe(reply) => reply.error_code,
+        GroupReply::DescribeEach(replies) => error_of(&replies[0]).code(),
         GroupReply::List(Ok(_))
         | GroupReply::Import(Ok(_))
         | GroupReply::InspectMembers(Ok(_))
@@ -553,6 +554,7 @@ fn check_barrier(response: &DeferredGroupResponse) {
         | GroupReply::CommitOffsets(_)
         | GroupReply::CommitInTransaction(_) => error_of(&response.reply) == ErrorCode::None,
         GroupReply::Heartbeat(_) | GroupReply::NoteLogStarts => false,
+        GroupReply::DescribeEach(_) => true,
         GroupReply::Leave(_)
         | GroupReply::FetchOffsets(_)
         | GroupReply::DeleteOffsets(_)
@@ -597,6 +599,7 @@ fn encode(reply: &GroupReply, version: i16) {
         GroupReply::Describe(reply) => DescribeGroupsResponse::default()
             .with_groups(vec![reply])
             .encode(&mut bytes, version),
+        GroupReply::DescribeEach(replies) => return replies.iter().for_each(|reply| encode(reply, version)),
         GroupReply::List(reply) => ListGroupsResponse::default()
             .with_groups(reply.unwrap_or_default())
             .encode(&mut bytes, version),

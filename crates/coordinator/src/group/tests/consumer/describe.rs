@@ -1,6 +1,8 @@
 //! How consumer groups are listed and described.
 
-use kafka_protocol::messages::{ListGroupsRequest, consumer_group_describe_response::DescribedGroup};
+use kafka_protocol::messages::{
+    GroupId, ListGroupsRequest, consumer_group_describe_response::DescribedGroup,
+};
 use protocol::ErrorCode;
 
 use super::{beats, bench, joins, owns, two_members};
@@ -13,6 +15,25 @@ fn describe(bench: &mut Bench, group: &str) -> DescribedGroup {
     match bench.ask(1, GroupRequest::DescribeConsumer(text(group).into())) {
         GroupReply::DescribeConsumer(group) => group,
         other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn groups_that_are_described_together_get_their_own_responses() {
+    let mut bench = bench();
+    bench.beat(joins("a", &["t"]));
+    let groups = ["", "g", "absent"].map(|group| GroupId(text(group)));
+    for (kind, version) in [
+        (GroupKind::Classic, 6),
+        (GroupKind::Consumer, 1),
+        (GroupKind::Share, 1),
+        (GroupKind::Streams, 0),
+    ] {
+        let alone = groups
+            .clone()
+            .map(|group| bench.ask(version, GroupRequest::describe(kind, group)));
+        let together = bench.ask(version, GroupRequest::DescribeEach(kind, groups.to_vec()));
+        assert_eq!(together, GroupReply::DescribeEach(alone.to_vec()));
     }
 }
 
