@@ -1,7 +1,7 @@
 //! The broker and leader metadata advertised to one listener's clients.
 
 use kafka_protocol::messages::BrokerId as WireBrokerId;
-use metadata::{BrokerRegistration, PartitionRegistration};
+use metadata::{BrokerRegistration, Endpoint, PartitionRegistration};
 use protocol::{BrokerId, ErrorCode, LeaderEpoch};
 
 use broker::service::ClusterNodesView;
@@ -15,12 +15,16 @@ pub(crate) struct NodeAddress {
     pub(crate) rack: Option<String>,
 }
 
-/// The broker's address on `listener`, if it has one.
-pub(crate) fn address(broker: &BrokerRegistration, listener: &str) -> Option<NodeAddress> {
-    let endpoint = broker
+fn endpoint<'a>(broker: &'a BrokerRegistration, listener: &str) -> Option<&'a Endpoint> {
+    broker
         .endpoints
         .iter()
-        .find(|endpoint| endpoint.listener == listener)?;
+        .find(|endpoint| endpoint.listener == listener)
+}
+
+/// The broker's address on `listener`, if it has one.
+pub(crate) fn address(broker: &BrokerRegistration, listener: &str) -> Option<NodeAddress> {
+    let endpoint = endpoint(broker, listener)?;
     Some(NodeAddress {
         id: broker.id,
         host: endpoint.host.clone(),
@@ -62,10 +66,8 @@ pub(crate) fn partition(
     let live = |id: BrokerId| nodes.get(id).filter(|broker| !broker.fenced);
     let leader = match partition.leader.and_then(live) {
         None => Err(ErrorCode::LeaderNotAvailable),
-        Some(broker) => match address(broker, listener) {
-            None => Err(ErrorCode::ListenerNotFound),
-            Some(address) => Ok(address.id),
-        },
+        Some(broker) if endpoint(broker, listener).is_none() => Err(ErrorCode::ListenerNotFound),
+        Some(broker) => Ok(broker.id),
     };
     let offline_replicas = partition
         .replicas
