@@ -93,19 +93,22 @@ pub fn put_record<'a>(
     (key, value): KeyValue<'_>,
     headers: impl IntoIterator<Item = HeaderField<'a>, IntoIter: ExactSizeIterator>,
 ) {
-    let headers = headers.into_iter();
-    let mut body = vec![0_u8];
-    put_varint(&mut body, timestamp_delta);
-    put_varint(&mut body, offset_delta);
-    put_nullable(&mut body, key);
-    put_nullable(&mut body, value);
-    put_varint(&mut body, headers.len() as i64);
+    let (headers, start) = (headers.into_iter(), out.len());
+    out.push(0);
+    put_varint(out, timestamp_delta);
+    put_varint(out, offset_delta);
+    put_nullable(out, key);
+    put_nullable(out, value);
+    put_varint(out, headers.len() as i64);
     for (key, value) in headers {
-        put_nullable(&mut body, Some(key));
-        put_nullable(&mut body, value);
+        put_nullable(out, Some(key));
+        put_nullable(out, value);
     }
-    put_varint(out, body.len() as i64);
-    out.extend_from_slice(&body);
+    // The length is known last, but goes first.
+    let end = out.len();
+    put_varint(out, (end - start) as i64);
+    let length_bytes = out.len() - end;
+    out[start..].rotate_right(length_bytes);
 }
 
 fn put_nullable(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
