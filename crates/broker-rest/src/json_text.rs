@@ -1,5 +1,7 @@
 //! Work on JSON text that must not change its numbers or the order of its members. `serde_json` validates the text.
 
+use std::borrow::Cow;
+
 /// Tracks whether the bytes of a JSON text belong to a string.
 #[derive(Debug, Default)]
 struct StringTracker {
@@ -18,13 +20,17 @@ impl StringTracker {
 
 /// Removes the whitespace between the tokens of valid JSON, and the escapes that its strings do not need. JSON libraries
 /// differ in both, and equal keys must have equal bytes.
-pub(crate) fn compact(text: &str) -> Vec<u8> {
-    let (bytes, mut strings) = (schemas::minify(text).into_bytes(), StringTracker::default());
+pub(crate) fn compact(text: &str) -> Cow<'_, [u8]> {
+    let bytes: Cow<'_, [u8]> = match schemas::minify(text) {
+        Cow::Borrowed(text) => text.as_bytes().into(),
+        Cow::Owned(text) => text.into_bytes().into(),
+    };
     if !bytes.contains(&b'\\') {
         return bytes;
     }
     let (mut plain, mut start) = (Vec::with_capacity(bytes.len()), 0);
-    for byte in bytes {
+    let mut strings = StringTracker::default();
+    for &byte in bytes.iter() {
         plain.push(byte);
         if !strings.is_in_string(byte) {
             start = plain.len() - 1;
@@ -36,7 +42,7 @@ pub(crate) fn compact(text: &str) -> Vec<u8> {
             serde_json::to_writer(&mut plain, &string).expect("writing to memory does not fail");
         }
     }
-    plain
+    plain.into()
 }
 
 /// A stream has something other than an object at its top level.
@@ -88,7 +94,7 @@ mod tests {
     #[test]
     fn compacting_keeps_strings_digits_and_order() {
         assert_eq!(
-            compact("{ \"b \\\" \\\\\" : 1.10,\r\n\t\"a\": [ 1e400 ] }"),
+            &*compact("{ \"b \\\" \\\\\" : 1.10,\r\n\t\"a\": [ 1e400 ] }"),
             br#"{"b \" \\":1.10,"a":[1e400]}"#
         );
     }

@@ -1,5 +1,6 @@
 //! JSON helpers for schemas and payloads.
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 
 use serde_json::Value;
@@ -220,10 +221,11 @@ pub(crate) fn heap_bytes(value: &Value) -> usize {
 }
 
 /// Removes the whitespace between the tokens of valid JSON, and keeps the order of its members.
-pub fn minify(text: &str) -> String {
-    let (mut minified, mut kept_from, mut at) = (String::with_capacity(text.len()), 0, 0);
+pub fn minify(text: &str) -> Cow<'_, str> {
+    let (mut minified, mut kept_from, mut at) = (String::new(), 0, 0);
     while let Some(&byte) = text.as_bytes().get(at) {
         if byte.is_ascii_whitespace() {
+            minified.reserve(text.len() - kept_from);
             minified.push_str(&text[kept_from..at]);
             kept_from = at + 1;
         }
@@ -233,7 +235,10 @@ pub fn minify(text: &str) -> String {
             1
         };
     }
-    minified + &text[kept_from..]
+    if kept_from == 0 {
+        return text.into();
+    }
+    (minified + &text[kept_from..]).into()
 }
 
 /// Replaces the `/* */` and `//` comments outside of strings with whitespace. An unterminated comment is kept.

@@ -104,7 +104,7 @@ impl ParsedSchema {
             Format::Protobuf(schema) => schema.print(normalize),
             Format::Avro(schema) if normalize => schema.normalized().to_owned(),
             Format::Json(schema) if normalize => schema.normalized(),
-            Format::Avro(_) | Format::Json(_) => json::minify(source),
+            Format::Avro(_) | Format::Json(_) => json::minify(source).into_owned(),
         }
     }
 
@@ -212,7 +212,7 @@ impl ParsedSchema {
                 let text: &serde_json::value::RawValue =
                     serde_json::from_slice(body).map_err(json::not_json)?;
                 json::Outline::of(text.get()).check_depth()?;
-                Ok(json::minify(text.get()))
+                Ok(json::minify(text.get()).into_owned())
             }
         }
     }
@@ -340,10 +340,9 @@ impl ParsedSchema {
                 ));
             }
             Format::Avro(schema) => {
-                let outline = json::Outline::of(text);
-                if !schema.encode_while_parsing(text, outline, style, &mut payload) {
+                if !schema.encode_while_parsing(text, style, &mut payload) {
                     schema.encode(
-                        &json::parse_unambiguous(text, outline)?,
+                        &json::parse_unambiguous(text, json::Outline::of(text))?,
                         text,
                         style,
                         &mut payload,

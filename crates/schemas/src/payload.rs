@@ -28,16 +28,20 @@ impl RecordPart {
 
     /// The part's subject under the default naming strategy.
     pub fn subject(self, topic: &str) -> String {
-        format!("{topic}-{self}")
+        [topic, "-", self.name()].concat()
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Key => "key",
+            Self::Value => "value",
+        }
     }
 }
 
 impl fmt::Display for RecordPart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Key => "key",
-            Self::Value => "value",
-        })
+        f.write_str(self.name())
     }
 }
 

@@ -15,7 +15,7 @@ use uuid::Uuid;
 const SMALL_BYTES: usize = 2 << 10;
 const REQUESTS_PER_TASK: usize = 128;
 
-type EncodingResult = Result<Vec<Result<Vec<u8>, String>>, RegistryError>;
+type EncodingResult = Result<Vec<Result<Bytes, String>>, RegistryError>;
 type WaitingRequest = (Vec<Bytes>, oneshot::Sender<EncodingResult>);
 /// A subject, and a schema's id and GUID.
 type SchemaKey = (Arc<str>, i32, Uuid);

@@ -6,6 +6,7 @@ pub(crate) mod stream;
 pub(crate) mod v2;
 mod v3;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,7 +57,7 @@ struct JsonHeader {
 fn convert_headers(headers: Option<HeaderList>) -> RestResult<Vec<RecordHeader>> {
     let convert = |JsonHeader { key, value }| {
         let value = value
-            .map(|text| decode_base64(&text))
+            .map(|text| decode_base64(&text).map(Bytes::from))
             .transpose()
             .map_err(|error| error.at(format!("header {key:.60}")))?;
         Ok(RecordHeader { key, value })
@@ -64,20 +65,18 @@ fn convert_headers(headers: Option<HeaderList>) -> RestResult<Vec<RecordHeader>>
     headers.into_iter().flat_map(|list| list.0).map(convert).collect()
 }
 
-fn decode_base64(text: &str) -> RestResult<Bytes> {
+fn decode_base64(text: &str) -> RestResult<Vec<u8>> {
     // The `base64` command wraps its lines.
     let decoded = BASE64
         .decode(text)
         .or_else(|_| BASE64.decode(text.replace(['\r', '\n'], "")));
-    decoded
-        .map(Bytes::from)
-        .map_err(|error| RestErrorCode::BadRequest.error(format!("\"{text:.60}\" is not Base64: {error}")))
+    decoded.map_err(|error| RestErrorCode::BadRequest.error(format!("\"{text:.60}\" is not Base64: {error}")))
 }
 
 /// The bytes of a key or a value. In a format with a schema, they are still JSON.
-fn convert_data(format: EmbeddedFormat, data: &RawValue) -> RestResult<Bytes> {
+fn convert_data(format: EmbeddedFormat, data: &RawValue) -> RestResult<Cow<'_, [u8]>> {
     if format != EmbeddedFormat::Binary {
-        return Ok(json_text::compact(data.get()).into());
+        return Ok(json_text::compact(data.get()));
     }
     let text: String = serde_json::from_str(data.get()).map_err(|_| {
         RestErrorCode::BadRequest.error(
@@ -85,7 +84,7 @@ fn convert_data(format: EmbeddedFormat, data: &RawValue) -> RestResult<Bytes> {
              in v2, or the type JSON in v3.",
         )
     })?;
-    decode_base64(&text)
+    decode_base64(&text).map(Cow::Owned)
 }
 
 fn part_of(record: &mut NewRecord, part: RecordPart) -> &mut Option<Bytes> {

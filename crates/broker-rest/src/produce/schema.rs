@@ -152,13 +152,13 @@ pub(super) async fn encode(
         let (task, later) = texts.split_at(fitting.count().max(1));
         for payload in queue.encode(encoder, task).await? {
             *room = room
-                .checked_sub(payload.as_ref().map_or(0, Vec::len))
+                .checked_sub(payload.as_ref().map_or(0, Bytes::len))
                 .ok_or_else(|| {
                     RestErrorCode::TooLarge.error(format!(
                         "The encoded records exceed {ENCODED_BYTES} bytes. Split the request."
                     ))
                 })?;
-            payloads.push(payload.map(Bytes::from).map_err(|reason| {
+            payloads.push(payload.map_err(|reason| {
                 RestErrorCode::Conversion
                     .error(format!("it does not fit schema {}: {reason}", encoder.version.id))
             }));

@@ -1,6 +1,8 @@
 //! v2's produce request. All records are converted before any is written, and the status is 200 only if all were written,
 //! because log shippers do not read the errors inside a response.
 
+use std::borrow::Cow;
+
 use axum::http::StatusCode;
 use broker::service::CallerScopedBrokerService;
 use broker_api::records::REQUEST_RECORDS;
@@ -63,17 +65,21 @@ struct ParsedRequest {
     schemas: Vec<(RecordPart, SchemaSelector)>,
 }
 
-fn parse(body: &[u8], format: EmbeddedFormat, partition: Option<i32>) -> RestResult<ParsedRequest> {
+fn parse(body: &Bytes, format: EmbeddedFormat, partition: Option<i32>) -> RestResult<ParsedRequest> {
     let request: JsonRequest<'_> = fields::parse(body)?;
     if request.records.0.is_empty() {
         return Err(
             RestErrorCode::Unprocessable.error("The request needs at least one record in \"records\".")
         );
     }
+    let share = |data: Cow<'_, [u8]>| match data {
+        Cow::Borrowed(part) => body.slice_ref(part),
+        Cow::Owned(converted) => converted.into(),
+    };
     let mut records = Vec::with_capacity(request.records.0.len());
     for (index, record) in request.records.0.into_iter().enumerate() {
         let convert = |data: Option<&RawValue>, part: RecordPart| {
-            data.map(|data| convert_data(format, data))
+            data.map(|data| convert_data(format, data).map(share))
                 .transpose()
                 .map_err(|error| error.at(format!("records[{index}].{part}")))
         };

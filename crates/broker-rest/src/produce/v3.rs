@@ -108,9 +108,9 @@ impl PendingRecord {
         let Some(data) = json.data else { return Ok(()) };
         let name = json.r#type.unwrap_or_default().to_ascii_uppercase();
         let format = EmbeddedFormat::by_name(&name);
-        let bytes = match (format, name.as_str()) {
-            (Some(format), _) => convert_data(format, data)?,
-            (None, "") => convert_data(EmbeddedFormat::Json, data)?,
+        let bytes: Bytes = match (format, name.as_str()) {
+            (Some(format), _) => convert_data(format, data)?.into_owned().into(),
+            (None, "") => convert_data(EmbeddedFormat::Json, data)?.into_owned().into(),
             (None, "STRING") => serde_json::from_str::<String>(data.get())
                 .map_err(|_| invalid("the type STRING needs a string as data."))?
                 .into(),

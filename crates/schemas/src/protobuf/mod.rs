@@ -23,7 +23,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use prost::Message;
 use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto};
-use prost_reflect::{Cardinality, DynamicMessage, FileDescriptor, Kind, ReflectMessage, Value};
+use prost_reflect::{
+    Cardinality, DynamicMessage, FileDescriptor, Kind, MessageDescriptor, ReflectMessage, Value,
+};
 use protox::Compiler;
 use protox::file::File;
 
@@ -45,6 +47,8 @@ const NO_EDITIONS: &str = "Protobuf editions are not supported; use the syntax p
 #[derive(Clone, Debug)]
 pub(crate) struct ProtobufSchema {
     file: FileDescriptor,
+    /// The top-level messages. `file` would look each one up by its name, for every record.
+    messages: Vec<MessageDescriptor>,
     /// Whether the client knows the entry messages of maps, and so counts them in its message indexes.
     counts_map_entries: bool,
     /// Whether the source is a descriptor, and not text.
@@ -128,7 +132,7 @@ impl ProtobufSchema {
         for entry in file
             .parent_pool()
             .all_messages()
-            .filter(prost_reflect::MessageDescriptor::is_map_entry)
+            .filter(MessageDescriptor::is_map_entry)
         {
             let [key, value] = [1, 2].map(|number| {
                 entry
@@ -149,6 +153,7 @@ impl ProtobufSchema {
             }
         }
         Ok(Self {
+            messages: file.messages().collect(),
             file,
             counts_map_entries: text.contains("map_entry") || is_descriptor,
             is_descriptor,

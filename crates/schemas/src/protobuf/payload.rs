@@ -192,7 +192,7 @@ impl ProtobufSchema {
             .ok()
             .filter(|&count| count <= PROTOBUF_DEPTH)?;
         let mut index = || usize::try_from(read_zigzag(body)?).ok();
-        let mut message = self.file.messages().nth(if count == 0 { 0 } else { index()? })?;
+        let mut message = self.messages.get(if count == 0 { 0 } else { index()? })?.clone();
         for _ in 1..count {
             let index = index()?;
             let is_message = |nested: &MessageDescriptor| !nested.is_map_entry();
@@ -241,7 +241,7 @@ impl ProtobufSchema {
     /// The message with this name, or else the first one.
     pub(super) fn message_named(&self, name: Option<&str>) -> Result<MessageDescriptor, String> {
         Ok(match name {
-            None => self.file.messages().next().ok_or("the schema has no message")?,
+            None => self.messages.first().ok_or("the schema has no message")?.clone(),
             Some(name) => {
                 let names = [format!("{}.{name}", self.file.package_name()), name.to_owned()];
                 let found = names
@@ -308,7 +308,7 @@ impl ProtobufSchema {
             Some(parent) => self
                 .indexed_children(&parent)
                 .position(|nested| nested == message),
-            None => self.file.messages().position(|other| other == message),
+            None => self.messages.iter().position(|other| *other == message),
         });
         let mut indexes = indexes
             .collect::<Option<Vec<_>>>()

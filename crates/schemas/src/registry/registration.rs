@@ -77,7 +77,7 @@ impl Registry {
             definition.schema = crate::json::without_comments(&definition.schema);
         }
         // Another registry may have accepted a text that breaks this one's rules. Its producers must keep working.
-        let minified = crate::json::minify(&definition.schema);
+        let minified = crate::json::minify(&definition.schema).into_owned();
         let is_stored = self.versions_of(subject, false).any(|known| {
             known.definition.schema_type == definition.schema_type
                 && [&definition.schema, &minified].contains(&&known.definition.schema)
@@ -159,7 +159,7 @@ impl Registry {
         }
         let is_json = wanted.schema_type != SchemaType::Protobuf
             && serde_json::from_str::<IgnoredAny>(&wanted.schema).is_ok();
-        let minified = is_json.then(|| crate::json::minify(&wanted.schema));
+        let minified = is_json.then(|| crate::json::minify(&wanted.schema).into_owned());
         let versions = self.versions_of(subject, false).rev().filter(|version| {
             let known = &*version.definition;
             (known.schema == wanted.schema || Some(&known.schema) == minified.as_ref())

@@ -8,6 +8,7 @@ mod results;
 use std::cell::{Cell, RefCell};
 
 use prost::Message;
+use prost::bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -146,7 +147,7 @@ impl SchemaSource {
         each: fn(ConvertedPayload) -> T,
     ) -> Result<Vec<T>, RegistryError> {
         let response = runner.run(self, &SchemaTask(kind), &payloads.concat())?;
-        let converted = ConvertedPayloads::decode(&response[..]).map_err(invalid_response)?;
+        let converted = ConvertedPayloads::decode(Bytes::from(response)).map_err(invalid_response)?;
         if converted.payloads.len() != payloads.len() {
             return Err(invalid_response("it has the wrong number of payloads"));
         }
@@ -236,7 +237,7 @@ impl SchemaSource {
         runner: &dyn TaskRunner,
         id: i32,
         texts: &[&[u8]],
-    ) -> Result<Vec<Result<Vec<u8>, String>>, RegistryError> {
+    ) -> Result<Vec<Result<Bytes, String>>, RegistryError> {
         let sizes = texts.iter().map(|text| text.len()).collect();
         self.convert(
             runner,

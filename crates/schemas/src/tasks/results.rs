@@ -2,6 +2,7 @@
 //! payload once more, which costs as much as converting it.
 
 use prost::Message;
+use prost::bytes::Bytes;
 
 use super::DecodedBody;
 
@@ -14,8 +15,8 @@ pub(super) struct ConvertedPayloads {
 
 #[derive(Message)]
 pub(super) struct ConvertedPayload {
-    #[prost(bytes = "vec", tag = "1")]
-    data: Vec<u8>,
+    #[prost(bytes = "bytes", tag = "1")]
+    data: Bytes,
     /// The reason why there is no data.
     #[prost(string, optional, tag = "2")]
     error: Option<String>,
@@ -37,7 +38,7 @@ impl From<Result<Vec<u8>, String>> for ConvertedPayload {
     fn from(result: Result<Vec<u8>, String>) -> Self {
         Self {
             error: result.as_ref().err().cloned(),
-            data: result.unwrap_or_default(),
+            data: result.unwrap_or_default().into(),
             ..Self::default()
         }
     }
@@ -56,7 +57,7 @@ impl From<DecodedBody> for ConvertedPayload {
 }
 
 impl ConvertedPayload {
-    pub(super) fn into_bytes(self) -> Result<Vec<u8>, String> {
+    pub(super) fn into_bytes(self) -> Result<Bytes, String> {
         self.error.map_or(Ok(self.data), Err)
     }
 
@@ -70,7 +71,7 @@ impl ConvertedPayload {
             times: times.unwrap_or_default(),
             json: self
                 .into_bytes()
-                .and_then(|json| String::from_utf8(json).map_err(|error| error.to_string())),
+                .and_then(|json| String::from_utf8(json.into()).map_err(|error| error.to_string())),
         }
     }
 }

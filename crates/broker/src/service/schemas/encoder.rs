@@ -54,7 +54,7 @@ impl CallerScopedBrokerService {
 
 impl RecordEncoder {
     /// Returns each text's payload, or the reason why it does not fit the schema. All texts share the limits of one task.
-    pub async fn encode(&self, texts: Vec<Bytes>) -> Result<Vec<Result<Vec<u8>, String>>, RegistryError> {
+    pub async fn encode(&self, texts: Vec<Bytes>) -> Result<Vec<Result<Bytes, String>>, RegistryError> {
         let (source, id) = (Arc::clone(&self.source), self.version.id);
         let encoded = self.workers.run(WorkerQueue::Encoding, move |runner| {
             let texts: Vec<&[u8]> = texts.iter().map(|text| &text[..]).collect();

@@ -21,14 +21,8 @@ use crate::payload::write_zigzag;
 use crate::streaming::{NextKey, give_up, put_in_order};
 
 impl AvroSchema {
-    /// Appends what [`Self::encode`] would, and returns true, or else leaves `out` unchanged. `outline` is that of `text`.
-    pub(crate) fn encode_while_parsing(
-        &self,
-        text: &str,
-        outline: Outline,
-        style: JsonStyle,
-        out: &mut Vec<u8>,
-    ) -> bool {
+    /// Appends what [`Self::encode`] would, and returns true, or else leaves `out` unchanged.
+    pub(crate) fn encode_while_parsing(&self, text: &str, style: JsonStyle, out: &mut Vec<u8>) -> bool {
         let is_decimal = |declared: &AvroType| {
             matches!(
                 declared,
@@ -40,11 +34,7 @@ impl AvroSchema {
                 }
             )
         };
-        // Only a decimal needs more digits than a parsed number has.
-        if !matches!(self.types[self.root], AvroType::Record { .. })
-            || outline.check_depth().is_err()
-            || (outline.may_round && self.types.iter().any(is_decimal))
-        {
+        if !matches!(self.types[self.root], AvroType::Record { .. }) {
             return false;
         }
         let start = out.len();
@@ -60,12 +50,22 @@ impl AvroSchema {
                 reads_times: false,
             },
             members: 0,
+            has_tree: false,
         };
         let mut parser = serde_json::Deserializer::from_str(text);
         let is_parsed =
             stream.next_value(self.root, 0).deserialize(&mut parser).is_ok() && parser.end().is_ok();
-        // Fewer members mean that a key was repeated.
-        let fits = is_parsed && stream.members == outline.members && out.len() <= DECODED_BYTES;
+        // Only a decimal needs more digits than a parsed number has.
+        let has_decimal = self.types.iter().any(is_decimal);
+        let is_faithful = || {
+            let outline = Outline::of(text);
+            // Fewer members mean that a key was repeated.
+            stream.members == outline.members
+                && outline.check_depth().is_ok()
+                && !(has_decimal && outline.may_round)
+        };
+        let fits =
+            is_parsed && (!(stream.has_tree || has_decimal) || is_faithful()) && out.len() <= DECODED_BYTES;
         if !fits {
             out.truncate(start);
         }
@@ -77,6 +77,9 @@ struct StreamingEncoder<'a> {
     encoder: AvroEncoder<'a>,
     /// The number of different members of the objects so far.
     members: usize,
+    /// Whether an object or an array was parsed as a whole. Only a second look at the text then shows a repeated key, or too
+    /// deep a nesting.
+    has_tree: bool,
 }
 
 impl<'a> StreamingEncoder<'a> {
@@ -107,11 +110,12 @@ impl<'de> DeserializeSeed<'de> for NextValue<'_, '_> {
         ) {
             let value = Value::deserialize(parser)?;
             self.stream.members += count_members(&value);
+            self.stream.has_tree |= value.is_object() || value.is_array();
             return encoder
                 .value(self.index, &value, self.depth)
                 .map_err(|_| give_up());
         }
-        if encoder.budget.spend(1).is_err() || self.depth > JSON_DEPTH {
+        if encoder.budget.spend(1).is_err() || self.depth >= JSON_DEPTH {
             return Err(give_up());
         }
         parser.deserialize_any(self)
@@ -204,6 +208,7 @@ mod tests {
     use proptest::sample::select;
 
     use crate::json::{Outline, parse_unambiguous};
+    use crate::limits::JSON_DEPTH;
     use crate::{JsonStyle, ParsedSchema, SchemaOrigin, SchemaSource, SchemaType};
 
     const SCHEMA: &str = r#"{"type":"record","name":"R","fields":[
@@ -226,7 +231,7 @@ mod tests {
         let parsed = ParsedSchema::from_source(&source).unwrap();
         let (schema, outline) = (parsed.avro().unwrap(), Outline::of(text));
         let (mut streamed, mut whole) = (vec![9], vec![9]);
-        let fits = schema.encode_while_parsing(text, outline, style, &mut streamed);
+        let fits = schema.encode_while_parsing(text, style, &mut streamed);
         assert!(fits || streamed == [9]);
         let encoded =
             parse_unambiguous(text, outline).and_then(|value| schema.encode(&value, text, style, &mut whole));
@@ -244,6 +249,21 @@ mod tests {
         ] {
             let (streamed, whole) = both(text, JsonStyle::Readable);
             assert!(streamed.is_some() && streamed == whole, "{text}");
+        }
+    }
+
+    #[test]
+    fn both_encoders_have_the_same_limit_on_nesting() {
+        for records in JSON_DEPTH / 2 - 2..JSON_DEPTH / 2 + 2 {
+            for innermost in ["", "{}", r#"{"m":{}}"#] {
+                let text = format!(
+                    "{}{innermost}{}",
+                    r#"{"r":["#.repeat(records),
+                    "]}".repeat(records)
+                );
+                let (streamed, whole) = both(&text, JsonStyle::Readable);
+                assert!(streamed.is_none() || streamed == whole, "{text}");
+            }
         }
     }
 

@@ -8,7 +8,7 @@ mod encode;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use prost_reflect::{Cardinality, DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 
@@ -24,7 +24,7 @@ pub(super) struct MessagePlans {
     /// The fields of each message, by ascending number.
     messages: Vec<Vec<FieldPlan>>,
     /// The position of each message in `messages`, by its full name.
-    positions: HashMap<String, usize>,
+    positions: BTreeMap<String, usize>,
 }
 
 #[derive(Clone, Debug)]
@@ -90,7 +90,7 @@ impl MessagePlans {
 }
 
 impl FieldPlan {
-    fn new(field: &FieldDescriptor, positions: &HashMap<String, usize>) -> Self {
+    fn new(field: &FieldDescriptor, positions: &BTreeMap<String, usize>) -> Self {
         let (kind, message, declared) = (
             field.kind(),
             field.parent_message(),
