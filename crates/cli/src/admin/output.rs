@@ -48,6 +48,11 @@ pub(super) fn size(bytes: u64, format: OutputFormat) -> Value {
     }
 }
 
+fn remove_hidden<T>(cells: &mut Vec<T>, hidden: &[bool]) {
+    let mut hidden = hidden.iter();
+    cells.retain(|_| hidden.next() != Some(&true));
+}
+
 /// A table of rows under headings. In JSON output, each key is the heading in lower case with spaces replaced by `_`.
 #[derive(Debug)]
 pub(crate) struct OutputTable {
@@ -70,14 +75,16 @@ impl OutputTable {
 
     /// Removes the columns that `hide` selects by their heading and by whether all their cells are null. JSON keeps all.
     pub(crate) fn hide_in_table(&mut self, format: OutputFormat, hide: impl Fn(&str, bool) -> bool) {
-        for column in (0..self.headings.len()).rev() {
-            let is_empty = self.rows.iter().all(|row| row[column].is_null());
-            if format == OutputFormat::Table && hide(self.headings[column], is_empty) {
-                self.headings.remove(column);
-                for row in &mut self.rows {
-                    row.remove(column);
-                }
-            }
+        if format != OutputFormat::Table {
+            return;
+        }
+        let is_empty = |column: usize| self.rows.iter().all(|row| row[column].is_null());
+        let hidden: Vec<bool> = (self.headings.iter().enumerate())
+            .map(|(column, heading)| hide(heading, is_empty(column)))
+            .collect();
+        remove_hidden(&mut self.headings, &hidden);
+        for row in &mut self.rows {
+            remove_hidden(row, &hidden);
         }
     }
 
@@ -188,6 +195,23 @@ mod tests {
         let json = rows().json();
         assert_eq!(json[0]["leader_epoch"], 3);
         assert_eq!(json[0]["isr"][1], 2);
+    }
+
+    #[test]
+    fn only_a_table_loses_its_hidden_columns() {
+        for (format, kept) in [
+            (OutputFormat::Table, &["b"][..]),
+            (OutputFormat::Json, &["a", "b", "c"]),
+        ] {
+            let mut rows = OutputTable::new(["a", "b", "c"]);
+            rows.push([Value::Null, "b".into(), "c".into()]);
+            rows.hide_in_table(format, |heading, is_empty| is_empty || heading == "c");
+            assert_eq!(rows.headings, kept);
+            assert_eq!(
+                rows.rows[0].last(),
+                kept.last().map(|&cell| Value::from(cell)).as_ref()
+            );
+        }
     }
 
     #[test]

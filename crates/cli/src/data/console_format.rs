@@ -3,6 +3,7 @@
 use anyhow::{Context, bail};
 use rdkafka::{Message, Timestamp};
 
+use super::decoding::DecodedRecord;
 use super::record_headers::readable_headers;
 
 /// The record fields that `kafka-console-consumer` prints, in the same order as Kafka's tool.
@@ -57,7 +58,7 @@ impl ConsoleFormat {
     }
 
     /// Writes a record as a line, without the line's end.
-    pub(super) fn write(&self, out: &mut Vec<u8>, record: &impl Message) {
+    pub(super) fn write(&self, out: &mut Vec<u8>, record: &impl Message, decoded: &DecodedRecord) {
         let or_null = |bytes: Option<&[u8]>| bytes.unwrap_or(self.null_literal.as_bytes()).to_vec();
         let timestamp = || match record.timestamp() {
             Timestamp::CreateTime(ms) => format!("CreateTime:{ms}").into_bytes(),
@@ -82,8 +83,8 @@ impl ConsoleFormat {
             self.offset
                 .then(|| format!("Offset:{}", record.offset()).into_bytes()),
             self.headers.then(headers),
-            self.key.then(|| or_null(record.key())),
-            self.value.then(|| or_null(record.payload())),
+            self.key.then(|| or_null(decoded.key_of(record))),
+            self.value.then(|| or_null(decoded.value_of(record))),
         ];
         for (index, field) in fields.into_iter().flatten().enumerate() {
             if index > 0 {

@@ -1,7 +1,6 @@
 //! `ottla consume --decode`: replaces keys and values that name a schema with their JSON.
 
 use rdkafka::Message;
-use rdkafka::message::{OwnedHeaders, OwnedMessage};
 use schemas::payload::RecordPart;
 
 use super::record_headers::readable_headers;
@@ -19,25 +18,18 @@ pub(super) struct DecodedRecord {
 }
 
 impl DecodedRecord {
-    /// The record with JSON in place of the decoded parts.
-    pub(super) fn applied_to(&self, record: &impl Message) -> OwnedMessage {
-        let bytes = |decoded: Option<&DecodedPart>, raw: Option<&[u8]>| {
-            decoded
-                .map(|decoded| decoded.json.as_bytes())
-                .or(raw)
-                .map(<[u8]>::to_vec)
-        };
-        OwnedMessage::new(
-            bytes(self.value.as_ref(), record.payload()),
-            bytes(self.key.as_ref(), record.key()),
-            record.topic().to_owned(),
-            record.timestamp(),
-            record.partition(),
-            record.offset(),
-            record.headers().map(|headers| {
-                readable_headers(Some(headers)).fold(OwnedHeaders::new(), OwnedHeaders::insert)
-            }),
-        )
+    /// The key's JSON, or else its bytes.
+    pub(super) fn key_of<'a>(&'a self, record: &'a impl Message) -> Option<&'a [u8]> {
+        self.key
+            .as_ref()
+            .map_or_else(|| record.key(), |key| Some(key.json.as_bytes()))
+    }
+
+    /// The value's JSON, or else its bytes.
+    pub(super) fn value_of<'a>(&'a self, record: &'a impl Message) -> Option<&'a [u8]> {
+        self.value
+            .as_ref()
+            .map_or_else(|| record.payload(), |value| Some(value.json.as_bytes()))
     }
 }
 

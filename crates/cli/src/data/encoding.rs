@@ -154,7 +154,7 @@ impl InputRecordEncoder {
             };
             // Without a schema id, null is a tombstone or a missing key. Base64 is already encoded.
             let json = match bytes {
-                Some(text) if is_text => Some(String::from_utf8_lossy(text).into_owned()),
+                Some(text) if is_text => Some(String::from_utf8(std::mem::take(text))?),
                 None if fields.schema_id.is_none() => None,
                 _ => fields.json,
             };

@@ -9,6 +9,7 @@ pub(super) struct InputLines<R> {
     input: R,
     max_bytes: u64,
     number: u64,
+    line: Vec<u8>,
 }
 
 impl<R: BufRead> InputLines<R> {
@@ -17,6 +18,7 @@ impl<R: BufRead> InputLines<R> {
             input,
             max_bytes,
             number: 0,
+            line: Vec::new(),
         }
     }
 
@@ -26,17 +28,17 @@ impl<R: BufRead> InputLines<R> {
     }
 
     /// Reads the next line, without its end.
-    pub(super) fn read(&mut self) -> anyhow::Result<Option<String>> {
+    pub(super) fn read(&mut self) -> anyhow::Result<Option<&str>> {
         self.number += 1;
-        let mut bytes = Vec::new();
+        self.line.clear();
         let mut limited = Read::take(&mut self.input, self.max_bytes + 1);
-        let length = limited.read_until(b'\n', &mut bytes);
+        let length = limited.read_until(b'\n', &mut self.line);
         ensure!(
             length.context("cannot read standard input")? as u64 <= self.max_bytes,
             "the line is longer than {} bytes: raise the limit with -X message.max.bytes=N",
             self.max_bytes
         );
-        let text = str::from_utf8(&bytes).ok().context(
+        let text = str::from_utf8(&self.line).ok().context(
             "the line is not UTF-8: convert the file, or write binary data as value_base64 with --input json",
         )?;
         let text = match text.strip_prefix('\u{feff}') {
@@ -44,7 +46,7 @@ impl<R: BufRead> InputLines<R> {
             _ => text,
         };
         let line = text.strip_suffix("\r\n").or_else(|| text.strip_suffix('\n'));
-        Ok((!text.is_empty()).then(|| line.unwrap_or(text).to_owned()))
+        Ok((!text.is_empty()).then_some(line.unwrap_or(text)))
     }
 }
 
@@ -54,7 +56,7 @@ mod tests {
 
     fn read_all(input: &[u8]) -> anyhow::Result<Vec<String>> {
         let mut lines = InputLines::new(input, 8);
-        std::iter::from_fn(|| lines.read().transpose()).collect()
+        std::iter::from_fn(|| lines.read().map(|line| line.map(str::to_owned)).transpose()).collect()
     }
 
     #[test]

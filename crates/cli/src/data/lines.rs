@@ -4,6 +4,7 @@ use anyhow::{Context, bail};
 use rdkafka::Message;
 use rdkafka::message::{Header, OwnedHeaders};
 
+use super::decoding::DecodedRecord;
 use super::record_headers::readable_headers;
 
 /// Whether lines are text or JSON.
@@ -115,7 +116,7 @@ impl LineFormat {
     }
 
     /// Writes a record as a line, without the line's end.
-    pub(super) fn write(&self, out: &mut Vec<u8>, record: &impl Message) {
+    pub(super) fn write(&self, out: &mut Vec<u8>, record: &impl Message, decoded: &DecodedRecord) {
         if self.headers {
             for (at, header) in readable_headers(record.headers()).enumerate() {
                 if at > 0 {
@@ -128,10 +129,10 @@ impl LineFormat {
             out.push(b'\t');
         }
         if let Some(separator) = &self.key_separator {
-            out.extend_from_slice(record.key().unwrap_or_default());
+            out.extend_from_slice(decoded.key_of(record).unwrap_or_default());
             out.extend_from_slice(separator.as_bytes());
         }
-        out.extend_from_slice(record.payload().unwrap_or_default());
+        out.extend_from_slice(decoded.value_of(record).unwrap_or_default());
     }
 }
 
@@ -156,7 +157,7 @@ mod tests {
         assert_eq!(record.key, Some("key".into()));
         assert_eq!(record.value, Some("value:with:colons".into()));
         let mut out = Vec::new();
-        format().write(&mut out, &record.to_message());
+        format().write(&mut out, &record.to_message(), &DecodedRecord::default());
         assert_eq!(out, line.as_bytes());
     }
 

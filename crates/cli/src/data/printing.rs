@@ -40,9 +40,9 @@ pub(super) enum RecordFormat {
 impl RecordFormat {
     fn write(&self, line: &mut Vec<u8>, message: &impl Message, decoded: &DecodedRecord) {
         match self {
-            Self::Line(format) => format.write(line, message),
-            Self::Console(format) => format.write(line, message),
-            Self::Template(template) => template.write(line, message),
+            Self::Line(format) => format.write(line, message, decoded),
+            Self::Console(format) => format.write(line, message, decoded),
+            Self::Template(template) => template.write(line, message, decoded),
             Self::Json => json_record::write(line, message, decoded),
         }
     }
@@ -121,12 +121,7 @@ impl PrintingConsumerContext {
         let mut printed = self.printed();
         let mut line = mem::take(&mut printed.line);
         line.clear();
-        if decoded.key.is_some() || decoded.value.is_some() {
-            self.format
-                .write(&mut line, &decoded.applied_to(message), decoded);
-        } else {
-            self.format.write(&mut line, message, decoded);
-        }
+        self.format.write(&mut line, message, decoded);
         if printed.to_terminal {
             line = printable_record(&line).into_bytes();
         }

@@ -362,7 +362,7 @@ impl ProduceArgs {
         match input {
             Input::Lines(lines) => {
                 while let Some(line) = lines.read()? {
-                    if let Some(record) = self.parse(&line, encoder)? {
+                    if let Some(record) = self.parse(line, encoder)? {
                         return Ok(Some(record));
                     }
                 }

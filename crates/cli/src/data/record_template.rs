@@ -4,6 +4,7 @@ use std::str::FromStr;
 
 use rdkafka::Message;
 
+use super::decoding::DecodedRecord;
 use super::record_headers::readable_headers;
 
 const PLACEHOLDERS: &str = "%t topic, %p partition, %o offset, %T timestamp, %k key, %K key size, %h headers, %s value, \
@@ -84,7 +85,7 @@ fn escaped(letter: Option<char>) -> Result<char, String> {
 
 impl RecordTemplate {
     /// Writes a record without the line's end. A null key or value is printed as `NULL`, and its size is -1.
-    pub(super) fn write(&self, out: &mut Vec<u8>, record: &impl Message) {
+    pub(super) fn write(&self, out: &mut Vec<u8>, record: &impl Message, decoded: &DecodedRecord) {
         let size = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len() as i64);
         for part in &self.0 {
             match *part {
@@ -95,11 +96,11 @@ impl RecordTemplate {
                 TemplatePart::Partition => write_number(out, record.partition().into()),
                 TemplatePart::Offset => write_number(out, record.offset()),
                 TemplatePart::Timestamp => write_number(out, record.timestamp().to_millis().unwrap_or(-1)),
-                TemplatePart::Key => write_nullable(out, record.key()),
-                TemplatePart::KeySize => write_number(out, size(record.key())),
+                TemplatePart::Key => write_nullable(out, decoded.key_of(record)),
+                TemplatePart::KeySize => write_number(out, size(decoded.key_of(record))),
                 TemplatePart::Headers => write_headers(out, record),
-                TemplatePart::Value => write_nullable(out, record.payload()),
-                TemplatePart::ValueSize => write_number(out, size(record.payload())),
+                TemplatePart::Value => write_nullable(out, decoded.value_of(record)),
+                TemplatePart::ValueSize => write_number(out, size(decoded.value_of(record))),
             }
         }
     }
@@ -140,7 +141,9 @@ mod tests {
         let (key, timestamp) = (Some(b"id".to_vec()), Timestamp::CreateTime(1000));
         let tombstone = OwnedMessage::new(None, key, "orders".to_owned(), timestamp, 2, 7, Some(headers));
         let mut out = Vec::new();
-        template.parse::<RecordTemplate>()?.write(&mut out, &tombstone);
+        template
+            .parse::<RecordTemplate>()?
+            .write(&mut out, &tombstone, &DecodedRecord::default());
         Ok(String::from_utf8(out).expect("text"))
     }
 

@@ -41,6 +41,14 @@ pub(super) fn print(
         "awaiting redrive",
         "left over",
     ]);
+    // A table hides these long cells, so they are not copied for each partition.
+    let detail = |text: &str| {
+        if is_table {
+            Value::Null
+        } else {
+            or_none(text.to_owned())
+        }
+    };
     for (group, lag) in groups.iter().zip(measured) {
         let partitions = lag
             .partitions
@@ -87,9 +95,9 @@ pub(super) fn print(
                     .map(|member| member.client_host.trim_start_matches('/'))
                     .into(),
                 trend(lag.trend()).into(),
-                or_none(diagnosis.title.clone()),
-                or_none(diagnosis.explanation.clone()),
-                or_none(diagnosis.next_step.clone()),
+                detail(&diagnosis.title),
+                detail(&diagnosis.explanation),
+                detail(&diagnosis.next_step),
                 partition.map(|found| found.expired).into(),
                 partition.map(|found| found.given_up).into(),
                 partition
