@@ -15,6 +15,11 @@ pub(crate) const MIN_REQUEST_BYTES: u64 = 32 << 10;
 /// With fewer bytes before it, a sync's duration is the disk's latency rather than the time in its queue.
 pub(crate) const UNLOADED_BYTES: u64 = 128 << 10;
 
+/// The range of the bytes that one background sync stores on average. Smaller syncs would use up a volume's requests, and no disk
+/// gains from larger ones.
+const WRITE_BEHIND_BYTES: (f64, f64) = (MIB / 4.0, 2.0 * MIB);
+const MIB: f64 = (1 << 20) as f64;
+
 /// The horizon of a disk whose latency is negligible.
 const MIN_HORIZON: Duration = Duration::from_millis(100);
 /// A byte waits for the running sync and then for its own, and each can need two requests in a row. A horizon of this many
@@ -152,6 +157,8 @@ pub(crate) struct DiskModel {
     latencies: RecentDurations,
     /// The same without such results. On some file systems, a sync of records takes much longer than a probe.
     unloaded_syncs: RecentDurations,
+    /// The time that the last syncs with a queue took for each MiB in it.
+    times_per_mib: RecentDurations,
     /// The mean seconds for which syncs have recently waited for something other than the latency and the writes.
     delay: f64,
     /// All requests. Its period is the horizon.
@@ -183,6 +190,7 @@ impl DiskModel {
             last_sync_end: now,
             latencies: RecentDurations::default(),
             unloaded_syncs: RecentDurations::default(),
+            times_per_mib: RecentDurations::default(),
             delay: 0.0,
             transferred: over(MIN_HORIZON),
             recent: traffic(RECENT),
@@ -218,6 +226,9 @@ impl DiskModel {
             self.latencies.push(took);
             self.unloaded_syncs.push(took);
             self.update_horizon();
+        }
+        if queued > UNLOADED_BYTES as f64 {
+            self.times_per_mib.push(took.mul_f64(MIB / queued));
         }
         let unloaded = self.unloaded_syncs.median().max(2 * self.latency());
         let explained = unloaded.as_secs_f64() + queued / self.recent.total(now).max(1.0);
@@ -295,6 +306,16 @@ impl DiskModel {
     pub(crate) fn bound(&self, now: Instant) -> u64 {
         let transferred = self.transferred.at(now) * self.transferred.period.as_secs_f64();
         MIN_BOUND.saturating_add(transferred as u64).min(MAX_BOUND)
+    }
+
+    /// The journaled bytes after which a log is synced in the background. Group commits queue behind that sync, so it should
+    /// not take longer than the horizon.
+    pub(crate) fn write_behind_bytes(&self) -> u64 {
+        let mibs = self
+            .transferred
+            .period
+            .div_duration_f64(self.times_per_mib.median());
+        (mibs * MIB).clamp(WRITE_BEHIND_BYTES.0, WRITE_BEHIND_BYTES.1) as u64
     }
 
     /// The bytes per second that cold reads may take now.

@@ -106,3 +106,17 @@ fn readers_are_not_blamed_for_syncs_that_were_as_slow_without_them() {
     assert!(allowance_after(50) > 1000.0);
     assert!(allowance_after(200) < 25.0);
 }
+
+#[test]
+fn a_background_sync_stores_what_a_slow_disk_does_within_its_horizon() {
+    let kib = |sync_ms, interval_ms, mb_per_s| {
+        let (model, _) = after_syncs(sync_ms, interval_ms, mb_per_s, 5);
+        model.write_behind_bytes() >> 10
+    };
+    assert_eq!(
+        [1, 5, 15, 125].map(|mb_per_s| kib(200, 200, mb_per_s)),
+        [256, 488, 1464, 2048]
+    );
+    assert_eq!(kib(1, 200, 1), 2048, "a light load on a fast disk");
+    assert_eq!(kib(50, 50, 1), 2048, "only small syncs");
+}

@@ -287,7 +287,11 @@ impl GroupCommitQueue {
             }
         }
         FLUSH_REQUESTS.increment(durable.len() as u64);
-        let large = durable.iter().filter(|request| request.log.claim_write_behind());
+        let volume = self.journal.write_limiter().logs_volume();
+        let average = volume.model.lock().write_behind_bytes();
+        let large = durable
+            .iter()
+            .filter(|request| request.log.claim_write_behind(average));
         direct.extend(large.map(|request| FlushRequest {
             log: Arc::clone(&request.log),
             listener: Arc::new(NoopFlushListener),

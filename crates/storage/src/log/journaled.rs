@@ -31,10 +31,6 @@ use crate::journal::{Journal, MAX_ENTRY_BYTES, owner};
 use crate::log_config::LogConfig;
 use crate::segment::{Segment, SegmentSyncPoint, WriteBufferBudget};
 
-/// The average number of journaled bytes after which a log is flushed without waiting for a checkpoint. A larger sync
-/// would delay the group commits that queue behind it on the disk.
-const WRITE_BEHIND_BYTES: u64 = 2 << 20;
-
 /// The unflushed bytes of one log from which appends wait for the disk instead of using memory.
 const MAX_UNFLUSHED_BYTES: u64 = 1 << 20;
 
@@ -167,15 +163,12 @@ impl Log {
         self.journal.journaled_bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether the log has enough journaled bytes for a flush in the background, which the caller must then request.
-    pub(crate) fn claim_write_behind(&self) -> bool {
+    /// Whether the log has about `average` journaled bytes. The caller must then request a flush in the background.
+    pub(crate) fn claim_write_behind(&self, average: u64) -> bool {
         let bytes = self.journaled_bytes();
         // A hash of the token spreads out the flushes of logs that grow at the same rate.
-        let limit = |token: JournalToken| {
-            WRITE_BEHIND_BYTES / 2 + token.0.wrapping_mul(0x9e37_79b9) % WRITE_BEHIND_BYTES
-        };
-        let is_due =
-            bytes >= WRITE_BEHIND_BYTES / 2 && self.token().is_some_and(|token| bytes >= limit(token));
+        let limit = |token: JournalToken| average * (128 + token.0.wrapping_mul(0x9e37_79b9) % 256) / 256;
+        let is_due = bytes >= average / 2 && self.token().is_some_and(|token| bytes >= limit(token));
         if is_due {
             self.journal.journaled_bytes.store(0, Ordering::Relaxed);
         }
