@@ -22,6 +22,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const CYCLE: Duration = Duration::from_secs(20);
 /// A longer time between two rounds does not enlarge the second. That would make it slower, and the next one larger again.
 const MAX_COUNTED_INTERVAL: Duration = Duration::from_secs(3);
+/// A round may have this many logs after any interval, because it then takes its time for the disk's latency, and not for their number.
+const SMALL_ROUND: usize = 32;
 /// The most checkpoints that begin in one round. Producers' syncs wait behind their requests.
 const MAX_PER_ROUND: usize = 128;
 /// The most time that a round's duration adds to the pause after it. A stall therefore postpones no checkpoint for long.
@@ -54,8 +56,8 @@ fn is_worth_a_checkpoint(backlog: CheckpointBacklog) -> bool {
 /// The logs whose checkpoints begin in this round. Spreading them over the cycle keeps the sum of the backlogs even. A busy
 /// disk has fewer rounds, so each takes as many logs as the `interval` since the last one is a part of the cycle.
 fn choose(mut candidates: Vec<Candidate>, interval: Duration) -> Vec<usize> {
-    let share = candidates.len() as f64 * interval.min(MAX_COUNTED_INTERVAL).div_duration_f64(CYCLE);
-    let count = (share.ceil() as usize).min(MAX_PER_ROUND);
+    let share = |time: Duration| (candidates.len() as f64 * time.div_duration_f64(CYCLE)).ceil() as usize;
+    let count = share(interval).min(share(MAX_COUNTED_INTERVAL).clamp(SMALL_ROUND, MAX_PER_ROUND));
     let in_segments = |log: &Candidate| log.backlog.bytes as f64 / log.backlog.segment_bytes as f64;
     let is_urgent = candidates.iter().map(in_segments).sum::<f64>() >= URGENT_SEGMENTS;
     candidates.retain(|log| !log.backlog.has_begun && (is_urgent || log.waited >= MAX_WAIT));
@@ -214,6 +216,12 @@ mod tests {
             assert!(idle_disk <= 20, "{logs} logs: {idle_disk} s");
             assert!(busy_disk <= 24, "{logs} logs on a busy disk: {busy_disk} s");
         }
+    }
+
+    #[test]
+    fn rare_rounds_do_not_lengthen_the_cycle_of_a_hundred_logs() {
+        let (backlog, _) = run_rounds(100, 60_000_000, 6, 8);
+        assert!(backlog <= 24, "{backlog} s");
     }
 
     #[test]
