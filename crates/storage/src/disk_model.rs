@@ -18,7 +18,7 @@ pub(crate) const UNLOADED_BYTES: u64 = 128 << 10;
 /// The range of the bytes that one background sync stores on average. Smaller syncs would use up a volume's requests, and no disk
 /// gains from larger ones.
 const WRITE_BEHIND_BYTES: (f64, f64) = (MIB / 4.0, 2.0 * MIB);
-const MIB: f64 = (1 << 20) as f64;
+const MIB: f64 = 1024.0 * 1024.0;
 
 /// The horizon of a disk whose latency is negligible.
 const MIN_HORIZON: Duration = Duration::from_millis(100);

@@ -22,6 +22,8 @@ use crate::segment::FileWrite;
 const DEFER_AFTER_GROUPS: u32 = 200;
 /// The longest that a group waits for room in a full journal.
 const MAX_WAIT_FOR_ROOM: Duration = Duration::from_millis(500);
+/// The most background syncs that one group commit starts. A stall lowers their size for a moment, and every log would then be due.
+const MAX_WRITE_BEHINDS: usize = 16;
 
 /// The requests for one journal.
 pub(super) struct GroupCommitQueue {
@@ -292,7 +294,7 @@ impl GroupCommitQueue {
         let large = durable
             .iter()
             .filter(|request| request.log.claim_write_behind(average));
-        direct.extend(large.map(|request| FlushRequest {
+        direct.extend(large.take(MAX_WRITE_BEHINDS).map(|request| FlushRequest {
             log: Arc::clone(&request.log),
             listener: Arc::new(NoopFlushListener),
         }));

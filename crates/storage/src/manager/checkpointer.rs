@@ -20,7 +20,8 @@ use crate::log::{CheckpointBacklog, Log};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The time in which all growing logs can get a checkpoint.
 const CYCLE: Duration = Duration::from_secs(20);
-/// A longer time between two rounds does not enlarge the second. That would make it slower, and the next one larger again.
+/// A longer time between two rounds does not enlarge the second beyond [`SMALL_ROUND`]. That would make it slower, and the
+/// next one larger again.
 const MAX_COUNTED_INTERVAL: Duration = Duration::from_secs(3);
 /// A round may have this many logs after any interval, because it then takes its time for the disk's latency, and not for their number.
 const SMALL_ROUND: usize = 32;
