@@ -25,7 +25,7 @@ pub(super) async fn each<T>(calls: impl Iterator<Item = impl Future<Output = T>>
 
 /// Removes repeated entries. Otherwise a small request could have a large group described many times.
 pub(super) fn distinct<T: Clone + Eq + Hash>(mut groups: Vec<T>) -> impl Iterator<Item = T> {
-    let mut named = HashSet::with_capacity(groups.len());
+    let mut named = HashSet::new();
     groups.retain(|group| named.insert(group.clone()));
     groups.into_iter()
 }

@@ -458,9 +458,15 @@ impl GroupRequestHandler<'_> {
 
     fn describe_each(&mut self, kind: GroupKind, groups: Vec<messages::GroupId>) {
         let each = groups.into_iter().map(|group| {
-            let request = GroupRequest::describe(kind, group);
+            let request = GroupRequest::describe(kind, group.clone());
             self.rejection(&request).unwrap_or_else(|| {
-                self.dispatch(request);
+                // A description changes nothing, so its panic needs no reload, and concerns no other group.
+                let describe = || self.dispatch(request);
+                if supervision::catch("group description", supervision::Impact::Contained, describe).is_err()
+                {
+                    let request = GroupRequest::describe(kind, group);
+                    return request.refused(self.caller.api_version, ErrorCode::CoordinatorNotAvailable);
+                }
                 let response = self.outcome.replies.pop();
                 response.expect("a description waits for no other request").reply
             })
