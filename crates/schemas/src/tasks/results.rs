@@ -69,9 +69,10 @@ impl ConvertedPayload {
         DecodedBody {
             message_name: self.message_name.take(),
             times: times.unwrap_or_default(),
+            // Without a copy, the last payload would keep the worker's whole response in memory.
             json: self
                 .into_bytes()
-                .and_then(|json| String::from_utf8(json.into()).map_err(|error| error.to_string())),
+                .and_then(|json| String::from_utf8(json.to_vec()).map_err(|error| error.to_string())),
         }
     }
 }
