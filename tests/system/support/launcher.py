@@ -57,7 +57,8 @@ class Launcher:
 
     def __exit__(self, error_type: object, *_: object) -> None:
         self.kill(*self.processes)
-        for node in self.processes if error_type else ():
+        # A fixture never sees its test's error, and pytest shows this output only after a failure.
+        for node in self.processes if error_type or "PYTEST_CURRENT_TEST" in os.environ else ():
             print(f"node {node}:", *self.log(node).splitlines()[-10:], sep="\n")
         self._reservations.close()
         if os.environ.get("KEEP"):

@@ -60,13 +60,10 @@ pub struct RegistrationResult {
 /// log. So is a broker that would not enforce the cluster's ACLs, and one on a machine that has been replaced.
 ///
 /// A broker process (incarnation) that is already registered keeps its broker epoch and its leaderships.
-/// `connected_elsewhere` means that another process with this broker id has a live session, in which case the new
-/// process is rejected.
 pub fn register(
     view: DecisionContext<'_>,
     request: &Register,
     next_epoch: BrokerEpoch,
-    connected_elsewhere: bool,
 ) -> Result<ControllerResult<RegistrationResult>, RegisterError> {
     let mut registration = registration(request, next_epoch)?;
     let id = registration.id;
@@ -95,9 +92,6 @@ pub fn register(
             });
         }
         registration.epoch = registration.epoch.max(BrokerEpoch(known.epoch.get() + 1));
-    }
-    if connected_elsewhere {
-        return Err(RegisterError::Duplicate { broker: id });
     }
     check_not_replaced(view, request, &registration)?;
     let damaged = topic_partitions(&request.damaged).map_err(RegisterError::Malformed)?;

@@ -71,6 +71,19 @@ pub enum ProbeResult {
     TimedOut,
 }
 
+impl ProbeResult {
+    /// Whether a new process may take the probed one's broker id before that one's session has expired.
+    ///
+    /// A process that does not respond may only be busy, so it loses its id only to a restart at its own address.
+    pub fn frees_id(self, is_same_address: bool) -> bool {
+        match self {
+            Self::Refused | Self::OtherIncarnation => true,
+            Self::Alive => false,
+            Self::TimedOut => is_same_address,
+        }
+    }
+}
+
 /// The error for a heartbeat on a session that has ended. Its stream must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the broker's session has ended")]
@@ -286,10 +299,13 @@ impl SessionTracker {
         self.brokers.remove(&broker);
     }
 
-    /// The incarnation id of the broker's process that has a live session with this controller, if any.
-    pub fn connected_incarnation(&self, broker: BrokerId) -> Option<IncarnationId> {
+    /// The process that must be probed before another one at `address` may take the broker's id, with its own address.
+    ///
+    /// A process holds its id until it is fenced, also while it reconnects. Only a restart at the same address need not ask.
+    pub fn holder(&self, broker: BrokerId, address: &str) -> Option<(IncarnationId, &str)> {
         let entry = self.brokers.get(&broker)?;
-        matches!(entry.state, SessionConnectionState::Connected { .. }).then_some(entry.incarnation)
+        let is_connected = matches!(entry.state, SessionConnectionState::Connected { .. });
+        (is_connected || entry.address != address).then_some((entry.incarnation, &entry.address))
     }
 
     /// The metadata offset that the broker has applied in its live session.

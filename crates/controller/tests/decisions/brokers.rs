@@ -79,12 +79,9 @@ fn a_restarted_broker_never_resumes_its_old_leader_epoch() {
 }
 
 #[test]
-fn a_second_process_with_the_same_id_is_rejected() {
-    let mut cluster = three();
-    let request = cluster.registration(1);
-    let refused = decisions::register(cluster.view(), &request, BrokerEpoch(100), true);
-    assert_eq!(refused, Err(RegisterError::Duplicate { broker: b(1) }));
-    let malformed = decisions::register(cluster.view(), &Register::default(), BrokerEpoch(100), false);
+fn a_malformed_registration_is_rejected() {
+    let cluster = three();
+    let malformed = decisions::register(cluster.view(), &Register::default(), BrokerEpoch(100));
     assert!(matches!(malformed, Err(RegisterError::Malformed(_))));
 }
 
@@ -93,9 +90,9 @@ fn a_broker_below_a_finalized_level_is_rejected() {
     let mut cluster = three();
     let mut request = cluster.registration(4);
     request.hello.as_mut().expect("it greets").features[0].max_level = METADATA_FLOOR.into();
-    assert!(decisions::register(cluster.view(), &request, BrokerEpoch(100), false).is_ok());
+    assert!(decisions::register(cluster.view(), &request, BrokerEpoch(100)).is_ok());
     cluster.finalize(NEWEST_METADATA_VERSION);
-    let refused = decisions::register(cluster.view(), &request, BrokerEpoch(100), false);
+    let refused = decisions::register(cluster.view(), &request, BrokerEpoch(100));
     let refused = decisions::kafka_error(&refused.expect_err("it would misread the log"));
     assert_eq!(code(Some(&refused)), ErrorCode::UnsupportedVersion);
     assert_eq!(
@@ -105,7 +102,7 @@ fn a_broker_below_a_finalized_level_is_rejected() {
     );
     let hello = request.hello.as_mut().expect("it greets");
     hello.features = SUPPORTED.iter().map(SupportedFeatureRange::to_wire).collect();
-    assert!(decisions::register(cluster.view(), &request, BrokerEpoch(100), false).is_ok());
+    assert!(decisions::register(cluster.view(), &request, BrokerEpoch(100)).is_ok());
 }
 
 #[test]

@@ -173,7 +173,7 @@ impl Cluster {
 
     pub(crate) fn register(&mut self, request: &Register) -> RegistrationResult {
         let next = BrokerEpoch(self.image.offset.map_or(0, Offset::get) + 1);
-        let outcome = decisions::register(self.view(), request, next, false).expect("well formed");
+        let outcome = decisions::register(self.view(), request, next).expect("well formed");
         self.commit(outcome)
     }
 

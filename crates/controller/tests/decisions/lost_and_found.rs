@@ -67,8 +67,7 @@ fn a_replaced_machine_gets_its_id_back_only_after_the_broker_is_unregistered() {
         ..old.clone()
     };
     for request in [&old, &only_cut_off] {
-        let error =
-            decisions::register(cluster.view(), request, BrokerEpoch(999), false).expect_err("replaced");
+        let error = decisions::register(cluster.view(), request, BrokerEpoch(999)).expect_err("replaced");
         assert!(
             error
                 .to_string()
@@ -77,7 +76,7 @@ fn a_replaced_machine_gets_its_id_back_only_after_the_broker_is_unregistered() {
         );
     }
     let moved_disk = cluster.registration_from(1, &[(99, cluster.epoch(1))]);
-    assert!(decisions::register(cluster.view(), &moved_disk, BrokerEpoch(999), false).is_ok());
+    assert!(decisions::register(cluster.view(), &moved_disk, BrokerEpoch(999)).is_ok());
     let unregistered = decisions::unregister(cluster.view(), b(1)).expect("registered");
     cluster.commit(unregistered);
     starts(&mut cluster, 1, &old);

@@ -292,6 +292,7 @@ pub(crate) struct FakeBroker {
     pub(crate) internal_address: SocketAddr,
     node: JoinHandle<()>,
     stop_node: CancellationToken,
+    stop_answering: CancellationToken,
     pub(crate) image: ClusterImage,
     pub(crate) snapshots_seen: usize,
     /// The voters that the controller last reported.
@@ -310,11 +311,14 @@ struct Session {
     want_shutdown: bool,
 }
 
-struct FakeNode(InternalHello);
+struct FakeNode(InternalHello, CancellationToken);
 
 #[tonic::async_trait]
 impl Node for FakeNode {
     async fn probe(&self, _: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
+        if self.1.is_cancelled() {
+            return Err(Status::deadline_exceeded("this broker is busy"));
+        }
         Ok(Response::new(ProbeReply {
             metadata: None,
             hello: Some(self.0.clone()),
@@ -338,12 +342,16 @@ impl FakeBroker {
         let internal_address = listener.local_addr().unwrap();
         let incarnation = IncarnationId::random();
         let stop_node = CancellationToken::new();
-        let hello = hello(BrokerId(id), incarnation, directory);
+        let stop_answering = CancellationToken::new();
+        let service = FakeNode(
+            hello(BrokerId(id), incarnation, directory),
+            stop_answering.clone(),
+        );
         let node = tokio::spawn({
             let stop = stop_node.clone();
             async move {
                 Server::builder()
-                    .add_service(NodeServer::new(FakeNode(hello)))
+                    .add_service(NodeServer::new(service))
                     .serve_with_incoming_shutdown(TcpIncoming::from(listener), stop.cancelled())
                     .await
                     .unwrap();
@@ -356,6 +364,7 @@ impl FakeBroker {
             internal_address,
             node,
             stop_node,
+            stop_answering,
             image: ClusterImage::default(),
             snapshots_seen: 0,
             voters: Vec::new(),
@@ -542,6 +551,11 @@ impl FakeBroker {
         self.stop_node.cancel();
         let _ = (&mut self.node).await;
         self.session = None;
+    }
+
+    /// Lets every later probe time out, as on a busy machine.
+    pub(crate) fn ignore_probes(&self) {
+        self.stop_answering.cancel();
     }
 
     /// Breaks the session while the process keeps running.

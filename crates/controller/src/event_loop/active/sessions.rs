@@ -56,22 +56,19 @@ impl ActiveControllerState {
         let hello = register.hello.clone().unwrap_or_default();
         let broker = BrokerId(hello.node_id);
         let incarnation = IncarnationId::from_slice(&hello.incarnation_id).unwrap_or_default();
-        let duplicate = self
-            .tracker
-            .connected_incarnation(broker)
-            .filter(|&duplicate| duplicate != incarnation);
-        if let (Some(duplicate), false) = (duplicate, duplicate_is_gone)
-            && let Some(known) = self.speculative.brokers.get(&broker)
+        if !duplicate_is_gone
+            && let Some((holder, address)) = self.tracker.holder(broker, &register.internal_address)
+            && holder != incarnation
         {
             self.effects.push(EventLoopAction::ProbeDuplicate {
-                address: known.internal_address.clone(),
-                incarnation: duplicate,
+                address: address.to_owned(),
+                incarnation: holder,
                 open,
             });
             return;
         }
         let next_epoch = BrokerEpoch(next_offset.get());
-        match decisions::register(self.view(), register, next_epoch, false) {
+        match decisions::register(self.view(), register, next_epoch) {
             Err(error) => {
                 let rejection = decisions::kafka_error(&error);
                 let _ = open.reply.send(Err(OpenSessionError::Rejected(rejection)));
@@ -91,7 +88,7 @@ impl ActiveControllerState {
         }
     }
 
-    /// Rejects a broker because another process with its id is alive.
+    /// Rejects a broker because another process with its id may be alive.
     pub(in crate::event_loop) fn reject_duplicate(&mut self, open: OpenSessionRequest, now: MonotonicTime) {
         let broker = BrokerId(open.register.hello.as_ref().map_or(-1, |hello| hello.node_id));
         self.duplicates
