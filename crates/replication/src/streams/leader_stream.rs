@@ -380,10 +380,10 @@ impl LeaderStreamTask {
 
     fn take_read(&mut self, order: &FollowerReadRequest, outcome: Result<BatchesForFollower, ErrorCode>) {
         if let (Ok(read), true) = (&outcome, self.view.follower.catching_up) {
-            let bytes = read.batches.len() as u64;
+            let (bytes, new_bytes) = (read.batches.len() as u64, self.state.new_bytes(order, read));
             self.view
                 .partitions
-                .sent(self.view.follower.id, order.partition, bytes);
+                .sent(self.view.follower.id, order.partition, bytes, new_bytes);
         }
         let update = self.state.on_read(order, outcome, &self.view);
         self.enqueue(update);

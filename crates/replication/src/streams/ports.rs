@@ -106,8 +106,8 @@ pub trait LeaderPartitions: Send {
     /// Records that the follower's own throttle has paused its copies for `delay`.
     fn on_follower_throttled(&self, _follower: BrokerId, _delay: Duration) {}
 
-    /// Charges the throttle for bytes that were read for a follower that is catching up.
-    fn sent(&self, _follower: BrokerId, _partition: TopicPartition, _bytes: u64) {}
+    /// Charges the throttle for bytes that were read for a follower that is catching up. `new_bytes` of them were not sent before.
+    fn sent(&self, _follower: BrokerId, _partition: TopicPartition, _bytes: u64, _new_bytes: u64) {}
 
     /// Returns the batches for a follower if they are in memory.
     fn read_cached(&self, _order: &FollowerReadRequest) -> Option<BatchesForFollower> {

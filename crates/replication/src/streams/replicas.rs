@@ -153,12 +153,12 @@ impl LeaderPartitions for StreamReplicas {
             .on_throttled(PacedCopy::Follower(follower), delay);
     }
 
-    fn sent(&self, follower: BrokerId, partition: TopicPartition, bytes: u64) {
+    fn sent(&self, follower: BrokerId, partition: TopicPartition, bytes: u64, new_bytes: u64) {
         if let Ok(replica) = self.partition(partition) {
             replica.sent(follower, bytes);
             let (paces, copy) = (&replica.shared().catch_up_paces, PacedCopy::Follower(follower));
             paces.on_queued(copy, replica.take_copy_queued());
-            paces.on_copied(copy, bytes);
+            paces.on_copied(copy, new_bytes);
         }
     }
 

@@ -23,7 +23,8 @@ const STEADY_TIME: Duration = Duration::from_secs(40);
 /// The mean time by which readers of old records may delay a light client. Its syncs must not wait behind all of their reads.
 const DELAY_BY_READERS: Duration = Duration::from_millis(220);
 /// How long a replica may take to catch up. The backlog is at most what the disks store in about twenty seconds.
-const COPY_TIME: Duration = Duration::from_secs(120);
+/// Once some replicas are in sync, the others have a third of the disk and gain with 40 % of that, which takes 150 s.
+const COPY_TIME: Duration = Duration::from_secs(180);
 /// How long the replicas on a slow disk may take to leave the ISR.
 const DEMOTION_TIME: Duration = Duration::from_secs(60);
 /// The default of `ottla.replica.recovery.max.bytes.per.second`.

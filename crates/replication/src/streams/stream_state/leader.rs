@@ -104,6 +104,8 @@ struct LeaderFetchSession {
     removal: TombstoneRemovalBounds,
     /// The next offset to send. Earlier records have been sent, or the follower already had them at its first fetch.
     next: Offset,
+    /// The offset up to which earlier sessions in this leader epoch have sent records.
+    sent_before: Offset,
     /// Whether the leader has told the follower to truncate its log. The follower then restarts replication of the
     /// partition with a new first fetch.
     diverged: bool,
@@ -379,6 +381,8 @@ impl LeaderStream {
             self.drop_split(partition);
         }
         if opens {
+            let earlier = self.sessions.get(&partition);
+            let earlier = earlier.filter(|it| it.acked.leader_epoch == fetch.leader_epoch && !it.diverged);
             let session = LeaderFetchSession {
                 generation,
                 acked: fetch,
@@ -387,6 +391,7 @@ impl LeaderStream {
                 compaction: CompactionProgress::default(),
                 removal: TombstoneRemovalBounds::default(),
                 next,
+                sent_before: earlier.map_or(next, |it| it.next.max(it.sent_before)),
                 diverged,
                 reading: false,
                 moved: false,
@@ -519,6 +524,18 @@ impl LeaderStream {
             }
         }
         None
+    }
+
+    /// Returns about how many bytes of a read are sent for the first time. Only those let a copy gain, because a follower with a
+    /// busy disk discards batches and fetches them again.
+    pub fn new_bytes(&self, order: &FollowerReadRequest, read: &BatchesForFollower) -> u64 {
+        let session = self.sessions.get(&order.partition);
+        let Some(session) = session.filter(|session| session.generation == order.generation) else {
+            return 0;
+        };
+        let since = |offset: Offset| read.next.distance_from(offset).unwrap_or(0) as f64;
+        let share = since(order.from.max(session.sent_before)) / since(order.from).max(1.0);
+        (share * read.batches.len() as f64) as u64
     }
 
     /// Handles the result of a log read, and returns the update to send to the follower, unless the follower has

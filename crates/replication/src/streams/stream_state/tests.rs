@@ -10,7 +10,8 @@ use proptest::prelude::*;
 use protocol::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
 use self::world::{ACTS, Act, Done, Models, Step, WINDOW, World, partition};
-use super::{LeaderPartitionLookup, LogOperation, ReplicationStreamKind};
+use super::{LeaderAction, LeaderPartitionLookup, LeaderStream, LogOperation, ReplicationStreamKind};
+use crate::exchange::BatchesForFollower;
 use crate::streams::model::PartitionModel;
 use crate::streams::wire::PartitionUpdateBody;
 use crate::{FollowerFetch, FollowerFetchDecision, LeaderOffsets, MonotonicTime};
@@ -434,4 +435,34 @@ fn heartbeats_rotate_through_all_partitions() {
         assert_eq!(repeated, leader.partitions().collect::<Vec<_>>());
         leader.on_stop(partition(4));
     }
+}
+
+#[test]
+fn batches_that_are_fetched_again_are_not_new() {
+    let lane = ReplicationStreamKind::CatchingUp;
+    let mut world = World::new(1, lane);
+    world.step(&Step::Produce(0, 4));
+    world.on(lane, &[Act::Speak]);
+    let mut fetch = world.stream(lane).to_leader[0].fetches[0];
+    let mut leader = LeaderStream::new();
+    leader.on_credit(1 << 20);
+    // The follower starts again from its empty log, and the leader sends records of 100 bytes up to `end`.
+    let mut new_bytes = |end: usize| {
+        fetch.generation.0 += 1;
+        assert_eq!(leader.on_fetch(&fetch, &world.models), None);
+        let Some(LeaderAction::Read(order)) = leader.next(&world.models) else {
+            panic!("the follower lacks records");
+        };
+        let read = BatchesForFollower {
+            batches: bytes::Bytes::from(vec![0; 100 * end]).into(),
+            base: order.from,
+            next: Offset(end as i64),
+            high_watermark: Offset::ZERO,
+            log_start: Offset::ZERO,
+        };
+        let new_bytes = leader.new_bytes(&order, &read);
+        leader.on_read(&order, Ok(read), &world.models);
+        new_bytes
+    };
+    assert_eq!([2, 2, 1, 4].map(&mut new_bytes), [200, 0, 0, 200]);
 }
