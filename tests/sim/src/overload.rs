@@ -14,7 +14,7 @@ use crate::{
     clients::{HeavyLoad, Placement, Probe},
     cluster::{Cluster, Counted, Node},
     episodes::{FAILOVER_TIME, command, shuffled_brokers},
-    os::kernel,
+    os::{GENEROUS_THROUGHPUT, kernel},
     recovery, report,
 };
 
@@ -116,6 +116,10 @@ impl<'a> Overload<'a> {
         recovery::expect_healthy(cluster).await;
         probe.follow(&self.placement());
         probe.expect_records("lost-write").await;
+        // The slow disks would need minutes to read a long load again.
+        for node in cluster.brokers() {
+            kernel(|kernel| kernel.set_disk_throughput(node.machine, GENEROUS_THROUGHPUT));
+        }
         cluster
             .insist("replicas-differ", "partitions verify", recovery::TIMEOUT)
             .await;

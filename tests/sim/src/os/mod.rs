@@ -37,6 +37,7 @@ pub(crate) use self::{
     disk::{CrashTrap, Disk, DiskFaults, DiskOperation, Inode},
     host::{clear_environment, use_one_core, write_to_real_output},
     machine::{DRIVER, DiskId, MachineId, Outage, ProcessId},
+    queue::GENEROUS_THROUGHPUT,
     scheduler::{run, spawn_process},
 };
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// The bytes per second of every disk and link, unless a run chooses fewer. No ordinary client comes near it.
-pub(super) const GENEROUS_THROUGHPUT: u64 = 1_000_000_000;
+pub(crate) const GENEROUS_THROUGHPUT: u64 = 1_000_000_000;
 
 #[derive(Default)]
 pub(super) struct Queue {
