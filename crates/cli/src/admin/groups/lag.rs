@@ -21,7 +21,7 @@ pub(super) fn print(
     let is_table = format == OutputFormat::Table;
     let offset = offset_heading(groups, format);
     let age_heading = if is_table { "age" } else { "lag seconds" };
-    let mut rows = OutputTable::new([
+    let headings = [
         "group",
         "topic",
         "partition",
@@ -40,7 +40,12 @@ pub(super) fn print(
         "given up",
         "awaiting redrive",
         "left over",
-    ]);
+    ];
+    let mut rows = if is_table {
+        OutputTable::new(table_columns(headings))
+    } else {
+        OutputTable::new(headings)
+    };
     // A table hides these long cells, so they are not copied for each partition.
     let detail = |text: &str| {
         if is_table {
@@ -81,7 +86,7 @@ pub(super) fn print(
             let reader = group.members.iter().find(|member| member.member_id == *reader);
             let is_only_sharer = group.group_type == "share" && group.members.len() == 1;
             let reader = reader.or_else(|| group.members.first().filter(|_| is_only_sharer));
-            rows.push([
+            let row = [
                 group.group_id.clone().into(),
                 offset.topic.clone().into(),
                 offset.partition.into(),
@@ -104,22 +109,14 @@ pub(super) fn print(
                     .map(|_| given_up + dead_letters.map_or(0, |found| found.records))
                     .into(),
                 partition.map(|found| found.left_over).into(),
-            ]);
+            ];
+            if is_table {
+                rows.push(table_columns(row));
+            } else {
+                rows.push(row);
+            }
         }
     }
-    // A table leaves out what the lines below it or `ottla groups describe` show.
-    let shown = [
-        "group",
-        "topic",
-        "partition",
-        offset,
-        "end offset",
-        "lag",
-        age_heading,
-        "client",
-        "host",
-    ];
-    rows.hide_in_table(format, |heading, _| !shown.contains(&heading));
     rows.print(format);
     let mut lines = Vec::new();
     for (group, lag) in groups.iter().zip(measured) {
@@ -136,6 +133,24 @@ pub(super) fn print(
     if !lines.is_empty() {
         crate::standard_output::print(&lines.join("\n"));
     }
+}
+
+/// A table leaves out what the lines below it or `ottla groups describe` show.
+fn table_columns<T>(row: [T; 18]) -> [T; 9] {
+    let [
+        group,
+        topic,
+        partition,
+        offset,
+        end,
+        lag,
+        _member,
+        age,
+        client,
+        host,
+        ..,
+    ] = row;
+    [group, topic, partition, offset, end, lag, age, client, host]
 }
 
 /// One reason for each group whose lag is unknown in some partitions. A topic that no longer exists has no lag to miss.
