@@ -139,19 +139,20 @@ async fn a_broker_keeps_its_id_until_it_is_known_to_be_gone() {
     let mut quorum = Quorum::start(1).await;
     let (mut running, mut second) = (FakeBroker::new(1).await, FakeBroker::new(1).await);
     quorum.join(&mut running).await;
-    let mut expect_rejection = async |quorum: &Quorum| {
+    let mut expect_rejection = async |quorum: &Quorum, expected: &str| {
         let address = quorum.seats[quorum.active().await].address;
         let why = second.try_join(address).await.expect_err("the id is taken");
-        assert!(why.contains("node.id 1 is in use"), "{why}");
+        assert!(why.contains(expected), "{why}");
     };
-    expect_rejection(&quorum).await;
+    // On a busy machine, this probe may time out too.
+    expect_rejection(&quorum, "Refused").await;
     running.ignore_probes();
-    expect_rejection(&quorum).await;
+    expect_rejection(&quorum, "does not respond").await;
     // The next controller has no session with it yet.
     running.hang_up();
     quorum.stop_seat(0).await;
     quorum.start_seat(0).await;
-    expect_rejection(&quorum).await;
+    expect_rejection(&quorum, "does not respond").await;
     running.die().await;
     quorum.join(&mut second).await;
     quorum.stop().await;

@@ -33,6 +33,10 @@ class Machines(Launcher):
     def launch(self):
         self.init(*self.first_machines)
 
+    def server_command(self, config):
+        # A broker that stalls on a busy machine must not lose its id to a duplicate, which must keep trying.
+        return [*super().server_command(config), "--set", "broker.session.timeout.ms=120000"]
+
     def host(self, machine):
         return f"{self.network}.{machine}"
 

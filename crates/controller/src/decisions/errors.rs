@@ -40,6 +40,16 @@ pub enum RegisterError {
         /// The duplicated `node.id`.
         broker: BrokerId,
     },
+    /// The registered process has another address and does not answer a probe. The new one keeps trying.
+    #[error(
+        "broker {broker} at {address} does not respond; this process gets its id when its session has expired"
+    )]
+    SilentHolder {
+        /// The `node.id` of both processes.
+        broker: BrokerId,
+        /// The internal address of the registered process.
+        address: String,
+    },
     /// The process runs on a machine that another one has replaced.
     #[error(
         "this machine has been replaced: broker {broker} has since registered at {successor} with other log directories. \
@@ -494,6 +504,7 @@ impl ToKafkaErrorCode for BrokerError {
 impl ToKafkaErrorCode for RegisterError {
     fn code(&self) -> ErrorCode {
         match self {
+            Self::SilentHolder { .. } => ErrorCode::RequestTimedOut,
             Self::Duplicate { .. } | Self::Replaced { .. } => ErrorCode::DuplicateBrokerRegistration,
             Self::Malformed(_) => ErrorCode::InvalidRequest,
             Self::FeatureLevel { .. } => ErrorCode::UnsupportedVersion,

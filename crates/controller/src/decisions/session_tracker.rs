@@ -71,19 +71,6 @@ pub enum ProbeResult {
     TimedOut,
 }
 
-impl ProbeResult {
-    /// Whether a new process may take the probed one's broker id before that one's session has expired.
-    ///
-    /// A process that does not respond may only be busy, so it loses its id only to a restart at its own address.
-    pub fn frees_id(self, is_same_address: bool) -> bool {
-        match self {
-            Self::Refused | Self::OtherIncarnation => true,
-            Self::Alive => false,
-            Self::TimedOut => is_same_address,
-        }
-    }
-}
-
 /// The error for a heartbeat on a session that has ended. Its stream must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the broker's session has ended")]

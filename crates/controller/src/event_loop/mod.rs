@@ -88,8 +88,8 @@ pub(crate) enum ControllerEvent {
     Session(BrokerId, SessionId, SessionEvent),
     /// The result of probing a broker whose session broke or was never opened.
     Probed(BrokerId, SessionId, ProbeResult),
-    /// Whether a probe has shown that the existing process with a registering broker's id is gone.
-    DuplicateProbed(OpenSessionRequest, bool),
+    /// The result of probing the existing process that has a registering broker's id.
+    DuplicateProbed(OpenSessionRequest, ProbeResult),
 }
 
 /// The event loop's configuration.
@@ -316,12 +316,11 @@ impl EventLoop {
                 active.disconnected(broker, session, now);
             }
             ControllerEvent::Probed(broker, session, result) => active.probed(broker, session, result, now),
-            ControllerEvent::DuplicateProbed(open, false) => {
-                tracing::warn!(hello = ?open.register.hello, address = %open.register.internal_address, "two processes use the same node.id; rejecting the newer one");
-                active.reject_duplicate(open, now);
-            }
-            ControllerEvent::DuplicateProbed(open, true) => {
-                active.register(open, &committed, next_offset, true)
+            ControllerEvent::DuplicateProbed(open, result) => {
+                match active.duplicate_error(&open.register, result, now) {
+                    Some(error) => _ = open.reply.send(Err(OpenSessionError::Rejected(error))),
+                    None => active.register(open, &committed, next_offset, true),
+                }
             }
         }
     }
@@ -464,8 +463,7 @@ impl EventLoop {
                     } => {
                         let broker = open.register.hello.as_ref().map_or(-1, |hello| hello.node_id);
                         let result = prober::probe(&identity, BrokerId(broker), &address, incarnation).await;
-                        let is_gone = result.frees_id(address == open.register.internal_address);
-                        ControllerEvent::DuplicateProbed(open, is_gone)
+                        ControllerEvent::DuplicateProbed(open, result)
                     }
                 };
                 if let Some(events) = events.upgrade() {

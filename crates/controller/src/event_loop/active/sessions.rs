@@ -3,7 +3,7 @@
 
 use metadata::ClusterImage;
 use metadata::configs::{node_keys, node_setting};
-use protocol::grpc::v1::{BrokerState, DamagedPartition, DuplicateBroker, Heartbeat, KafkaError};
+use protocol::grpc::v1::{BrokerState, DamagedPartition, DuplicateBroker, Heartbeat, KafkaError, Register};
 use protocol::{
     BrokerEpoch, BrokerId, DirectoryId, ErrorCode, IncarnationId, Offset, PartitionIndex, TopicId,
     TopicPartition,
@@ -11,7 +11,9 @@ use protocol::{
 use tokio::sync::watch;
 
 use super::{ActiveControllerState, EventLoopAction};
-use crate::decisions::{self, ControllerResult, MonotonicTime, ProbeResult, RegistrationResult, SessionId};
+use crate::decisions::{
+    self, ControllerResult, MonotonicTime, ProbeResult, RegisterError, RegistrationResult, SessionId,
+};
 use crate::event_loop::session_messages::{
     BrokerSessionStatusUpdate, OpenSessionError, OpenSessionRequest, OpenedSession, SessionEndReason,
 };
@@ -88,15 +90,30 @@ impl ActiveControllerState {
         }
     }
 
-    /// Rejects a broker because another process with its id may be alive.
-    pub(in crate::event_loop) fn reject_duplicate(&mut self, open: OpenSessionRequest, now: MonotonicTime) {
-        let broker = BrokerId(open.register.hello.as_ref().map_or(-1, |hello| hello.node_id));
-        self.duplicates
-            .insert(broker, (open.register.internal_address.clone(), now));
-        let error = decisions::RegisterError::Duplicate { broker };
-        let _ = open
-            .reply
-            .send(Err(OpenSessionError::Rejected(decisions::kafka_error(&error))));
+    /// The error for a registration, unless the probe of the process that holds its id has freed that id.
+    ///
+    /// A process that does not respond may only be busy. Until its session expires, only a restart at its address replaces it.
+    pub(in crate::event_loop) fn duplicate_error(
+        &mut self,
+        register: &Register,
+        probed: ProbeResult,
+        now: MonotonicTime,
+    ) -> Option<KafkaError> {
+        let broker = BrokerId(register.hello.as_ref().map_or(-1, |hello| hello.node_id));
+        let address = &register.internal_address;
+        let error = match (probed, self.tracker.holder(broker, address)) {
+            (ProbeResult::Alive, _) => {
+                tracing::warn!(hello = ?register.hello, %address, "two processes use the same node.id; rejecting the newer one");
+                RegisterError::Duplicate { broker }
+            }
+            (ProbeResult::TimedOut, Some((_, holder))) if holder != address => RegisterError::SilentHolder {
+                broker,
+                address: holder.to_owned(),
+            },
+            _ => return None,
+        };
+        self.duplicates.insert(broker, (address.clone(), now));
+        Some(decisions::kafka_error(&error))
     }
 
     /// The rejected processes that would take a broker's id at its next restart. One that has registered since is left out.
