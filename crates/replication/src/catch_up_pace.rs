@@ -49,6 +49,8 @@ struct PaceDecision {
     period_start: Instant,
     copied: u64,
     copied_at: Instant,
+    /// The last time that a read had bytes that were not sent before.
+    advanced_at: Instant,
     written: u64,
     /// The time for which a throttle has delayed the copy in this period, and the end of its last delay.
     throttled: (Duration, Instant),
@@ -69,6 +71,7 @@ impl PaceDecision {
             period_start: now,
             copied: 0,
             copied_at: now,
+            advanced_at: now,
             written: 0,
             throttled: (Duration::ZERO, now),
             queued: (Duration::ZERO, now),
@@ -76,6 +79,14 @@ impl PaceDecision {
             was_throttled: false,
             periods_without_gain: 0,
             unpaced_rate: None,
+        }
+    }
+
+    fn on_copied(&mut self, new_bytes: u64, now: Instant) {
+        self.copied += new_bytes;
+        self.copied_at = now;
+        if new_bytes > 0 {
+            self.advanced_at = now;
         }
     }
 
@@ -109,7 +120,7 @@ impl PaceDecision {
         let has_long_pause = queued < QUEUED_SHARE
             && idle >= STOPPED_AFTER.0
             && copied * idle.as_secs_f64() >= STOPPED_AFTER.1;
-        let has_stopped = idle >= 2 * PERIOD || has_long_pause;
+        let has_stopped = now >= self.advanced_at + 2 * PERIOD || has_long_pause;
         self.unpaced_rate.is_some() && !self.was_throttled && !has_stopped
     }
 
@@ -136,6 +147,7 @@ impl PaceDecision {
             was_throttled: self.throttled.0 >= elapsed / 2,
             queued: (Duration::ZERO, self.queued.1),
             copied_at: self.copied_at,
+            advanced_at: self.advanced_at,
             periods_without_gain: periods,
             unpaced_rate: (periods >= PERIODS_WITHOUT_GAIN).then_some(unpaced),
             ..Self::new(now)
@@ -199,10 +211,7 @@ impl CatchUpPaces {
     }
 
     pub(crate) fn on_copied(&self, copy: PacedCopy, bytes: u64) {
-        if let Some(limiter) = self.update(copy, |decision| {
-            decision.copied += bytes;
-            decision.copied_at = Instant::now();
-        }) {
+        if let Some(limiter) = self.update(copy, |decision| decision.on_copied(bytes, Instant::now())) {
             limiter.on_paid((bytes as f64 * WRITER_SHARE) as u64);
         }
     }
@@ -249,13 +258,13 @@ mod tests {
         let mut decision = PaceDecision::new(now);
         let is_paced = |&period: &usize| {
             let (written, copied) = periods[period];
-            (decision.written, decision.copied) = (written << 20, copied << 20);
+            decision.written = written << 20;
             for _partition in 0..10 {
                 decision.on_throttled(Duration::from_millis(throttled_ms), now);
             }
             now += PERIOD;
             if copied > 0 {
-                decision.copied_at = now;
+                decision.on_copied(copied << 20, now);
             }
             decision.is_pacing(now)
         };
@@ -280,7 +289,8 @@ mod tests {
             let mut decision = PaceDecision::new(now);
             let period = |_| {
                 now += PERIOD;
-                (decision.written, decision.copied, decision.copied_at) = (30 << 20, 2 << 20, now);
+                decision.written = 30 << 20;
+                decision.on_copied(2 << 20, now);
                 for _partition in 0..10 {
                     decision.on_queued(Duration::from_millis(queued_ms), now);
                 }
@@ -304,6 +314,23 @@ mod tests {
             decision.is_pacing(start + Duration::from_millis(idle_ms))
         };
         assert!(is_paced(0.8, 1500) && !is_paced(0.0, 1500) && !is_paced(0.8, 4000));
+    }
+
+    #[test]
+    fn a_copy_that_only_repeats_batches_holds_the_writers_briefly() {
+        let start = Instant::now();
+        let mut decision = PaceDecision {
+            rates: Some([5e6, 3e6, 0.0]),
+            unpaced_rate: Some(9e6),
+            periods_without_gain: PERIODS_WITHOUT_GAIN,
+            ..PaceDecision::new(start)
+        };
+        let is_paced = [1, 2, 3, 4].map(|seconds| {
+            let now = start + Duration::from_secs(seconds);
+            decision.on_copied(0, now);
+            decision.is_pacing(now)
+        });
+        assert_eq!(is_paced, [true, true, true, false]);
     }
 
     #[test]
