@@ -139,20 +139,18 @@ async fn a_broker_keeps_its_id_until_it_is_known_to_be_gone() {
     let mut quorum = Quorum::start(1).await;
     let (mut running, mut second) = (FakeBroker::new(1).await, FakeBroker::new(1).await);
     quorum.join(&mut running).await;
-    let mut expect_rejection = async |quorum: &Quorum, expected: &str| {
+    let mut expect_rejection = async |quorum: &Quorum| {
         let address = quorum.seats[quorum.active().await].address;
         let why = second.try_join(address).await.expect_err("the id is taken");
-        assert!(why.contains(expected), "{why}");
+        assert!(why.contains("does not respond"), "{why}");
     };
-    // On a busy machine, this probe may time out too.
-    expect_rejection(&quorum, "Refused").await;
     running.ignore_probes();
-    expect_rejection(&quorum, "does not respond").await;
+    expect_rejection(&quorum).await;
     // The next controller has no session with it yet.
     running.hang_up();
     quorum.stop_seat(0).await;
     quorum.start_seat(0).await;
-    expect_rejection(&quorum, "does not respond").await;
+    expect_rejection(&quorum).await;
     running.die().await;
     quorum.join(&mut second).await;
     quorum.stop().await;

@@ -140,9 +140,15 @@ async fn a_second_process_with_the_same_id_is_rejected_while_the_first_lives() {
     let mut first = FakeBroker::new(1).await;
     let active = quorum.join(&mut first).await;
     let mut second = FakeBroker::new(1).await;
-    let response = tokio::select! {
-        response = second.open(quorum.seats[active].address) => response.unwrap(),
-        () = first.live() => panic!("the first session ended"),
+    let response = loop {
+        let response = tokio::select! {
+            response = second.open(quorum.seats[active].address) => response.unwrap(),
+            () = first.live() => panic!("the first session ended"),
+        };
+        // On a busy machine, the probe of the first process may time out.
+        if !matches!(&response, ToBroker::Refused(error) if error.message.contains("does not respond")) {
+            break response;
+        }
     };
     assert!(
         matches!(&response, ToBroker::Refused(error) if error.code == 101),
