@@ -288,7 +288,8 @@ impl SessionTracker {
 
     /// The process that must be probed before another one at `address` may take the broker's id, with its own address.
     ///
-    /// A process holds its id until it is fenced, also while it reconnects. Only a restart at the same address need not ask.
+    /// A process holds its id until it is fenced, also while it reconnects. A restart at its address needs no probe once
+    /// its stream has ended.
     pub fn holder(&self, broker: BrokerId, address: &str) -> Option<(IncarnationId, &str)> {
         let entry = self.brokers.get(&broker)?;
         let is_connected = matches!(entry.state, SessionConnectionState::Connected { .. });
