@@ -276,7 +276,9 @@ impl ConsumeArgs {
         consumer
             .assign(&assignment)
             .context("cannot assign the partitions")?;
-        self.print(&consumer, ends, has_contact, &watch_signals()?)
+        let printed = self.print(&consumer, ends, has_contact, &watch_signals()?);
+        super::printing::close(consumer);
+        printed
     }
 
     /// Consumes as a group member, and leaves the group at the end.
@@ -692,7 +694,7 @@ fn leave_group(consumer: BaseConsumer<PrintingConsumerContext>) {
 
     let (closed, is_closed) = std::sync::mpsc::channel();
     thread::spawn(move || {
-        drop(consumer);
+        super::printing::close(consumer);
         let _ = closed.send(());
     });
     if is_closed.recv_timeout(CLOSE_TIMEOUT).is_err() {

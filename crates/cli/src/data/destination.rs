@@ -192,6 +192,7 @@ impl<'a> Destination<'a> {
                 Some(Err(_)) | None => {}
             }
         }
+        super::printing::close(consumer);
         ensure!(
             unread.is_empty() || wanted == 0 || !sample.is_empty(),
             "no record arrived within {SAMPLE_TIMEOUT:?}"

@@ -273,6 +273,16 @@ pub(super) fn is_broken_pipe(error: &anyhow::Error) -> bool {
         .any(|cause| cause.downcast_ref::<io::Error>().is_some_and(of_pipe))
 }
 
+/// Closes the consumer and drops it. Dropping alone would usually take 100 ms, because it polls in steps of that length.
+pub(super) fn close(consumer: BaseConsumer<PrintingConsumerContext>) {
+    if consumer.close_queue().is_ok() {
+        while !consumer.closed() {
+            drop(consumer.poll(Duration::from_millis(1)));
+        }
+    }
+    drop(consumer);
+}
+
 impl ClientContext for PrintingConsumerContext {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
 

@@ -8,7 +8,7 @@ use protocol::grpc::v1::{
     AbortTransactionRequest, AbortTransactionResponse, FindHangingTransactionsRequest, KafkaError,
     TransactionInPartition,
 };
-use protocol::{BrokerId, CoordinatorEpoch, ErrorCode, PartitionIndex, TopicPartition};
+use protocol::{Backoff, BrokerId, CoordinatorEpoch, ErrorCode, PartitionIndex, TopicPartition};
 use replication::{EndTransaction, RoleError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -121,6 +121,8 @@ impl TransactionAdmin<'_> {
                 return Err(kafka_error(ErrorCode::InvalidTxnState, why));
             }
         }
+        // The markers usually take one sync.
+        let mut backoff = Backoff::new(Duration::from_millis(2), PAUSE);
         loop {
             let view = describe().await?;
             if view.status != TransactionStatus::PrepareAbort {
@@ -138,7 +140,7 @@ impl TransactionAdmin<'_> {
                 );
                 return Err(kafka_error(ErrorCode::RequestTimedOut, why));
             }
-            sleep(PAUSE).await;
+            sleep(backoff.advance()).await;
         }
     }
 
