@@ -277,6 +277,11 @@ impl SerialExecutor {
         self
     }
 
+    /// Starts to load what [`Self::try_claim`] needs into the CPU's cache.
+    pub(crate) fn prefetch(&self) {
+        storage::prefetch_shared(Arc::as_ptr(&self.queue));
+    }
+
     /// Lets the caller run a job itself, unless another job is queued or running, or the executor is paused.
     pub(crate) fn try_claim(&self) -> Option<SerialExecutorClaim<'_>> {
         let was_idle = !std::mem::replace(&mut self.queue.state.lock().scheduled, true);

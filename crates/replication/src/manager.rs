@@ -21,7 +21,9 @@ use std::time::Duration;
 use metadata::{ClusterImage, SlowDisks, configs::NodeDefaults};
 use parking_lot::{Mutex, RwLock};
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, TopicPartition};
+use smallvec::SmallVec;
 use storage::{LogManager, hints::PersistentHighWatermarkCache};
+use storage::{NextWork, PREFETCH_GROUP, prefetch_all};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -214,6 +216,20 @@ impl ReplicaManager {
             }
             Some(_) => Err(ErrorCode::UnknownTopicOrPartition),
         }
+    }
+
+    /// Loads the replicas' state into the CPU's cache, for at most [`PREFETCH_GROUP`] appends that follow at once.
+    pub fn prefetch(&self, partitions: impl ExactSizeIterator<Item = TopicPartition>) {
+        if partitions.len() < 2 {
+            return;
+        }
+        let hosted = self.partitions.read();
+        let online = partitions.filter_map(|tp| match hosted.get(&tp)? {
+            HostedReplica::Online(partition) => Some(&**partition),
+            HostedReplica::Offline => None,
+        });
+        let replicas: SmallVec<_, PREFETCH_GROUP> = online.collect();
+        prefetch_all(NextWork::Append, replicas.iter().copied());
     }
 
     /// Replaces or removes a partition's replica, and returns the previous one. Every change of the map goes through here,

@@ -30,6 +30,7 @@ mod missed_markers;
 mod offsets;
 mod panics;
 mod pending;
+mod prefetch;
 mod read;
 mod read_guard;
 mod remote_read;
@@ -55,7 +56,7 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use protocol::{LeaderEpoch, Offset, TopicName, TopicPartition};
 use storage::hints::SavedHighWatermark;
-use storage::{FlushFailed, FlushListener, Log, StorageError};
+use storage::{FlushFailed, FlushListener, Log, Prefetch, StorageError};
 
 pub use append::{Acks, PendingAppendHandle, ProduceAppendRequest};
 pub use confirmation::Leadership;
@@ -178,7 +179,7 @@ impl PartitionMutableState {
         event: impl FnOnce(&mut PartitionState, &PartitionEventInputs<'_>) -> PartitionEffects,
     ) {
         let image = partition.shared.image.load();
-        let log = self.offsets.view(&partition.log.load());
+        let log = self.offsets.view();
         // The log start offset may have passed the high watermark. Deleted records were committed.
         after.high_watermark_moved |= self.state.on_log_start(log.start);
         // Consumers are told of a new log start offset too.
@@ -204,7 +205,7 @@ impl PartitionMutableState {
             self.pending.on_committed(high_watermark, &mut after.due);
             self.tail.forget_below(high_watermark);
             // Let the log drop its state for transactions whose markers are now committed.
-            partition.log.load().last_stable_offset(high_watermark);
+            self.offsets.log().last_stable_offset(high_watermark);
         }
         if effects.fell_under_min_isr {
             self.pending.on_under_min_isr(&mut after.due);
@@ -214,14 +215,14 @@ impl PartitionMutableState {
     }
 
     /// Reads the offset up to which the log is now durable, and completes the `acks=1` requests that it covers.
-    fn durable_moved(&mut self, log: &Log, after: &mut ActionsAfterUnlock) {
-        let durable = self.offsets.advance_durable(log, after);
+    fn durable_moved(&mut self, after: &mut ActionsAfterUnlock) {
+        let durable = self.offsets.advance_durable(after);
         self.pending.on_durable(durable, &mut after.due);
     }
 
     /// Applies the end of a flush, or of a write of staged appends.
-    fn on_stored(&mut self, partition: &Partition, log: &Log, after: &mut ActionsAfterUnlock) {
-        self.durable_moved(log, after);
+    fn on_stored(&mut self, partition: &Partition, after: &mut ActionsAfterUnlock) {
+        self.durable_moved(after);
         // A follower's high watermark does not depend on its durable offset.
         if self.state.following().is_none() {
             after.may_delay_high_watermark = true;
@@ -235,8 +236,8 @@ impl PartitionMutableState {
         self.tail.clear();
     }
 
-    fn position(&self, log: &Log) -> LogPosition {
-        let view = self.offsets.view(log);
+    fn position(&self) -> LogPosition {
+        let view = self.offsets.view();
         LogPosition {
             last_epoch: self.state.reported_last_epoch(self.offsets.last_epoch()),
             log_end: view.end,
@@ -266,8 +267,8 @@ impl Partition {
         saved: Option<SavedHighWatermark>,
     ) -> Arc<Self> {
         let remembered = saved.and_then(|saved| saved.valid_for(&log));
-        let offsets = CachedOffsets::of(&log);
-        let mut state = PartitionState::new(shared.broker, lag_max, offsets.view(&log), remembered);
+        let offsets = CachedOffsets::of(Arc::clone(&log));
+        let mut state = PartitionState::new(shared.broker, lag_max, offsets.view(), remembered);
         state.restore_removed_below(log.removed_below());
         Arc::new_cyclic(|me| Self {
             tp,
@@ -439,7 +440,7 @@ impl Partition {
         let proposes = self.update(|core, after| {
             core.event(self, after, PartitionState::on_tick);
             // Retry a flush that ran out of disk space or file descriptors.
-            after.flush = core.offsets.needs_flush() && !self.log.load().has_staged_appends();
+            after.flush = core.offsets.needs_flush() && !core.offsets.log().has_staged_appends();
             core.state.leader().is_ok_and(|leader| leader.isr().is_pending())
         });
         if proposes {
@@ -473,6 +474,10 @@ impl FlushListener for Partition {
     fn flushed(&self, result: Result<Offset, FlushFailed>) {
         self.contain_panic(|| self.on_flushed(result));
     }
+
+    fn state(&self) -> Option<&dyn Prefetch> {
+        Some(self)
+    }
 }
 
 impl Partition {
@@ -494,11 +499,11 @@ impl Partition {
             return;
         }
         let may_evict = self.update(|core, after| {
-            let log = self.log.load();
             after.moved |= core.room.on_flush(false);
-            core.on_stored(self, &log, after);
+            core.on_stored(self, after);
+            let recovery_point = core.offsets.log().recovery_point();
             let follows = core.state.following().is_some();
-            follows && std::mem::replace(&mut core.evicted_at, log.recovery_point()) != core.evicted_at
+            follows && std::mem::replace(&mut core.evicted_at, recovery_point) != recovery_point
         });
         if may_evict {
             self.evict_page_cache();

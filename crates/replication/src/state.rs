@@ -3,6 +3,7 @@
 
 mod confirmation;
 mod facts;
+mod followers;
 mod isr;
 mod leader;
 mod mirror;

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use protocol::Offset;
 use smallvec::SmallVec;
+use storage::prefetch_ends;
 use tokio::sync::oneshot;
 
 use crate::error::PartitionAppendError;
@@ -60,6 +61,10 @@ const PRUNE_MIN: usize = 256;
 impl ProduceWaiters {
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
+    }
+
+    pub(crate) fn prefetch(&self) {
+        prefetch_ends(&self.waiting);
     }
 
     /// Registers a produce request that completes with `result` once the offset `until` is reached.

@@ -25,6 +25,7 @@ use self::direct_pool::DirectFlushPool;
 use self::group_commit::GroupCommitQueue;
 pub use self::pacing::RequestFlow;
 use crate::journal::{Journal, PerLog};
+use crate::prefetch::{NextWork, Prefetch};
 use crate::{error::StorageError, log::Log, metric_names};
 
 static FLUSH_REQUESTS: LazyLock<metrics::Counter> =
@@ -39,6 +40,19 @@ pub trait FlushListener: Send + Sync {
     /// Receives the offset below which the log is now durable. After a truncation, it may be lower than what was
     /// appended. This runs on the flushing thread with no lock held, and must be quick because other logs are waiting.
     fn flushed(&self, result: Result<Offset, FlushFailed>);
+
+    /// Returns the state that is worth loading before [`Self::flushed`] is called.
+    fn state(&self) -> Option<&dyn Prefetch> {
+        None
+    }
+}
+
+impl Prefetch for dyn FlushListener {
+    fn prefetch(&self, work: NextWork, depth: usize) {
+        if let Some(state) = self.state() {
+            state.prefetch(work, depth);
+        }
+    }
 }
 
 /// A listener for flushes that have no waiter. A log records its own flush failure.

@@ -86,8 +86,9 @@ impl SegmentIndexes {
             self.newest = Some((header.max_timestamp, last));
         }
         let relative = (last.0 - self.base.0) as u32;
-        let covered = self.offsets.recent.last().is_some_and(|e| e.relative >= relative);
-        if self.bytes_since_entry > self.interval && !covered {
+        if self.bytes_since_entry > self.interval
+            && self.offsets.recent.last().is_none_or(|e| e.relative < relative)
+        {
             self.offsets.recent.push(OffsetIndexEntry {
                 relative,
                 position: position as u32,

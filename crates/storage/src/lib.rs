@@ -71,6 +71,7 @@ mod log_config;
 pub mod manager;
 pub mod metric_names;
 pub mod os;
+mod prefetch;
 pub mod producers;
 mod recovery;
 mod scan;
@@ -113,6 +114,7 @@ pub use manager::{
     LogManagerConfig, OpenError, RemoveStrayError, ReplicaLogDescription, RetentionClock, StartupReport,
     StrayLog, StrayReason,
 };
+pub use prefetch::{NextWork, PREFETCH_GROUP, Prefetch, prefetch_all, prefetch_ends, prefetch_shared};
 pub use producers::{
     AppendOrigin, OpenTransaction, ProducerBatch, ProducerEntry, ProducerError, ProducerState, SequenceCheck,
     SequenceError, TransactionError, TransactionVerification, TransactionVerificationStatus,

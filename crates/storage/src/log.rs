@@ -37,6 +37,7 @@ mod retention;
 mod roll;
 mod scrub;
 mod segment_checkpoint;
+mod segments;
 mod staged;
 mod status;
 mod summary;
@@ -78,15 +79,14 @@ pub use transactions::{AbortedTransaction, ReadCommittedResult};
 pub use unsynced::QueuedAppend;
 
 use self::checkpoint_override::{CheckpointOffsets, LogOffsetsCheckpoint};
+use self::segments::{SegmentList, Segments};
 use crate::error::StorageError;
 use crate::format::epochs::EpochCache;
 use crate::format::log_summary::LogSummary;
 use crate::log_config::LogConfig;
+use crate::prefetch::{NextWork, Prefetch, prefetch_shared};
 use crate::producers::{ProducerEntry, ProducerState};
 use crate::segment::{LogFiles, Segment};
-
-/// Segments in the order of their offsets; never empty, the last is the active one.
-type SegmentList = Vec<Arc<Segment>>;
 
 /// A segmented commit log. Every method may block on the disk unless it says otherwise.
 #[derive(Debug)]
@@ -109,7 +109,7 @@ pub struct Log {
 
     // Changed under the writer lock, and read without it.
     config: ArcSwap<LogConfig>,
-    segments: Arc<ArcSwap<SegmentList>>,
+    segments: Segments,
     offsets: offsets::LogOffsets,
     epochs: RwLock<EpochCache>,
     /// Producers also expire without the writer lock. This lock is never held during disk I/O, so reading the last stable
@@ -184,6 +184,24 @@ struct LogWriterState {
     /// Whether the last preallocation succeeded, so that a write below `reserved` needs no more disk space.
     is_preallocated: bool,
     checkpoints: segment_checkpoint::SegmentCheckpoints,
+}
+
+impl Prefetch for Log {
+    fn prefetch(&self, work: NextWork, depth: usize) {
+        if depth == 0 {
+            return prefetch_shared(self);
+        }
+        let Some(active) = self.segments.try_active() else {
+            return;
+        };
+        if depth > 1 {
+            return active.prefetch_buffer(work);
+        }
+        prefetch_shared(Arc::as_ptr(&active));
+        if work == NextWork::Append {
+            prefetch_shared(Arc::as_ptr(&self.config.load()));
+        }
+    }
 }
 
 impl Log {
@@ -316,8 +334,7 @@ impl Log {
     }
 
     fn active(&self) -> Arc<Segment> {
-        let segments = self.segments.load();
-        Arc::clone(segments.last().expect("a log has an active segment"))
+        Arc::clone(&self.segments.active())
     }
 
     /// The last segment that begins at or before `offset`.

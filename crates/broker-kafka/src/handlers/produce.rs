@@ -27,7 +27,7 @@ use protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, batch::Transact
 use replication::{Acks, AppendResult, PendingAppendHandle, merge_hand_offs_of};
 use security::acl::Operation;
 use smallvec::SmallVec;
-use storage::RequestFlow;
+use storage::{PREFETCH_GROUP, RequestFlow};
 use tokio::time::Instant;
 
 use crate::api::KafkaApi;
@@ -301,17 +301,28 @@ async fn append(request: &RequestContext, topics: &mut [ProduceTopicEntry], opti
     let (view, mut turns) = (request.service.view(), CooperativeYieldBudget::default());
     for topic in topics {
         let mut appender = None;
-        for entry in &mut topic.entries {
-            let Some(produced) = entry.produced(&topic.reference) else {
+        for group in topic.entries.chunks_mut(PREFETCH_GROUP) {
+            let is_arrived =
+                |entry: &ProducePartitionEntry| matches!(entry.state, PartitionProduceState::Arrived(_));
+            if !group.iter().any(is_arrived) {
                 continue;
-            };
-            turns.take(&produced).await;
-            let resolve = || request.service.produce_to(&view, produced.topic, options);
-            let validated = match appender.get_or_insert_with(resolve) {
-                Ok(appender) => appender.append(produced.partition, produced.records).await,
-                Err(rejection) => Err(rejection.clone()),
-            };
-            entry.validated(request, validated);
+            }
+            let resolve = || request.service.produce_to(&view, &topic.reference, options);
+            let appender = &*appender.get_or_insert_with(resolve);
+            if let Ok(appender) = appender {
+                appender.prefetch(group.iter().map(|entry| PartitionIndex(entry.index)));
+            }
+            for entry in group {
+                let Some(produced) = entry.produced(&topic.reference) else {
+                    continue;
+                };
+                turns.take(&produced).await;
+                let validated = match appender {
+                    Ok(appender) => appender.append(produced.partition, produced.records).await,
+                    Err(rejection) => Err(rejection.clone()),
+                };
+                entry.validated(request, validated);
+            }
         }
     }
 }

@@ -255,6 +255,12 @@ pub struct TopicAppender<'a> {
 }
 
 impl TopicAppender<'_> {
+    /// Announces the next appends, at most [`storage::PREFETCH_GROUP`].
+    pub fn prefetch(&self, partitions: impl ExactSizeIterator<Item = PartitionIndex>) {
+        let partitions = partitions.map(|partition| TopicPartition::new(self.topic.id, partition));
+        self.appender.replicas.prefetch(partitions);
+    }
+
     /// Validates `batches`, which must be exactly one batch without a transaction, and queues it. Batches are appended in
     /// the order in which these calls complete.
     pub async fn append(

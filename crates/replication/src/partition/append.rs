@@ -266,7 +266,7 @@ impl Partition {
             log_start_offset: log.log_start_offset(),
         };
         let core = &mut *self.core.lock();
-        core.offsets.refresh(&log, after);
+        core.offsets.refresh(after);
         // The broker may have resigned its leaderships during the write.
         if let Err(why) = core.state.check_append(Some(epoch)) {
             after
@@ -285,7 +285,7 @@ impl Partition {
             .pending
             .wait_for_acks(&core.state, (acks, until), result, done);
         after.due.extend(response);
-        core.durable_moved(&log, after);
+        core.durable_moved(after);
         // Only a higher durable offset can commit records.
         if after.durable_moved {
             core.event(self, after, PartitionState::on_log_progress);

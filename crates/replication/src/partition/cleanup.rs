@@ -26,7 +26,7 @@ impl Partition {
                 });
                 after.moved = true;
             }
-            let view = core.offsets.view(&log);
+            let view = core.offsets.view();
             Some(CleanupBounds {
                 high_watermark: core.state.high_watermark().max(view.start),
                 // A tiered log's start is advanced by `evict_below`, so that only uploaded records are deleted.

@@ -38,8 +38,8 @@ impl Partition {
             partition.update(|core, after| {
                 // The last stable offset may have changed too.
                 after.high_watermark_moved = true;
-                core.offsets.refresh(&log, after);
-                core.durable_moved(&log, after);
+                core.offsets.refresh(after);
+                core.durable_moved(after);
                 core.event(&partition, after, PartitionState::on_log_progress);
             });
             changed

@@ -34,7 +34,7 @@ impl Partition {
 
     /// Truncates the last batch if the leader has another one there. Returns `None` if the check must be repeated.
     async fn check_last_batch(&self, leader: BrokerId, epoch: LeaderEpoch) -> Option<()> {
-        let position = self.core.lock().position(&self.log());
+        let position = self.core.lock().position();
         let end = position.log_end;
         let last = self.read_for_repair(Offset(end.get() - 1)..end).await.ok()?;
         // An earlier batch of the same epoch confirms it. A committed batch may differ through compaction.

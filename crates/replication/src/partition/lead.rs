@@ -31,7 +31,7 @@ impl Partition {
     pub fn leading(&self) -> Result<LeaderOffsets, RoleError> {
         let core = self.core.lock();
         let leader_epoch = core.state.check_append(None)?;
-        let view = core.offsets.view(&self.log.load());
+        let view = core.offsets.view();
         Ok(LeaderOffsets {
             leader_epoch,
             log_end: view.end,
@@ -104,10 +104,7 @@ impl Partition {
     ) -> Option<BatchesForFollower> {
         let core = self.core.lock();
         core.state.check_append(Some(epoch)).ok()?;
-        let (high_watermark, log_start) = (
-            core.state.high_watermark(),
-            core.offsets.view(&self.log.load()).start,
-        );
+        let (high_watermark, log_start) = (core.state.high_watermark(), core.offsets.view().start);
         let found = core.tail.find(from, max_bytes).filter(|_| from >= log_start)?;
         drop(core);
         Some(BatchesForFollower {
@@ -136,7 +133,7 @@ impl Partition {
         let (upper, high_watermark, log_start, read_guard) = {
             let core = self.core.lock();
             core.state.check_append(Some(epoch)).map_err(RoleError::code)?;
-            let view = core.offsets.view(&self.log.load());
+            let view = core.offsets.view();
             let high_watermark = core.state.high_watermark();
             (view.end, high_watermark, view.start, self.read_guard())
         };

@@ -51,7 +51,7 @@ impl Partition {
     /// Returns the leader's position, or an error if this replica is not the leader.
     pub fn mirror_position(&self) -> Result<MirrorPosition, RoleError> {
         let core = self.core.lock();
-        let view = core.offsets.view(&self.log.load());
+        let view = core.offsets.view();
         Ok(MirrorPosition {
             leader_epoch: core.state.check_append(None)?,
             access: core.state.write_access(),
@@ -107,7 +107,7 @@ impl Partition {
         {
             let mut core = self.core.lock();
             // After an error, some of the batches may be in the log too.
-            core.offsets.refresh(&log, after);
+            core.offsets.refresh(after);
             after.flush = appended
                 .as_ref()
                 .map_or_else(|_| core.offsets.needs_flush(), |info| info.flush_due);

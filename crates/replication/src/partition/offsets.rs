@@ -1,14 +1,17 @@
 //! The log's offsets as the state machine sees them. They change only under the state lock, so an event never sees a
 //! log in the middle of an append or a truncation.
 
+use std::sync::Arc;
+
 use protocol::{LeaderEpoch, Offset};
 use storage::Log;
 
 use super::{ActionsAfterUnlock, last_epoch};
 use crate::LogView;
 
-#[derive(Default)]
 pub(super) struct CachedOffsets {
+    /// The same as [`super::Partition::log`], without the cost of loading that.
+    log: Arc<Log>,
     /// The log start offset as of the last event. Retention advances the log's own without an event.
     start: Offset,
     /// The log end offset as of the last completed append or truncation.
@@ -19,11 +22,26 @@ pub(super) struct CachedOffsets {
 }
 
 impl CachedOffsets {
-    pub(super) fn of(log: &Log) -> Self {
-        let mut offsets = Self::default();
-        offsets.refresh(log, &mut ActionsAfterUnlock::default());
-        offsets.start = log.log_start_offset();
+    pub(super) fn of(log: Arc<Log>) -> Self {
+        let mut offsets = Self {
+            start: log.log_start_offset(),
+            end: Offset::ZERO,
+            durable: Offset::ZERO,
+            last_epoch: None,
+            log,
+        };
+        offsets.refresh(&mut ActionsAfterUnlock::default());
         offsets
+    }
+
+    pub(super) fn log(&self) -> &Arc<Log> {
+        &self.log
+    }
+
+    /// Switches to a log with the same contents.
+    pub(super) fn replace_log(&mut self, log: Arc<Log>, after: &mut ActionsAfterUnlock) {
+        self.log = log;
+        self.refresh(after);
     }
 
     pub(super) fn end(&self) -> Offset {
@@ -38,10 +56,10 @@ impl CachedOffsets {
         self.durable < self.end
     }
 
-    pub(super) fn view(&self, log: &Log) -> LogView {
+    pub(super) fn view(&self) -> LogView {
         LogView {
             // Retention can advance it at any time, but never past the high watermark.
-            start: log.log_start_offset().min(self.end),
+            start: self.log.log_start_offset().min(self.end),
             end: self.end,
             durable: self.durable,
         }
@@ -51,8 +69,8 @@ impl CachedOffsets {
     ///
     /// If the durable offset has advanced, this also notifies the listeners. Otherwise the flush callback would later
     /// find no change and notify nobody, and the leader would wait forever for this follower's acknowledgement.
-    pub(super) fn refresh(&mut self, log: &Log, after: &mut ActionsAfterUnlock) {
-        let before = (self.end, self.durable);
+    pub(super) fn refresh(&mut self, after: &mut ActionsAfterUnlock) {
+        let (log, before) = (&self.log, (self.end, self.durable));
         self.end = log.log_end_offset();
         self.durable = log.durable_offset().min(self.end);
         self.last_epoch = last_epoch(log, self.end);
@@ -61,8 +79,8 @@ impl CachedOffsets {
     }
 
     /// Reads and returns the durable offset. Any thread may call it, because it never passes the cached end.
-    pub(super) fn advance_durable(&mut self, log: &Log, after: &mut ActionsAfterUnlock) -> Offset {
-        let durable = log.durable_offset().min(self.end);
+    pub(super) fn advance_durable(&mut self, after: &mut ActionsAfterUnlock) -> Offset {
+        let durable = self.log.durable_offset().min(self.end);
         after.durable_moved |= durable > self.durable;
         self.durable = self.durable.max(durable);
         debug_assert!(self.durable <= self.end, "only appended records are durable");

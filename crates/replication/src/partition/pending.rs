@@ -18,6 +18,11 @@ pub(super) struct PendingRequests {
 }
 
 impl PendingRequests {
+    pub(super) fn prefetch(&self) {
+        self.committed.prefetch();
+        self.durable_here.prefetch();
+    }
+
     pub(super) fn awaits_commit(&self) -> bool {
         !self.committed.is_empty()
     }

@@ -248,7 +248,7 @@ impl Partition {
     ) -> Result<(FetchedRecords, Option<ValidatedRead>), PartitionReadError> {
         let core = self.core.lock();
         let read_guard = self.read_guard();
-        let mut view = core.offsets.view(&self.log.load());
+        let mut view = core.offsets.view();
         // Records are evicted only after the pointer has changed, so the pointer is read second.
         let (local_start, pointer) = (view.start, self.tier_pointer());
         if let Some(pointer) = &pointer {
@@ -414,7 +414,7 @@ impl Partition {
         requested: Option<LeaderEpoch>,
     ) -> Result<std::ops::Range<Offset>, PartitionReadError> {
         let core = self.core.lock();
-        let view = core.offsets.view(&self.log.load());
+        let view = core.offsets.view();
         let range = view.start..view.end;
         core.state.check_read(range.end, requested, true, view)?;
         Ok(range)
@@ -428,7 +428,7 @@ impl Partition {
         let core = self.core.lock();
         core.state.check_offset_lookup(requested)?;
         let log = self.log.load();
-        let start = self.visible_start(core.offsets.view(&log).start);
+        let start = self.visible_start(core.offsets.view().start);
         Ok((start, log.epoch_at(start)))
     }
 

@@ -50,8 +50,8 @@ impl Partition {
             leader,
             leader_epoch,
             in_sync: core.state.is_in_sync_follower(),
-            lacks_room: core.room.is_lacking() || self.log.load().full_disk().is_some(),
-            position: self.including_remote(core.position(&self.log.load())),
+            lacks_room: core.room.is_lacking() || core.offsets.log().full_disk().is_some(),
+            position: self.including_remote(core.position()),
             compaction: core.state.compaction_progress(),
             awaited_write_limit,
         })
@@ -234,7 +234,7 @@ impl Partition {
                 core.state.on_replicated_append(epoch);
             }
             // Refresh after an error too, because some of the batches may be in the log.
-            core.offsets.refresh(&self.log.load(), after);
+            core.offsets.refresh(after);
             if core.state.check_follows(epoch).is_ok() {
                 core.event(self, after, |state, facts| {
                     state.on_leader_high_watermark(high_watermark, facts)
@@ -360,7 +360,7 @@ impl Partition {
     /// serial executor.
     fn check_position(&self, validated: LogPosition) -> Result<(), ReplicationError> {
         let core = self.core.lock();
-        let now = core.position(&self.log.load());
+        let now = core.position();
         if (now.last_epoch, now.log_end) == (validated.last_epoch, validated.log_end) {
             Ok(())
         } else {
@@ -431,18 +431,18 @@ impl Partition {
             core.offsets.lower_to(end);
             core.tail.clear();
             core.saved.on_truncated();
-            core.state.on_truncated(core.offsets.view(&self.log.load()));
+            core.state.on_truncated(core.offsets.view());
         });
         let changed = change(&self.log.load());
         let position = self.update(|core, after| {
             (after.moved, after.high_watermark_moved) = (true, true);
-            core.offsets.refresh(&self.log.load(), after);
-            core.state.on_truncated(core.offsets.view(&self.log.load()));
+            core.offsets.refresh(after);
+            core.state.on_truncated(core.offsets.view());
             core.room
                 .on_write(changed.as_ref().is_err_and(StorageError::is_exhaustion));
             core.event(self, after, PartitionState::on_log_progress);
             after.flush = core.offsets.needs_flush();
-            core.position(&self.log.load())
+            core.position()
         });
         changed.map_err(|error| self.replica_error(&AppendError::Storage(error)))?;
         Ok(position)

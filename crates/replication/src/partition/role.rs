@@ -85,7 +85,7 @@ impl Partition {
                 min_isr: role_assignment.min_isr,
             };
             core.copying = role_assignment.copying.clone();
-            core.offsets.refresh(&self.log.load(), &mut after);
+            core.offsets.refresh(&mut after);
             let was_in_sync = core.state.is_in_sync_follower();
             let mut transition = RoleTransition::Stale;
             core.event(self, &mut after, |state, facts| {
@@ -185,10 +185,10 @@ impl Partition {
             debug_assert_eq!(core.offsets.end(), log.log_end_offset());
             // Transaction guards are issued under this lock. The leader epoch survives the swap, so every guard must
             // too.
-            log.adopt_producers(&self.log.load());
-            self.log.store(log);
-            core.offsets.refresh(&self.log.load(), after);
-            core.durable_moved(&self.log.load(), after);
+            log.adopt_producers(core.offsets.log());
+            self.log.store(Arc::clone(&log));
+            core.offsets.replace_log(log, after);
+            core.durable_moved(after);
             core.event(self, after, PartitionState::on_log_progress);
         });
         self.follower_turn.cancel();

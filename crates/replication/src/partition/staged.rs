@@ -46,7 +46,7 @@ impl Partition {
                     partition.update(|core, after| {
                         let log = partition.log.load();
                         (after.flush, after.write) = (!is_written, log.has_staged_appends());
-                        core.on_stored(partition, &log, after);
+                        core.on_stored(partition, after);
                     });
                 });
             }

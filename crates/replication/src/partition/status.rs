@@ -118,7 +118,7 @@ impl Partition {
     /// The replica's offsets.
     pub fn offsets(&self) -> PartitionOffsets {
         let core = self.core.lock();
-        let view = core.offsets.view(&self.log.load());
+        let view = core.offsets.view();
         let high_watermark = core.state.high_watermark().max(view.start);
         PartitionOffsets {
             log_start: self.visible_start(view.start).min(high_watermark),

@@ -14,7 +14,7 @@ use bytes::{Bytes, BytesMut};
 use memory_budget::Share;
 use protocol::batch::{BatchHeader, placed_prefix, set_log_append_time};
 use protocol::{LeaderEpoch, Offset};
-use storage::{AppendInfo, Log};
+use storage::{AppendInfo, Log, prefetch_ends};
 
 use crate::BatchChunks;
 
@@ -156,6 +156,10 @@ impl TailCache {
             taken: 0,
             budget: Arc::clone(budget),
         }
+    }
+
+    pub(super) fn prefetch(&self) {
+        prefetch_ends(&self.pieces);
     }
 
     /// Caches newly appended batches, and evicts older entries to make space. Batches that do not fit are not cached,

@@ -313,7 +313,7 @@ impl Partition {
         }
         let core = self.core.lock();
         let (leader, log) = (core.state.leader().ok()?, self.log());
-        let view = core.offsets.view(&log);
+        let view = core.offsets.view();
         let high_watermark = core.state.high_watermark().max(view.start);
         Some(LeaderLogView {
             generation: log.generation(),

@@ -14,8 +14,12 @@
 use std::time::Duration;
 
 use protocol::{BrokerId, ErrorCode};
+use smallvec::SmallVec;
 
 use crate::{AlterIsr, IsrError, MonotonicTime};
+
+/// A list of replicas, which usually lies within the partition's state.
+pub(super) type BrokerIds = SmallVec<BrokerId, 4>;
 
 /// How long an ISR change that got no response may still take effect. It is far longer than a request can stay in a
 /// controller's queue. Within this time, the rejection of a retry does not prove that the first attempt failed.
@@ -45,14 +49,14 @@ struct PendingIsrChange {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrState {
     /// The ISR as the controller last committed it. It includes the followers that are being removed.
-    committed: Vec<BrokerId>,
+    committed: BrokerIds,
     pending: Option<PendingIsrChange>,
 }
 
 impl IsrState {
     /// Creates a committed ISR.
     pub fn committed_set(members: &[BrokerId]) -> Self {
-        let mut isr = members.to_vec();
+        let mut isr = BrokerIds::from(members);
         isr.sort_unstable();
         isr.dedup();
         Self {

@@ -1,6 +1,5 @@
 //! The state of a leader replica: the ISR and the progress of each follower.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use metadata::PartitionRegistration;
@@ -10,7 +9,8 @@ use storage::CompactionProgress;
 use super::{
     PartitionAssignment,
     facts::{EpochLookup, PartitionEventInputs},
-    isr::IsrState,
+    followers::Followers,
+    isr::{BrokerIds, IsrState},
     progress::FollowerProgress,
 };
 use crate::{
@@ -31,11 +31,11 @@ pub struct LeaderState {
     epoch: LeaderEpoch,
     start: Offset,
     partition_epoch: PartitionEpoch,
-    replicas: Vec<BrokerId>,
+    replicas: BrokerIds,
     isr: IsrState,
     /// Replicas outside the ISR that the controller may still elect (KIP-966).
     elr: Vec<BrokerId>,
-    followers: BTreeMap<BrokerId, FollowerProgress>,
+    followers: Followers,
     min_isr: usize,
     lag_max: Duration,
     last_tick: MonotonicTime,
@@ -55,10 +55,10 @@ impl LeaderState {
             epoch: registration.leader_epoch,
             start: facts.log.end,
             partition_epoch: registration.partition_epoch,
-            replicas: Vec::new(),
+            replicas: BrokerIds::new(),
             isr: IsrState::committed_set(&registration.isr),
             elr: Vec::new(),
-            followers: BTreeMap::new(),
+            followers: Followers::default(),
             min_isr: assignment.min_isr,
             lag_max,
             last_tick: facts.now,
@@ -83,23 +83,18 @@ impl LeaderState {
     }
 
     fn set_replicas(&mut self, registration: &PartitionRegistration, facts: &PartitionEventInputs<'_>) {
-        self.replicas.clone_from(&registration.replicas);
+        self.replicas = BrokerIds::from(&registration.replicas[..]);
         self.elr.clone_from(&registration.elr);
-        let me = self.me;
-        self.followers
-            .retain(|id, _| *id != me && registration.replicas.contains(id));
-        for &id in registration.replicas.iter().filter(|&&id| id != me) {
-            let in_sync = registration.isr.contains(&id);
-            self.followers
-                .entry(id)
-                .or_insert_with(|| FollowerProgress::before_first_fetch(in_sync, facts.log.end, facts.now));
-        }
+        let others = registration.replicas.iter().copied().filter(|&id| id != self.me);
+        self.followers.assign(others, |id| {
+            FollowerProgress::before_first_fetch(registration.isr.contains(&id), facts.log.end, facts.now)
+        });
     }
 
     /// Restarts the lag timer of lagging ISR members, so that a new member gets the full `replica.lag.time.max.ms`.
     fn reset_member_lag(&mut self, now: MonotonicTime) {
-        for (id, progress) in &mut self.followers {
-            if self.isr.committed().contains(id) && !progress.keeps_up(now, self.lag_max) {
+        for (id, progress) in self.followers.iter_mut() {
+            if self.isr.committed().contains(&id) && !progress.keeps_up(now, self.lag_max) {
                 progress.reset_lag(now);
             }
         }
@@ -107,8 +102,8 @@ impl LeaderState {
 
     /// Restarts the members' lag timers, because they could not fetch from a suspended leader.
     pub(super) fn on_resumed(&mut self, now: MonotonicTime) {
-        for (id, progress) in &mut self.followers {
-            if self.isr.committed().contains(id) {
+        for (id, progress) in self.followers.iter_mut() {
+            if self.isr.committed().contains(&id) {
                 progress.reset_lag(now);
             }
         }
@@ -120,8 +115,13 @@ impl LeaderState {
         let needed = self.effective_min_isr().max(2).min(self.replicas.len());
         let is_electable =
             |id: &BrokerId| allows_unclean_election || self.isr.maximal().any(|member| member == *id);
-        (self.isr.committed().len() >= needed)
-            .then(|| self.followers.keys().copied().filter(is_electable).collect())
+        (self.isr.committed().len() >= needed).then(|| {
+            self.followers
+                .iter()
+                .map(|(id, _)| id)
+                .filter(is_electable)
+                .collect()
+        })
     }
 
     /// Returns the highest offset that is durable on every member of the maximal ISR. Returns `None` if the high
@@ -133,14 +133,14 @@ impl LeaderState {
         }
         let mut committable = facts.log.durable;
         for id in self.isr.maximal().filter(|&id| id != self.me) {
-            let progress = self.followers.get(&id)?;
+            let progress = self.followers.get(id)?;
             if progress.broker_epoch() < facts.brokers.epoch(id) {
                 return None;
             }
             committable = committable.min(progress.durable()?);
         }
         // Under constant load, a follower with slower syncs than the members' would never reach the high watermark.
-        for (&id, progress) in &self.followers {
+        for (id, progress) in self.followers.iter() {
             if progress.is_about_to_join(facts.now, self.lag_max) && self.may_join(id, progress, facts) {
                 committable = committable.min(progress.durable()?);
             }
@@ -161,7 +161,7 @@ impl LeaderState {
     ) -> Result<FollowerFetchDecision, FollowerFetchError> {
         self.check_epoch(Some(fetch.leader_epoch))?;
         let is_electable = self.isr.maximal().any(|id| id == from) || self.elr.contains(&from);
-        let Some(progress) = self.followers.get_mut(&from) else {
+        let Some(progress) = self.followers.get_mut(from) else {
             return Err(FollowerFetchError::NotReplica(from));
         };
         let current = progress.broker_epoch().max(facts.brokers.epoch(from));
@@ -236,13 +236,13 @@ impl LeaderState {
         high_watermark: Offset,
         facts: &PartitionEventInputs<'_>,
     ) -> Option<AlterIsr> {
-        let may_join = self.may_join(from, self.followers.get(&from)?, facts);
+        let may_join = self.may_join(from, self.followers.get(from)?, facts);
         let lag_limit = if may_join {
             self.joining_lag(facts.now)
         } else {
             Duration::ZERO
         };
-        let progress = self.followers.get_mut(&from)?;
+        let progress = self.followers.get_mut(from)?;
         let durable = progress.durable()?;
         let joins = may_join && durable >= high_watermark && durable >= self.start;
         let has_records = progress.log_end() >= Some(high_watermark.max(self.start));
@@ -267,7 +267,7 @@ impl LeaderState {
     /// The most that a follower may lag for the high watermark to wait for it.
     fn joining_lag(&self, now: MonotonicTime) -> Duration {
         let members = self.isr.committed().iter();
-        let lags = members.filter_map(|id| self.followers.get(id)?.lag(now));
+        let lags = members.filter_map(|id| self.followers.get(*id)?.lag(now));
         JOINING_LAG.max(lags.max().unwrap_or_default() * JOINING_FACTOR)
     }
 
@@ -289,7 +289,7 @@ impl LeaderState {
         self.last_tick = facts.now;
         if asleep >= self.lag_max {
             // This process was paused, so the followers are not to blame for the missing fetches.
-            for progress in self.followers.values_mut() {
+            for (_, progress) in self.followers.iter_mut() {
                 if progress.keeps_up(facts.now, self.lag_max.saturating_add(asleep)) {
                     progress.reset_lag(facts.now);
                 }
@@ -309,7 +309,7 @@ impl LeaderState {
         lacks_room: bool,
         facts: &PartitionEventInputs<'_>,
     ) -> Option<AlterIsr> {
-        self.followers.get_mut(&from)?.on_status(lacks_room);
+        self.followers.get_mut(from)?.on_status(lacks_room);
         if !lacks_room || self.isr.is_pending() {
             return None;
         }
@@ -322,14 +322,14 @@ impl LeaderState {
         let followers = self.isr.committed().iter().copied().filter(|id| *id != self.me);
         let keeps_up = |id: &BrokerId| {
             self.followers
-                .get(id)
+                .get(*id)
                 .is_some_and(|progress| progress.keeps_up(facts.now, self.lag_max))
         };
         let mut leaving: Vec<_> = followers.clone().filter(|id| !keeps_up(id)).collect();
         let staying = followers.filter(keeps_up);
         // The leader is a member too.
         let spare = (staying.clone().count() + 1).saturating_sub(self.effective_min_isr());
-        let lacks_room = |id: &BrokerId| self.followers.get(id).is_some_and(FollowerProgress::lacks_room);
+        let lacks_room = |id: &BrokerId| self.followers.get(*id).is_some_and(FollowerProgress::lacks_room);
         leaving.extend(staying.filter(lacks_room).take(spare));
         leaving
     }
@@ -357,7 +357,7 @@ impl LeaderState {
             // For a member that has not fetched in this leader epoch, use its registration. A member without one was
             // unregistered, and the epoch −1 makes the controller reject it.
             self.followers
-                .get(&id)
+                .get(id)
                 .and_then(FollowerProgress::broker_epoch)
                 .or_else(|| facts.brokers.epoch(id))
                 .unwrap_or(BrokerEpoch(-1))
@@ -432,19 +432,19 @@ impl LeaderState {
 
     /// Returns a follower's replication progress.
     pub fn follower(&self, id: BrokerId) -> Option<&FollowerProgress> {
-        self.followers.get(&id)
+        self.followers.get(id)
     }
 
     /// All assigned replicas but the leader.
     pub(super) fn followers(&self) -> impl Iterator<Item = &FollowerProgress> {
-        self.followers.values()
+        self.followers.iter().map(|(_, progress)| progress)
     }
 
     /// Whether a member of the ISR would fall out of it if records kept arriving at their rate.
     pub fn has_overloaded_member(&self, log_end: Offset, now: MonotonicTime) -> bool {
         let members = self.isr.committed().iter();
         members
-            .filter_map(|id| self.followers.get(id))
+            .filter_map(|id| self.followers.get(*id))
             .any(|progress| progress.is_overloaded(log_end, now))
     }
 
@@ -453,7 +453,7 @@ impl LeaderState {
         let members = self.isr.committed().iter().copied();
         members.filter(move |id| {
             self.followers
-                .get(id)
+                .get(*id)
                 .is_some_and(|progress| progress.is_late(now))
         })
     }
@@ -468,23 +468,26 @@ impl LeaderState {
         let is_member = |id: &BrokerId| self.isr.committed().contains(id);
         let has_prompt_member = move || {
             let mut followers = self.followers.iter();
-            followers.any(|(id, progress)| is_member(id) && progress.is_prompt(now))
+            followers.any(|(id, progress)| is_member(&id) && progress.is_prompt(now))
         };
         let late = self
             .followers
             .iter()
             .filter(move |(_, progress)| progress.is_late(now));
-        late.map(|(&id, _)| id)
+        late.map(|(id, _)| id)
             .filter(move |id| (is_member(id) || is_demoted(*id)) && has_prompt_member())
     }
 
     /// Returns the followers outside the ISR that have fetched, and lack committed records.
     pub fn followers_behind(&self, high_watermark: Offset) -> impl Iterator<Item = BrokerId> {
         let is_complete = self.isr.committed().len() == self.replicas.len();
-        let followers = (!is_complete).then_some(&self.followers).into_iter().flatten();
+        let followers = (!is_complete)
+            .then(|| self.followers.iter())
+            .into_iter()
+            .flatten();
         followers
             .filter(move |(_, progress)| progress.log_end().is_some_and(|end| end < high_watermark))
-            .map(|(&id, _)| id)
+            .map(|(id, _)| id)
     }
 
     /// Whether any assigned follower has reported that it cannot take more records.
@@ -493,17 +496,14 @@ impl LeaderState {
     }
 
     pub(super) fn set_compaction(&mut self, from: BrokerId, progress: CompactionProgress) {
-        if let Some(follower) = self.followers.get_mut(&from) {
+        if let Some(follower) = self.followers.get_mut(from) {
             follower.set_compaction(progress);
         }
     }
 
     /// Returns the lowest log start offset of all live replicas. See [`super::PartitionState::low_watermark`].
     pub(super) fn low_watermark(&self, facts: &PartitionEventInputs<'_>) -> Offset {
-        let live = self
-            .followers
-            .iter()
-            .filter(|(id, _)| facts.brokers.is_live(**id));
+        let live = self.followers.iter().filter(|&(id, _)| facts.brokers.is_live(id));
         live.map(|(_, progress)| progress.reported_log_start())
             .fold(facts.log.start, Offset::min)
     }
@@ -521,7 +521,7 @@ impl LeaderState {
             // The ISR can spare that member, so it will be removed.
             return None;
         }
-        let lacks_room = |id: &BrokerId| self.followers.get(id).is_some_and(FollowerProgress::lacks_room);
+        let lacks_room = |id: &BrokerId| self.followers.get(*id).is_some_and(FollowerProgress::lacks_room);
         members.iter().copied().find(lacks_room)
     }
 

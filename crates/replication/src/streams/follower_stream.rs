@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use protocol::grpc::v1::{FollowerMessage, LeaderMessage, ReplicationHello};
 use protocol::{Backoff, BrokerEpoch, BrokerId, LeaderEpoch, TopicPartition};
+use storage::{NextWork, PREFETCH_GROUP};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -305,9 +306,7 @@ impl FollowerStreamTask {
         // All appends of a message go to the disk threads together.
         merge_hand_offs(|| {
             loop {
-                while let Some(work) = self.state.take_work() {
-                    self.begin(work);
-                }
+                self.begin_all();
                 if !self.take_completed_appends(now) {
                     break;
                 }
@@ -389,6 +388,22 @@ impl FollowerStreamTask {
                 .on_appended(done.partition, done.generation, done.bytes, done.appended, now);
         }
         has_results
+    }
+
+    fn begin_all(&mut self) {
+        while self.state.waiting_work().next().is_some() {
+            let partitions = &self.context.partitions;
+            partitions.prefetch(
+                NextWork::Append,
+                &mut self.state.waiting_work().take(PREFETCH_GROUP),
+            );
+            for _ in 0..PREFETCH_GROUP {
+                let Some(work) = self.state.take_work() else {
+                    return;
+                };
+                self.begin(work);
+            }
+        }
     }
 
     fn begin(&mut self, work: LogOperation) {

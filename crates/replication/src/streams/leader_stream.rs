@@ -7,7 +7,8 @@ use futures::{FutureExt, StreamExt};
 use metadata::ClusterImage;
 use protocol::grpc::v1::FollowerMessage;
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
-use storage::CompactionProgress;
+use smallvec::SmallVec;
+use storage::{CompactionProgress, NextWork, PREFETCH_GROUP};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -346,11 +347,17 @@ impl LeaderStreamTask {
                 .partitions
                 .on_follower_throttled(self.view.follower.id, delay);
         }
-        for fetch in &message.fetches {
-            let fetch = PartitionFetchInSession::from_wire(fetch).map_err(malformed)?;
-            let update = self.state.on_fetch(&fetch, &self.view);
-            self.enqueue(update);
-            self.subscribe(fetch.partition);
+        for group in message.fetches.chunks(PREFETCH_GROUP) {
+            let fetches: Result<SmallVec<_, PREFETCH_GROUP>, _> =
+                group.iter().map(PartitionFetchInSession::from_wire).collect();
+            let fetches = fetches.map_err(malformed)?;
+            let mut partitions = fetches.iter().map(|fetch| fetch.partition);
+            self.view.partitions.prefetch(NextWork::Progress, &mut partitions);
+            for fetch in &fetches {
+                let update = self.state.on_fetch(fetch, &self.view);
+                self.enqueue(update);
+                self.subscribe(fetch.partition);
+            }
         }
         if message.heartbeat {
             for update in self.state.on_heartbeat(&self.view) {

@@ -52,6 +52,9 @@ pub trait StreamPartitions: Send + Sync {
 
 /// One stream's access to the partitions that this broker leads.
 pub trait LeaderPartitions: Send {
+    /// Announces the next work and its partitions, at most [`storage::PREFETCH_GROUP`].
+    fn prefetch(&self, _work: storage::NextWork, _partitions: &mut dyn Iterator<Item = TopicPartition>) {}
+
     /// Returns the metadata image that the partitions use.
     fn image(&self) -> Arc<ClusterImage>;
 

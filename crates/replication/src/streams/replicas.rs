@@ -8,7 +8,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use metadata::ClusterImage;
 use protocol::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
-use storage::{AppendTimes, CompactionProgress};
+use smallvec::SmallVec;
+use storage::{AppendTimes, CompactionProgress, NextWork, PREFETCH_GROUP, prefetch_all, prefetch_shared};
 
 use super::AppendCompletion;
 use super::ports::{FollowerPartitions, LeaderPartitions, StreamPartitions};
@@ -64,6 +65,18 @@ impl StreamReplicas {
             .map_or_else(|| self.manager.partition(partition), Ok)
     }
 
+    fn prefetch_remembered(&self, work: NextWork, partitions: &mut dyn Iterator<Item = TopicPartition>) {
+        let known = partitions.filter_map(|partition| Some(&self.subscribed.get(&partition)?.0));
+        let known: SmallVec<_, PREFETCH_GROUP> = known.collect();
+        if known.len() < 2 {
+            return;
+        }
+        // An upgrade waits for the replica's reference count.
+        known.iter().for_each(|replica| prefetch_shared(replica.as_ptr()));
+        let replicas: SmallVec<_, PREFETCH_GROUP> = known.into_iter().filter_map(Weak::upgrade).collect();
+        prefetch_all(work, replicas.iter().map(|replica| &**replica));
+    }
+
     fn remember(
         &mut self,
         partition: TopicPartition,
@@ -77,6 +90,10 @@ impl StreamReplicas {
 }
 
 impl LeaderPartitions for StreamReplicas {
+    fn prefetch(&self, work: NextWork, partitions: &mut dyn Iterator<Item = TopicPartition>) {
+        self.prefetch_remembered(work, partitions);
+    }
+
     fn image(&self) -> Arc<ClusterImage> {
         self.manager.image()
     }
@@ -191,6 +208,10 @@ impl LeaderPartitions for StreamReplicas {
 }
 
 impl FollowerPartitionLookup for StreamReplicas {
+    fn prefetch(&self, work: NextWork, partitions: &mut dyn Iterator<Item = TopicPartition>) {
+        self.prefetch_remembered(work, partitions);
+    }
+
     fn following(&self, partition: TopicPartition) -> Option<FollowerSnapshot> {
         self.partition(partition).ok()?.following()
     }

@@ -15,6 +15,7 @@ use super::pacing::{
 use super::write_policy::WritePolicyTuner;
 use super::{FLUSH_REQUESTS, FlushRequest, FlusherInner, NoopFlushListener};
 use crate::journal::{CommitOutcome, FULL_GROUP_BYTES, Journal, PerLog};
+use crate::prefetch::{NextWork, prefetched};
 use crate::segment::FileWrite;
 
 /// The number of groups without a pause after which writes to segments are deferred. Until then a record is in its
@@ -181,8 +182,9 @@ impl GroupCommitQueue {
         };
         let direct_syncs = MutexGuard::unlocked(state, move || {
             let submitted = requests.len();
-            requests.sort_unstable_by_key(|request| request.log.serial);
-            requests.dedup_by_key(|request| (request.log.serial, Arc::as_ptr(&request.listener).addr()));
+            requests.sort_by_cached_key(|request| request.log.serial);
+            requests
+                .dedup_by_key(|request| (Arc::as_ptr(&request.log), Arc::as_ptr(&request.listener).addr()));
             FLUSH_REQUESTS.increment((submitted - requests.len()) as u64);
             let direct_syncs = DirectSyncs::start(&mut requests, budget.into(), flusher);
             requests.splice(0..0, carried);
@@ -237,9 +239,10 @@ impl GroupCommitQueue {
                 let latency = self.journal.write_limiter().logs_volume().model.lock().latency();
                 latency.mul_f64(rounds as f64).min(MAX_WAIT_FOR_ROOM)
             });
+            let logs = prefetched(NextWork::Journal, &requests[first..], |request| &*request.log);
             let group = self
                 .journal
-                .prepare(requests[first..].iter().map(|request| &request.log));
+                .prepare(requests.len() - first, logs.map(|request| &request.log));
             bytes += group.bytes();
             self.carry_over(requests, first + group.logs());
             let covered = &requests[first..][..group.logs()];
@@ -300,7 +303,8 @@ impl GroupCommitQueue {
         }));
         flusher.enqueue(direct);
         flusher.group_scope.run(&mut || {
-            for FlushRequest { log, listener } in &durable {
+            let requests = prefetched(NextWork::Progress, &durable, |request| &*request.listener);
+            for FlushRequest { log, listener } in requests {
                 listener.flushed(Ok(log.durable_offset()));
             }
         });

@@ -13,12 +13,24 @@ use super::{
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EpochCache {
     entries: Vec<(LeaderEpoch, Offset)>,
+    /// A copy of the last entry. Appends and acknowledgements need no other, and so do not follow the pointer.
+    latest: Option<(LeaderEpoch, Offset)>,
 }
 
 impl EpochCache {
+    fn of(entries: Vec<(LeaderEpoch, Offset)>) -> Self {
+        let latest = entries.last().copied();
+        Self { entries, latest }
+    }
+
     /// The newest epoch known.
     pub fn latest(&self) -> Option<LeaderEpoch> {
-        self.entries.last().map(|&(epoch, _)| epoch)
+        self.latest.map(|(epoch, _)| epoch)
+    }
+
+    /// The newest epoch known, and its start offset.
+    pub(crate) fn latest_start(&self) -> Option<(LeaderEpoch, Offset)> {
+        self.latest
     }
 
     /// The start offset of `epoch`.
@@ -32,6 +44,9 @@ impl EpochCache {
 
     /// The epoch of the batch at `offset`.
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        if let Some((epoch, _)) = self.latest.filter(|&(_, start)| start <= offset) {
+            return Some(epoch);
+        }
         let after = self.entries.partition_point(|&(_, start)| start <= offset);
         Some(self.entries[after.checked_sub(1)?].0)
     }
@@ -47,7 +62,7 @@ impl EpochCache {
         }
         self.entries.retain(|&(e, s)| e < epoch && s < start);
         self.entries.push((epoch, start));
-        self.assert_invariants();
+        self.on_changed();
         true
     }
 
@@ -65,7 +80,7 @@ impl EpochCache {
         self.entries.retain(|&(e, s)| s < start || e > epoch);
         let at = self.entries.partition_point(|&(_, s)| s < start);
         self.entries.insert(at, (epoch, start));
-        self.assert_invariants();
+        self.on_changed();
         true
     }
 
@@ -73,6 +88,9 @@ impl EpochCache {
     /// An epoch older than all known ones ends where the first known one begins, as in Kafka. Returns `None` if no
     /// epoch is known.
     pub fn end_offset(&self, requested: LeaderEpoch, log_end: Offset) -> Option<(LeaderEpoch, Offset)> {
+        if let Some(latest) = self.latest().filter(|&latest| latest <= requested) {
+            return Some((latest, log_end));
+        }
         let after = self.entries.partition_point(|&(epoch, _)| epoch <= requested);
         let end = self.entries.get(after).map_or(log_end, |&(_, start)| start);
         match after.checked_sub(1) {
@@ -86,6 +104,7 @@ impl EpochCache {
     pub fn truncate_from_end(&mut self, end: Offset) -> bool {
         let before = self.entries.len();
         self.entries.retain(|&(_, start)| start < end);
+        self.on_changed();
         self.entries.len() != before
     }
 
@@ -101,7 +120,7 @@ impl EpochCache {
         }
         self.entries.drain(..at);
         self.entries[0].1 = log_start;
-        self.assert_invariants();
+        self.on_changed();
         true
     }
 
@@ -111,7 +130,9 @@ impl EpochCache {
         self.truncate_from_start(log_start.min(Offset(log_end.0 - 1)))
     }
 
-    fn assert_invariants(&self) {
+    /// Must follow every change of the entries.
+    fn on_changed(&mut self) {
+        self.latest = self.entries.last().copied();
         debug_assert!(
             self.entries.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1),
             "leader epochs and their start offsets must increase: {self:?}"
@@ -121,6 +142,7 @@ impl EpochCache {
     /// Forgets everything.
     pub fn clear(&mut self) {
         self.entries.clear();
+        self.on_changed();
     }
 
     /// Every epoch with its start offset, oldest first.
@@ -142,7 +164,7 @@ impl EpochCache {
         let entries = decode_lines(Path::new(EPOCH_CHECKPOINT_FILE), text, parse_line).ok()?;
         entries
             .is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1)
-            .then_some(Self { entries })
+            .then(|| Self::of(entries))
     }
 }
 
@@ -159,11 +181,31 @@ mod tests {
     use super::*;
 
     fn cache(entries: &[(i32, i64)]) -> EpochCache {
-        EpochCache {
-            entries: entries
+        EpochCache::of(
+            entries
                 .iter()
                 .map(|&(e, s)| (LeaderEpoch(e), Offset(s)))
                 .collect(),
+        )
+    }
+
+    #[test]
+    fn the_latest_epoch_follows_every_change() {
+        let changes: [fn(&mut EpochCache) -> bool; 5] = [
+            |cache| cache.assign(LeaderEpoch(7), Offset(20)),
+            |cache| cache.insert(LeaderEpoch(5), Offset(20)),
+            |cache| cache.truncate_from_end(Offset(30)),
+            |cache| cache.truncate_from_start(Offset(35)),
+            |cache| {
+                cache.clear();
+                true
+            },
+        ];
+        for change in changes {
+            let mut cache = cache(&[(2, 10), (5, 30)]);
+            assert!(change(&mut cache));
+            assert_ne!(cache.latest_start(), Some((LeaderEpoch(5), Offset(30))));
+            assert_eq!(cache.latest_start(), cache.entries().last().copied());
         }
     }
 

@@ -16,6 +16,7 @@ use super::{Journal, MAX_ENTRY_BYTES, PerLog};
 use crate::flush::{FLUSH_SECONDS, FLUSHES, count_failure};
 use crate::log::{AddToGroupCommitResult, JournaledEntry, Log};
 use crate::metric_names;
+use crate::prefetch::{NextWork, prefetched};
 use crate::segment::FileWrite;
 
 /// The room that a group must have left to take any entry.
@@ -107,9 +108,13 @@ impl Journal {
         }
     }
 
-    /// Prepares a group for the first `logs`, as many as fit. If the journal has no room or takes no entries, the group
+    /// Prepares a group for as many of the `count` logs as fit, in their order. If the journal has no room or takes no entries, the group
     /// covers all of them, and sends them to direct flushes.
-    pub(crate) fn prepare<'l>(&self, logs: impl ExactSizeIterator<Item = &'l Arc<Log>>) -> PreparedGroup<'_> {
+    pub(crate) fn prepare<'l>(
+        &self,
+        count: usize,
+        logs: impl Iterator<Item = &'l Arc<Log>>,
+    ) -> PreparedGroup<'_> {
         let mut prepared = PreparedGroup {
             journal: self,
             builder: self.builder.lock(),
@@ -119,12 +124,12 @@ impl Journal {
             bytes: 0,
         };
         if !self.is_enabled() {
-            prepared.outcomes.resize(logs.len(), CommitOutcome::NeedsFlush);
+            prepared.outcomes.resize(count, CommitOutcome::NeedsFlush);
         } else if let Some((file, slot)) = self.open_slot(&mut prepared.builder) {
             prepared.fill(file, slot, logs);
         } else {
-            metrics::counter!(metric_names::JOURNAL_FULL_TOTAL).increment(logs.len() as u64);
-            prepared.outcomes.resize(logs.len(), CommitOutcome::NeedsFlush);
+            metrics::counter!(metric_names::JOURNAL_FULL_TOTAL).increment(count as u64);
+            prepared.outcomes.resize(count, CommitOutcome::NeedsFlush);
         }
         prepared
     }
@@ -134,7 +139,7 @@ impl Journal {
     pub(crate) fn commit(&self, logs: &[&Arc<Log>], write: FileWrite) -> PerLog<CommitOutcome> {
         let mut outcomes = PerLog::new();
         while let rest @ [_, ..] = &logs[outcomes.len()..] {
-            let group = self.prepare(rest.iter().copied());
+            let group = self.prepare(rest.len(), rest.iter().copied());
             let covered = &rest[..group.logs()];
             outcomes.extend(group.commit(covered, write));
         }
@@ -255,8 +260,7 @@ impl PreparedGroup<'_> {
             })
             .and_then(|bytes| {
                 journal.space.lock().on_synced(slot);
-                let stored = entries
-                    .iter()
+                let stored = prefetched(NextWork::Progress, &entries, |&(at, _)| &**logs[at])
                     .map(|&(at, entry)| logs[at].release_unsynced(entry.mark));
                 journal.write_limiter().on_stored(stored.sum());
                 COMMITS.increment(1);

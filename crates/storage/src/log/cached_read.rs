@@ -104,8 +104,7 @@ impl Log {
     /// Returns the last `len` bytes of the log without a copy, if the write buffer can share them. The caller must keep
     /// other appends out, and knows `len` from its own. Not blocking.
     pub fn share_last_append(&self, len: u64) -> Option<Bytes> {
-        let segments = self.segments.load();
-        let active = segments.last()?;
+        let active = self.segments.active();
         let shared = active.share_buffered(active.size().checked_sub(len)?)?;
         (shared.len() as u64 == len).then_some(shared)
     }

@@ -79,9 +79,9 @@ struct JournaledLogProgress {
 /// The state of a log that only a direct flush makes durable: its segment files and its leader epoch file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LogLayout {
-    active_base: Option<Offset>,
+    active_base: Offset,
     /// The latest leader epoch and its start offset.
-    latest_epoch: Option<(LeaderEpoch, Option<Offset>)>,
+    latest_epoch: Option<(LeaderEpoch, Offset)>,
 }
 
 /// What a log contributes to a group commit.
@@ -265,10 +265,7 @@ impl Log {
             };
             group.push(header, batches);
         };
-        let segments = self.segments.load();
-        let active = segments
-            .last()
-            .filter(|active| active.base() == member.last_segment);
+        let active = Some(self.active()).filter(|active| active.base() == member.last_segment);
         let Some(len) = active
             .and_then(|active| active.take_for_journal(member.last_segment_size, MAX_ENTRY_BYTES, push))
         else {
@@ -344,8 +341,8 @@ impl Log {
     pub(super) fn layout(&self) -> LogLayout {
         let epochs = self.epochs.read();
         LogLayout {
-            active_base: self.segments.load().last().map(|segment| segment.base()),
-            latest_epoch: epochs.latest().map(|epoch| (epoch, epochs.start_of(epoch))),
+            active_base: self.segments.active().base(),
+            latest_epoch: epochs.latest_start(),
         }
     }
 

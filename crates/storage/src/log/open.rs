@@ -116,7 +116,7 @@ impl Log {
         };
         let log = Self {
             serial: NEXT_SERIAL.fetch_add(1, Ordering::Relaxed),
-            segments: files.list(opened.segments),
+            segments: super::Segments::new(&files, opened.segments),
             files,
             config: ArcSwap::from_pointee(config),
             offsets: offsets::LogOffsets::new(recovered.start, end),

@@ -28,7 +28,11 @@ pub(super) type SegmentIdAndGeneration = (SegmentId, u64);
 
 /// A cache of the byte ranges of whole batches whose checksums were recently verified, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct ChecksumVerifiedRangeCache(Vec<ChecksumVerifiedRange>);
+pub(super) struct ChecksumVerifiedRangeCache {
+    older: Vec<ChecksumVerifiedRange>,
+    /// Every append extends it, so it is not behind a pointer.
+    newest: Option<ChecksumVerifiedRange>,
+}
 
 #[derive(Debug)]
 struct ChecksumVerifiedRange {
@@ -40,7 +44,7 @@ struct ChecksumVerifiedRange {
 impl ChecksumVerifiedRangeCache {
     /// Adds bytes that continue or overlap the newest range within its last block. Returns false for any others.
     fn extend_newest(&mut self, of: SegmentIdAndGeneration, bytes: &Range<u64>) -> bool {
-        let newest = self.0.last_mut().filter(|run| {
+        let newest = self.newest.as_mut().filter(|run| {
             run.of == of
                 && (run.bytes.start..=run.bytes.end).contains(&bytes.start)
                 && bytes.start / UNTIMED_BLOCK_BYTES == run.bytes.end / UNTIMED_BLOCK_BYTES
@@ -57,15 +61,16 @@ impl ChecksumVerifiedRangeCache {
                 && (run.bytes.start..=run.bytes.end).contains(&bytes.start)
                 && now < run.since + GROWS_FOR
         };
-        if let Some(run) = self.0.iter_mut().find(grows) {
+        if let Some(run) = self.older.iter_mut().chain(&mut self.newest).find(grows) {
             run.bytes.end = run.bytes.end.max(bytes.end);
             return;
         }
-        self.0.retain(|run| now < run.since + LIFETIME);
-        if self.0.len() == RUNS_MAX {
-            self.0.remove(0);
+        self.older.extend(self.newest.take());
+        self.older.retain(|run| now < run.since + LIFETIME);
+        if self.older.len() == RUNS_MAX {
+            self.older.remove(0);
         }
-        self.0.push(ChecksumVerifiedRange {
+        self.newest = Some(ChecksumVerifiedRange {
             of,
             bytes,
             since: now,
@@ -75,8 +80,9 @@ impl ChecksumVerifiedRangeCache {
     /// The first byte position at or after `position` whose batch has not had its checksum verified recently.
     pub(super) fn end(&self, of: SegmentIdAndGeneration, mut position: u64, now: Instant) -> u64 {
         let live = || {
-            self.0
+            self.older
                 .iter()
+                .chain(&self.newest)
                 .filter(|run| run.of == of && now < run.since + LIFETIME)
         };
         while let Some(run) = live().find(|run| run.bytes.contains(&position)) {
@@ -86,7 +92,8 @@ impl ChecksumVerifiedRangeCache {
     }
 
     pub(super) fn forget(&mut self, of: SegmentIdAndGeneration) {
-        self.0.retain(|run| run.of != of);
+        self.older.retain(|run| run.of != of);
+        self.newest.take_if(|run| run.of == of);
     }
 }
 
@@ -155,6 +162,6 @@ mod tests {
         for start in (0..1000).step_by(2) {
             verified.note(of, start..start + 1, now);
         }
-        assert_eq!(verified.0.len(), RUNS_MAX);
+        assert_eq!(verified.older.len() + 1, RUNS_MAX);
     }
 }

@@ -38,10 +38,7 @@ impl Log {
 
     /// The number of appended bytes that are not in the segment's file yet. Not blocking.
     pub(crate) fn unwritten_bytes(&self) -> usize {
-        self.segments
-            .load()
-            .last()
-            .map_or(0, |active| active.unwritten_bytes())
+        self.segments.active().unwritten_bytes()
     }
 
     /// Writes the batches to the file, after the buffered bytes.

@@ -18,6 +18,7 @@ use super::{Segment, WriteBufferBudget};
 use crate::error::StorageError;
 use crate::format::FileKind;
 use crate::fs::disk;
+use crate::prefetch::{NextWork, prefetch_bytes};
 
 /// The largest allocation that several appends share.
 const SHARED_CHUNK_BYTES: usize = 16 << 10;
@@ -25,6 +26,8 @@ const SHARED_CHUNK_BYTES: usize = 16 << 10;
 const MIN_SHARED_BYTES: usize = 512;
 /// How many of the last chunks are searched one by one.
 const RECENT_CHUNKS: usize = 16;
+/// How many bytes are prefetched. The CPU recognizes a longer copy by itself.
+const PREFETCHED_BYTES: usize = 1 << 10;
 
 /// A segment's buffered bytes.
 #[derive(Debug)]
@@ -53,6 +56,8 @@ struct BufferState {
     open: BytesMut,
     /// The size of that allocation.
     open_charged: usize,
+    /// The position of the first chunk.
+    start: u64,
     /// The position after the last chunk.
     end: u64,
     /// How many of the last bytes the file lacks.
@@ -72,12 +77,6 @@ fn overlap<'a>(position: u64, chunk: &'a [u8], range: &Range<u64>) -> &'a [u8] {
 impl BufferState {
     fn open_start(&self) -> u64 {
         self.end - self.open.len() as u64
-    }
-
-    fn start(&self) -> u64 {
-        self.closed
-            .front()
-            .map_or_else(|| self.open_start(), |first| first.position)
     }
 
     fn written(&self) -> u64 {
@@ -139,14 +138,16 @@ impl BufferState {
 
     fn drop_below(&mut self, position: u64) {
         let mut freed = 0;
-        while let Some(chunk) = self.closed.front()
+        while self.start < position
+            && let Some(chunk) = self.closed.front()
             && chunk.position + chunk.bytes.len() as u64 <= position
         {
+            self.start += chunk.bytes.len() as u64;
             freed += chunk.charged;
             self.closed.pop_front();
         }
         if self.end <= position {
-            self.open = BytesMut::new();
+            (self.open, self.start) = (BytesMut::new(), self.end);
             freed += std::mem::take(&mut self.open_charged);
             self.closed.shrink_to(8);
         }
@@ -173,7 +174,7 @@ impl WriteBuffer {
     /// Creates the empty buffer of a file with `size` bytes.
     pub(super) fn new(size: u64) -> Self {
         let mut state = BufferState::default();
-        (state.end, state.persisted) = (size, size);
+        (state.start, state.end, state.persisted) = (size, size, size);
         Self {
             state: Mutex::new(state),
             writing: Mutex::new(()),
@@ -216,11 +217,11 @@ impl Segment {
         if state.end != self.size() {
             debug_assert_eq!(state.unwritten, 0, "an unbuffered append writes the buffer first");
             state.clear();
-            state.end = self.size();
+            (state.start, state.end) = (self.size(), self.size());
         }
         if len > state.open.capacity() - state.open.len() {
             // At most doubling the memory keeps the buffers of thousands of slow logs small.
-            let capacity = len.max(SHARED_CHUNK_BYTES.min((state.end - state.start()) as usize));
+            let capacity = len.max(SHARED_CHUNK_BYTES.min((state.end - state.start) as usize));
             let budget = state.budget.get_or_insert_with(|| Arc::clone(budget));
             if !budget.reserve(capacity) {
                 return false;
@@ -245,7 +246,7 @@ impl Segment {
     ) -> Option<usize> {
         let mut state = self.write_buffer.state.lock();
         let len = end.checked_sub(state.persisted)? as usize;
-        if state.persisted < state.start() || state.end < end || !(1..=max_len).contains(&len) {
+        if state.persisted < state.start || state.end < end || !(1..=max_len).contains(&len) {
             return None;
         }
         let position = u32::try_from(state.persisted).ok()?;
@@ -259,7 +260,7 @@ impl Segment {
     /// number of bytes at its start that must be read from the file. Not blocking.
     pub(crate) fn read_buffered(&self, position: u64, into: &mut [u8]) -> usize {
         let state = self.write_buffer.state.lock();
-        let (start, end) = (position.max(state.start()), position + into.len() as u64);
+        let (start, end) = (position.max(state.start), position + into.len() as u64);
         if end <= start || state.end < end {
             return into.len();
         }
@@ -272,7 +273,7 @@ impl Segment {
     /// Returns a copy of the bytes in `range`, if all of them are buffered. Not blocking.
     pub(crate) fn copy_buffered(&self, range: Range<u64>) -> Option<Vec<u8>> {
         let state = self.write_buffer.state.lock();
-        (state.start() <= range.start && range.end <= state.end).then(|| {
+        (state.start <= range.start && range.end <= state.end).then(|| {
             let mut copy = Vec::with_capacity((range.end - range.start) as usize);
             state
                 .slices(range)
@@ -285,7 +286,7 @@ impl Segment {
     /// an allocation alive that is no larger than 16 KiB or their append. Not blocking.
     pub(crate) fn share_buffered(&self, position: u64) -> Option<Bytes> {
         let mut state = self.write_buffer.state.lock();
-        if position < state.start() || position + MIN_SHARED_BYTES as u64 > state.end {
+        if position < state.start || position + MIN_SHARED_BYTES as u64 > state.end {
             return None;
         }
         if position >= state.open_start() {
@@ -293,6 +294,22 @@ impl Segment {
         }
         let chunk = state.closed_from(position).next()?;
         Some(chunk.bytes.slice((position - chunk.position) as usize..))
+    }
+
+    /// Starts to load the place of the next append, or the bytes that the journal lacks. Not blocking.
+    pub(crate) fn prefetch_buffer(&self, work: NextWork) {
+        let Some(mut state) = self.write_buffer.state.try_lock() else {
+            return;
+        };
+        if work == NextWork::Journal {
+            if let Some(new) = state.slices(state.persisted.min(state.end)..state.end).next() {
+                prefetch_bytes(&new[..new.len().min(PREFETCHED_BYTES)]);
+            }
+        } else {
+            state.closed.back().into_iter().for_each(prefetch_bytes);
+            let unused = state.open.spare_capacity_mut();
+            prefetch_bytes(&unused[..unused.len().min(PREFETCHED_BYTES)]);
+        }
     }
 
     /// Frees the bytes that the file has, although no sync or journal entry covers them. Not blocking.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::{BrokerId, LeaderEpoch, StreamGeneration, TopicPartition};
-use storage::WriteTicket;
+use storage::{NextWork, PREFETCH_GROUP, WriteTicket};
 
 use super::PartitionMap;
 use super::appending::OperationsInFlight;
@@ -416,6 +416,14 @@ impl FollowerStream {
             .min()
     }
 
+    /// Returns the partitions of the log operations that have not been taken, in order.
+    pub fn waiting_work(&self) -> impl Iterator<Item = TopicPartition> {
+        self.work.iter().map(|work| match work {
+            LogOperation::Append(append) => append.partition,
+            LogOperation::Repair(repair) => repair.partition,
+        })
+    }
+
     /// Returns the next log operation.
     pub fn take_work(&mut self) -> Option<LogOperation> {
         self.work.pop_front()
@@ -438,7 +446,14 @@ impl FollowerStream {
             stop: std::mem::take(&mut self.stop),
             ..Default::default()
         };
-        while message.fetches.len() < FETCHES_MAX {
+        for taken in 0.. {
+            if message.fetches.len() == FETCHES_MAX || self.to_report.is_empty() {
+                break;
+            }
+            if taken % PREFETCH_GROUP == 0 {
+                let mut group = self.to_report.iter().copied().take(PREFETCH_GROUP);
+                view.prefetch(NextWork::Progress, &mut group);
+            }
             let Some(partition) = self.to_report.pop_front() else {
                 break;
             };

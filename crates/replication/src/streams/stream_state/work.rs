@@ -40,6 +40,9 @@ impl ReplicationStreamKind {
 
 /// The partitions that this broker follows, as a stream sees them.
 pub trait FollowerPartitionLookup {
+    /// Announces the next work and its partitions, at most [`storage::PREFETCH_GROUP`].
+    fn prefetch(&self, _work: storage::NextWork, _partitions: &mut dyn Iterator<Item = TopicPartition>) {}
+
     /// Returns the replica's current leader and log position, or `None` if it follows no leader.
     fn following(&self, partition: TopicPartition) -> Option<FollowerSnapshot>;
 

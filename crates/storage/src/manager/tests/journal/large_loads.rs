@@ -29,7 +29,7 @@ fn overlap(fixture: &Fixture, first_sync_fails: bool) -> (Vec<CommitOutcome>, Ve
             faults::with(hook, || journal.commit(&logs[..1], FileWrite::Deferred))
         });
         is_syncing.recv_timeout(TIMEOUT).expect("syncs");
-        let second = journal.prepare(logs.into_iter());
+        let second = journal.prepare(logs.len(), logs.into_iter());
         assert_eq!(logs.map(|log| log.durable_offset()), [Offset(1); 2]);
         prepared.send(()).expect("is received");
         let mut outcomes = Vec::new();
