@@ -76,7 +76,12 @@ impl Placement {
         self.partitions.iter().find_map(|(key, old)| {
             let new = later.partitions.get(key)?;
             let stays = |broker: i32| is_healthy(broker) && new.assigned.contains(&broker);
-            let check = if old.isr.iter().any(|id| stays(*id) && !new.isr.contains(id)) {
+            // Between two observations, one move can remove a replica and the next add it again, in another place.
+            let place =
+                |replicas: &Replicas, id: &i32| replicas.assigned.iter().position(|other| other == id);
+            let has_left =
+                |id: &i32| is_healthy(*id) && place(old, id) == place(new, id) && !new.isr.contains(id);
+            let check = if old.isr.iter().any(has_left) {
                 "healthy-replica-leaves-isr"
             } else if stays(old.leader) && ![old.leader, new.assigned[0]].contains(&new.leader) {
                 "healthy-leader-replaced"
@@ -114,6 +119,7 @@ mod tests {
         assert_eq!(check(without_second(), Some(3)), Some("healthy-broker-fenced"));
         assert_eq!(check(placement(all, 1, all, all), None), None);
         assert_eq!(check(placement(all, 3, &[1, 3], &[1, 3]), None), None);
+        assert_eq!(check(placement(all, 2, &[1, 2, 4, 3], &[1, 2]), None), None);
         assert_eq!(
             check(placement(all, 3, all, all), None),
             Some("healthy-leader-replaced")
