@@ -79,8 +79,9 @@ impl Placement {
             // Between two observations, one move can remove a replica and the next add it again, in another place.
             let place =
                 |replicas: &Replicas, id: &i32| replicas.assigned.iter().position(|other| other == id);
-            let has_left =
-                |id: &i32| is_healthy(*id) && place(old, id) == place(new, id) && !new.isr.contains(id);
+            let may_be_added_again =
+                |id: &i32| new.assigned.len() >= old.assigned.len() && place(old, id) != place(new, id);
+            let has_left = |id: &i32| stays(*id) && !new.isr.contains(id) && !may_be_added_again(id);
             let check = if old.isr.iter().any(has_left) {
                 "healthy-replica-leaves-isr"
             } else if stays(old.leader) && ![old.leader, new.assigned[0]].contains(&new.leader) {
@@ -120,6 +121,10 @@ mod tests {
         assert_eq!(check(placement(all, 1, all, all), None), None);
         assert_eq!(check(placement(all, 3, &[1, 3], &[1, 3]), None), None);
         assert_eq!(check(placement(all, 2, &[1, 2, 4, 3], &[1, 2]), None), None);
+        assert_eq!(
+            check(placement(all, 2, &[2, 3], &[2]), None),
+            Some("healthy-replica-leaves-isr")
+        );
         assert_eq!(
             check(placement(all, 3, all, all), None),
             Some("healthy-leader-replaced")
