@@ -34,7 +34,7 @@ const BROKER_FILES: [&str; 3] = [
 #[error(
     "{} was written by Apache Kafka ({evidence}), and Ottla has left it untouched. Ottla cannot use Kafka's data in \
      place: give this node an empty directory or volume, and fill it with `ottla import kafka` \
-     (docs/migration.md)",
+     (docs/import-and-export.md)",
     dir.display()
 )]
 pub struct ApacheKafkaLogDirError {
