@@ -269,6 +269,36 @@ class Restore(TieringTest):
         new.ottla(*dry_run, "--skip-access-rules")
         self.assertEqual(new.rows("topics", "list"), [])
 
+    def test_one_topic_gets_new_readers_only_if_the_operator_accepts_them(self):
+        settings = SECURED | {"ottla.tier.delete.delay.ms": 3_600_000}
+        old = self.cluster(settings)
+        old.create("orders", [1], TIERED)
+        old.write("orders", b"secret")
+        old.ottla("acls", "add", *ACL)
+        old.wait_for_backup("orders")
+        self.wait_for_backup_of(b"User:leaver")
+        restore = ("tier", "restore", "--from", old.rows("tier", "backups")[0]["backup"], "--topic", "orders")
+
+        unsecured = self.cluster()
+        self.assertIn("no authorizer", unsecured.fails(*restore))
+        self.assertEqual(unsecured.rows("topics", "list"), [])
+        unsecured.kill(*unsecured.nodes)
+
+        new = self.cluster(SECURED)
+        new.ottla("acls", "add", *ACL)
+        new.ottla("acls", "add", "--principal", "User:eve", "--operation", "read", "--topic", "scratch")
+        for dry_run in ((), ("--dry-run",)):
+            self.assertIn("User:eve from *", new.fails(*restore, "--as", "scratch", *dry_run))
+        new.ottla(*restore)
+        new.ottla(*restore, "--as", "scratch", "--accept-new-readers")
+        self.assertEqual(new.values("scratch"), [b"secret"])
+
+        old.ottla("topics", "delete", "orders", "--purge")
+        old.wait_for_backup("orders", deleted=True)
+        self.assertIn("at its deletion are unknown", old.fails(*restore))
+        old.ottla(*restore, "--accept-new-readers")
+        self.assertEqual(old.values("orders"), [b"secret"])
+
     def test_an_adoption_writes_once_for_all_topics_and_waits_for_a_rate_limit(self):
         store, topics, writes = self.enterContext(MockStore()), ["a", "b", "c"], []
         old = self.cluster(store.settings())

@@ -15,6 +15,7 @@ use protocol::{LeaderEpoch, ProducerId, TopicId, TopicName, TopicPartition};
 use security::acl::AclBinding;
 
 pub use encode::{by_default_record, deletion_time_record, purge_record, restoration_record, retain_record};
+pub use readers::{acls_on, name_readers, new_readers_of};
 
 use crate::tiering::TieredTopic;
 use crate::{AssignmentOrigin, ElectionState, Topic};

@@ -17,6 +17,8 @@ use crate::ClusterImage;
 
 /// The maximum number of changed ACLs that a deleted topic records. Beyond it, its earlier ACLs are unknown.
 const MAX_CHANGED_ACLS: usize = 1_000;
+/// The number of new readers that an error names.
+const MAX_NAMED_READERS: usize = 20;
 
 fn is_on_all_names(acl: &AclBinding) -> bool {
     acl.pattern_type == PatternType::Literal && acl.resource_name == ANY_NAME
@@ -81,20 +83,44 @@ impl RestorableTopic {
         self.changed_acls.is_some()
     }
 
-    /// The clients that the ACLs may allow to read the topic and that could not at its deletion, each as `PRINCIPAL from HOST`.
-    /// If the earlier ACLs are unknown, these are all readers.
+    /// The [`new_readers_of`] the topic, compared with the ACLs at its deletion.
     pub fn new_readers(&self, image: &ClusterImage, without_acl: NoAclPolicy) -> BTreeSet<String> {
         let name = self.topic.name.as_str();
-        let now: BTreeSet<_> = image.acls.iter().filter(|acl| applies_to(acl, name)).collect();
         let then = self
             .changed_acls
             .as_ref()
-            .map(|changed| &now ^ &changed.iter().cloned().collect());
-        new_readers(then.as_ref(), &now, without_acl, image.groups_claim().is_some())
-            .iter()
-            .map(|clients| format!("{} from {}", clients.principal, clients.host))
-            .collect()
+            .map(|changed| &acls_on(name, image.acls.iter()) ^ &changed.iter().cloned().collect());
+        new_readers_of(name, then.as_ref(), image, without_acl)
     }
+}
+
+/// Selects the ACLs that apply to a topic's name.
+pub fn acls_on(topic: &str, acls: impl IntoIterator<Item = AclBinding>) -> BTreeSet<AclBinding> {
+    acls.into_iter().filter(|acl| applies_to(acl, topic)).collect()
+}
+
+/// The clients that the ACLs of `image` may allow to read `topic` and that the `earlier` ACLs did not, each as `PRINCIPAL from HOST`.
+/// If the earlier ACLs are unknown, these are all readers.
+pub fn new_readers_of(
+    topic: &str,
+    earlier: Option<&BTreeSet<AclBinding>>,
+    image: &ClusterImage,
+    without_acl: NoAclPolicy,
+) -> BTreeSet<String> {
+    let now = acls_on(topic, image.acls.iter());
+    new_readers(earlier, &now, without_acl, image.groups_claim().is_some())
+        .iter()
+        .map(|clients| format!("{} from {}", clients.principal, clients.host))
+        .collect()
+}
+
+/// Lists readers for an error message, which names only the first ones.
+pub fn name_readers(readers: &BTreeSet<String>) -> String {
+    let mut named: Vec<_> = readers.iter().take(MAX_NAMED_READERS).cloned().collect();
+    if readers.len() > named.len() {
+        named.push(format!("{} more", readers.len() - named.len()));
+    }
+    named.join(", ")
 }
 
 /// The clients that one ACL matches.

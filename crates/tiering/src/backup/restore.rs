@@ -36,6 +36,10 @@ pub struct TopicRestore {
     pub change: RestoreTieredTopic,
     /// The response.
     pub response: RestoreTopicResponse,
+    /// The backup that has the topic.
+    pub backup: Arc<ClusterBackup>,
+    /// Whether the topic was deleted, so that the backup may no longer have its ACLs.
+    pub is_deleted: bool,
 }
 
 /// Whether `directory` has the form `LINEAGE/TOPIC`. A purge deletes everything that it recognises below it.
@@ -373,7 +377,12 @@ impl Backups<'_> {
             next_producer_id: backup.next_producer_id,
             is_audit_topic: topic.is_audit_topic,
         };
-        Ok(TopicRestore { change, response })
+        Ok(TopicRestore {
+            change,
+            response,
+            backup,
+            is_deleted: topic.deleted,
+        })
     }
 }
 

@@ -7,8 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use metadata::access::acl_from_wire;
 use metadata::protection::OriginalProtection;
 use metadata::tiering::READ_ONLY_STORE;
+use metadata::undelete::{acls_on, name_readers, new_readers_of};
 use protocol::ErrorCode;
 use protocol::grpc::v1::tiering_change::Change;
 use protocol::grpc::v1::{
@@ -58,7 +60,12 @@ impl CallerScopedBrokerService {
     /// Creates a topic from a backup. A topic that was not tiered is created empty, or compared if it exists.
     pub async fn restore_topic(&self, request: &RestoreTopicRequest) -> ServiceResult<RestoreTopicResponse> {
         let (backups, grant) = self.backups()?;
-        let TopicRestore { change, mut response } = backups.prepare_restore(request).await?;
+        let TopicRestore {
+            change,
+            mut response,
+            backup,
+            is_deleted,
+        } = backups.prepare_restore(request).await?;
         let (mut topic, image) = (change.topic.clone().unwrap_or_default(), self.image());
         if let Some(id) = image.topic_ids.get(topic.name.as_str()) {
             let is_restored = |known: &Arc<metadata::tiering::TieredTopic>| {
@@ -94,6 +101,14 @@ impl CallerScopedBrokerService {
                 backups.finish(step).await?;
             }
             return Ok(response);
+        }
+        if !request.accept_new_readers && !change.directories.is_empty() {
+            self.check_restored_readers(&backup, &request.topic, is_deleted, &topic.name)
+                .map_err(|why| {
+                    ServiceError::FailedPrecondition(format!(
+                        "{why}. To restore the records anyway, and let more clients read them, pass --accept-new-readers"
+                    ))
+                })?;
         }
         if !request.validate_only {
             backups.check_restorable().await?;
@@ -138,6 +153,39 @@ impl CallerScopedBrokerService {
         };
         let authorizer = self.node(AuthorizationGrant::FREE).authorizer();
         protection.check_copy("the backup", &self.image(), authorizer.map(|own| own.without_acl))
+    }
+
+    /// Fails if clients could read the backup's topic `original` under `name` here, and could not read it in its cluster.
+    fn check_restored_readers(
+        &self,
+        backup: &ClusterBackup,
+        original: &str,
+        is_deleted: bool,
+        name: &str,
+    ) -> Result<(), String> {
+        let Some(authorizer) = self.node(AuthorizationGrant::FREE).authorizer() else {
+            return self.check_protection(backup);
+        };
+        // A backup does not record whether its cluster had an authorizer.
+        if backup.acls.is_empty() {
+            return Ok(());
+        }
+        let acls: Vec<_> = backup.acls.iter().map(acl_from_wire).collect::<Result<_, _>>()?;
+        let earlier = (!is_deleted).then(|| acls_on(original, acls));
+        let readers = new_readers_of(name, earlier.as_ref(), &self.image(), authorizer.without_acl);
+        if readers.is_empty() {
+            return self.check_protection(backup);
+        }
+        let readers = name_readers(&readers);
+        Err(if is_deleted {
+            format!(
+                "the ACLs that {original} had at its deletion are unknown, and those on {name} allow these readers: {readers}"
+            )
+        } else {
+            format!(
+                "the ACLs on {name} allow readers that could not read {original} in the backup's cluster: {readers}"
+            )
+        })
     }
 
     /// Adds a backup's ACLs and quotas, with the checks and permissions of adding them by hand.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use metadata::ClusterImage;
 use metadata::configs::undelete_period_ms;
-use metadata::undelete::RestorableTopic;
+use metadata::undelete::{RestorableTopic, name_readers};
 use protocol::grpc::v1::alter_deleted_topic_request::Change;
 use protocol::grpc::v1::{
     AlterDeletedTopicRequest, CheckDeletedReplicasRequest, CheckDeletedReplicasResponse, DeletedReplica,
@@ -29,8 +29,6 @@ use crate::service::{
 
 /// How long a broker may take to open its replicas of one topic.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(50);
-/// The number of new readers that an error names.
-const MAX_NAMED_READERS: usize = 20;
 /// The most replicas that a broker opens at a time.
 const CONCURRENT_CHECKS: usize = 16;
 /// How long the controller waits for all brokers to apply a change.
@@ -100,10 +98,6 @@ impl CallerScopedBrokerService {
             self.audit_change(AuditedOperation::AcceptNewReadersOfDeletedTopic, [name]);
             return Ok(());
         }
-        let mut named: Vec<_> = readers.iter().take(MAX_NAMED_READERS).cloned().collect();
-        if readers.len() > named.len() {
-            named.push(format!("{} more", readers.len() - named.len()));
-        }
         let (problem, remedy) = if deleted.has_known_readers() {
             (
                 "allow readers that they did not allow when it was deleted",
@@ -118,7 +112,7 @@ impl CallerScopedBrokerService {
         Err(ServiceError::FailedPrecondition(format!(
             "the ACLs on {name} {problem}: {}. {remedy}. To let them read its records, run `ottla topics undelete` with \
              --accept-new-readers",
-            named.join(", ")
+            name_readers(&readers)
         )))
     }
 

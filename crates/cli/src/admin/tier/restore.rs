@@ -43,6 +43,9 @@ pub(super) struct RestoreArgs {
     /// Do not restore the ACLs and quotas.
     #[arg(long, conflicts_with = "topic")]
     skip_access_rules: bool,
+    /// Restore the topic even if this cluster lets clients read it who could not read the original.
+    #[arg(long, requires = "topic")]
+    accept_new_readers: bool,
     /// Also restore the SCRAM users that do not exist here. The old brokers needed ottla.tier.backup.users=true.
     #[arg(long, conflicts_with = "topic")]
     with_users: bool,
@@ -330,6 +333,8 @@ impl RestoreArgs {
             deleted: topic.deleted,
             validate_only: self.dry_run,
             ignore_newer_uploads: self.ignore_newer_uploads,
+            // A whole cluster gets the backup's ACLs first, unless the operator has passed --skip-access-rules.
+            accept_new_readers: self.accept_new_readers || self.topic.is_none(),
         }
     }
 
