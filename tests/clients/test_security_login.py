@@ -72,6 +72,7 @@ class LoginTest(unittest.TestCase):
                 *QUICK_GROUPS,
                 f"listener.security.protocol.map={kind}:{cls.protocol},INTERNAL:{kind},CONTROLLER:{kind}",
                 "super.users=User:admin;User:alice",
+                "ottla.sasl.oauthbearer.allowed.super.users=alice",
                 f"sasl.enabled.mechanisms={','.join(_WITH_PASSWORDS)},OAUTHBEARER",
                 f"listener.name.{kind.lower()}.plain.sasl.jaas.config={plain} required {users};",
                 f"sasl.oauthbearer.jwks.endpoint.url=file:{cls.provider.keys}",
