@@ -2170,6 +2170,7 @@ export interface RestoreTopicRequest {
   latest: boolean;
   onlyOnce: boolean;
   ignoreNewerUploads: boolean;
+  acceptNewReaders: boolean;
 }
 
 export interface RestoreTopicResponse {

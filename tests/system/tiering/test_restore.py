@@ -273,16 +273,25 @@ class Restore(TieringTest):
         settings = SECURED | {"ottla.tier.delete.delay.ms": 3_600_000}
         old = self.cluster(settings)
         old.create("orders", [1], TIERED)
+        old.create("unlisted", [1], TIERED)
         old.write("orders", b"secret")
+        old.register("orders-value", "cents")
         old.ottla("acls", "add", *ACL)
         old.wait_for_backup("orders")
         self.wait_for_backup_of(b"User:leaver")
+        self.wait_for_backup_of(b"cents")
         restore = ("tier", "restore", "--from", old.rows("tier", "backups")[0]["backup"], "--topic", "orders")
 
         unsecured = self.cluster()
         self.assertIn("no authorizer", unsecured.fails(*restore))
         self.assertEqual(unsecured.rows("topics", "list"), [])
+        self.assertIn("no authorizer", unsecured.fails(*restore[:-1], "_schemas"))
+        self.assertEqual(unsecured.rows("schemas", "list"), [])
         unsecured.kill(*unsecured.nodes)
+
+        lenient = self.cluster(SECURED | {"allow.everyone.if.no.acl.found": "true"})
+        self.assertIn("User:* from *", lenient.fails(*restore[:-1], "unlisted"))
+        lenient.kill(*lenient.nodes)
 
         new = self.cluster(SECURED)
         new.ottla("acls", "add", *ACL)

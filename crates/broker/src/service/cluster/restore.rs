@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use metadata::access::acl_from_wire;
+use metadata::configs::SCHEMAS_TOPIC;
 use metadata::protection::OriginalProtection;
 use metadata::tiering::READ_ONLY_STORE;
 use metadata::undelete::{acls_on, name_readers, new_readers_of};
@@ -67,6 +68,15 @@ impl CallerScopedBrokerService {
             is_deleted,
         } = backups.prepare_restore(request).await?;
         let (mut topic, image) = (change.topic.clone().unwrap_or_default(), self.image());
+        let refusal = |why: String| {
+            ServiceError::FailedPrecondition(format!(
+                "{why}. To restore the records anyway, and let more clients read them, pass --accept-new-readers"
+            ))
+        };
+        // The schemas go into a topic that may exist, and the registry's clients need no ACL on it.
+        if !request.accept_new_readers && request.topic == SCHEMAS_TOPIC {
+            self.check_protection(&backup).map_err(refusal)?;
+        }
         if let Some(id) = image.topic_ids.get(topic.name.as_str()) {
             let is_restored = |known: &Arc<metadata::tiering::TieredTopic>| {
                 known.directories().skip(1).eq(&change.directories)
@@ -104,11 +114,7 @@ impl CallerScopedBrokerService {
         }
         if !request.accept_new_readers && !change.directories.is_empty() {
             self.check_restored_readers(&backup, &request.topic, is_deleted, &topic.name)
-                .map_err(|why| {
-                    ServiceError::FailedPrecondition(format!(
-                        "{why}. To restore the records anyway, and let more clients read them, pass --accept-new-readers"
-                    ))
-                })?;
+                .map_err(refusal)?;
         }
         if !request.validate_only {
             backups.check_restorable().await?;
@@ -171,7 +177,8 @@ impl CallerScopedBrokerService {
             return Ok(());
         }
         let acls: Vec<_> = backup.acls.iter().map(acl_from_wire).collect::<Result<_, _>>()?;
-        let earlier = (!is_deleted).then(|| acls_on(original, acls));
+        // A topic without ACLs may have been closed there, whatever this cluster does with such topics.
+        let earlier = Some(acls_on(original, acls)).filter(|acls| !is_deleted && !acls.is_empty());
         let readers = new_readers_of(name, earlier.as_ref(), &self.image(), authorizer.without_acl);
         if readers.is_empty() {
             return self.check_protection(backup);
@@ -179,12 +186,10 @@ impl CallerScopedBrokerService {
         let readers = name_readers(&readers);
         Err(if is_deleted {
             format!(
-                "the ACLs that {original} had at its deletion are unknown, and those on {name} allow these readers: {readers}"
+                "the ACLs that {original} had at its deletion are unknown, and {name} would have these readers: {readers}"
             )
         } else {
-            format!(
-                "the ACLs on {name} allow readers that could not read {original} in the backup's cluster: {readers}"
-            )
+            format!("{name} would have readers whom the backup's ACLs on {original} do not allow: {readers}")
         })
     }
 

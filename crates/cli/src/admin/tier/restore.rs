@@ -63,6 +63,16 @@ pub(super) struct RestoreArgs {
     dry_run: bool,
 }
 
+/// What became of the topics of a restore.
+struct RestoredTopics {
+    /// The end offsets of the tiered topics.
+    ends: Vec<RestoredTopicEnds>,
+    /// Whether the cluster has accepted any topic.
+    is_any_present: bool,
+    /// Whether any topic is missing or incomplete.
+    has_failed: bool,
+}
+
 pub(super) async fn backups(client: &mut AuthenticatedAdminClient) -> anyhow::Result<Vec<TierBackup>> {
     Ok(response_of(client.list_tier_backups(ListTierBackupsRequest {}).await)?.backups)
 }
@@ -263,10 +273,15 @@ impl RestoreArgs {
         if is_whole && !self.skip_access_rules {
             self.restore_access_rules(client, source).await?;
         }
-        let (ends, mut has_failed) = self
+        let RestoredTopics {
+            ends,
+            is_any_present,
+            mut has_failed,
+        } = self
             .restore_topics(client, source, &topics, &checked, format)
             .await;
         let has_schemas = self.new_name.is_none()
+            && (is_any_present || self.topic.is_none())
             && topics
                 .iter()
                 .any(|topic| topic.name == SCHEMAS_TOPIC && !topic.deleted);
@@ -446,7 +461,6 @@ impl RestoreArgs {
         Ok(groups.failures.is_empty() && groups.backup_error.is_empty())
     }
 
-    /// Returns the end offsets of the tiered topics, and whether any topic is missing or incomplete.
     async fn restore_topics(
         &self,
         client: &mut AuthenticatedAdminClient,
@@ -454,9 +468,10 @@ impl RestoreArgs {
         topics: &[&TierBackupTopic],
         checked: &VerifyTierBackupResponse,
         format: OutputFormat,
-    ) -> (Vec<RestoredTopicEnds>, bool) {
+    ) -> RestoredTopics {
         let mut rows = OutputTable::new(["topic", "partitions", "remote", "result"]);
         let (mut ends, mut has_failed, mut rolled_back) = (Vec::new(), false, 0);
+        let mut is_any_present = false;
         for topic in topics {
             let name = self.new_name.as_ref().unwrap_or(&topic.name);
             let request = self.topic_request(source, topic, checked.cut);
@@ -468,6 +483,7 @@ impl RestoreArgs {
                     continue;
                 }
             };
+            is_any_present = true;
             for warning in &restored.warnings {
                 eprint_line!("ottla: topic {name} is incomplete: {warning}");
                 has_failed = true;
@@ -510,7 +526,11 @@ impl RestoreArgs {
                 "Each partition ends with its last upload, so a transaction that wrote to several partitions may be incomplete."
             );
         }
-        (ends, has_failed)
+        RestoredTopics {
+            ends,
+            is_any_present,
+            has_failed,
+        }
     }
 }
 
