@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
 from kafka.protocol.api_message import ApiMessage
+from kafka.protocol.producer import InitProducerIdRequest
 
 from transaction_requests import FIRST_PROTOCOL, SECOND_PROTOCOL, Writer, without_times
 
@@ -97,7 +98,10 @@ def _cell(bring: State, request: Callable[[Writer, int], ApiMessage], version: i
         writer = Writer(side, f"cell-{number}")
         writer.find_coordinator()
         bring(writer)
-        return [without_times(side.ask(request(writer, version))), writer.settled()]
+        sent = request(writer, version)
+        # Kafka has the client repeat this request until the abort is complete. Ottla holds it, unless the markers are slow.
+        is_repeated = bring is _ongoing and isinstance(sent, InitProducerIdRequest)
+        return [without_times(writer.ask(sent) if is_repeated else side.ask(sent)), writer.settled()]
 
     return run
 

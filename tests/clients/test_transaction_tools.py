@@ -13,8 +13,6 @@ from cluster import PATIENCE, QUIET, WaitingTest
 from test_dump_log import dump_by_kafka, dump_by_ottla
 from transaction_stage import PLACE, Stage
 
-# As the coordinators' records have them.
-_ONGOING, _COMPLETE_COMMIT, _COMPLETE_ABORT = 1, 4, 5
 # What is left open must stay so, however long the tools take to start.
 _LONGEST_TIMEOUT_MS = 900_000
 
@@ -72,7 +70,7 @@ class TransactionToolsTest(WaitingTest):
     def test_files(self) -> None:
         topic = "on-disk"
         self.stage.create_topic(topic, 1)
-        states = {"one": _COMPLETE_COMMIT, "two": _COMPLETE_ABORT, "three": _ONGOING}
+        states = {"one": "CompleteCommit", "two": "CompleteAbort", "three": "Ongoing"}
         producers = {name: self.open(name, topic) for name in states}
         producers["one"].commit_transaction(PATIENCE)
         producers["two"].abort_transaction(PATIENCE)
@@ -91,12 +89,11 @@ class TransactionToolsTest(WaitingTest):
         self.assertEqual(self.decoded(self.stage.files(2, "")), states)
 
     @staticmethod
-    def decoded(folder: Path) -> dict[str, int]:
+    def decoded(folder: Path) -> dict[str, str]:
         """The last state of each transactional id in the coordinators' topic, by Kafka's own decoder."""
         logs = sorted(folder.glob("__transaction_state-*/*.log"))
         said = dump_by_kafka([log for log in logs if log.stat().st_size], "--transaction-log-decoder")
-        found = re.findall(r'"transactionalId":"(\w+)".* payload: .*"transactionStatus":(\d)', said)
-        return {name: int(state) for name, state in found}
+        return dict(re.findall(r'"transactionalId":"(\w+)".* payload: .*"transactionStatus":"(\w+)"', said))
 
 
 if __name__ == "__main__":
