@@ -27,7 +27,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::EncodedResponse;
 use super::dispatch::{self, FatalRequestError, RequestOrUnsupportedApiVersions, ValidatedRequestFrame};
-use super::frame::FrameSizeLimits;
+use super::frame::{FrameError, FrameSizeLimits};
 use super::frames::FrameReader;
 use super::handlers::api_versions;
 use super::request::{EncodeError, encode};
@@ -65,13 +65,22 @@ pub(super) enum SaslLoginError {
     TimedOut(Duration),
     /// The client sent an invalid frame.
     #[error(transparent)]
-    Frame(#[from] super::frame::FrameError),
+    Frame(FrameError),
     /// The client sent an invalid request.
     #[error(transparent)]
     Request(#[from] FatalRequestError),
     /// The connection broke.
     #[error("the connection failed during authentication: {0}")]
     ConnectionFailed(#[from] std::io::Error),
+}
+
+impl From<FrameError> for SaslLoginError {
+    fn from(error: FrameError) -> Self {
+        match error {
+            FrameError::Io(error) => Self::ConnectionFailed(error),
+            invalid => Self::Frame(invalid),
+        }
+    }
 }
 
 /// Runs a connection's initial authentication and any re-authentication.

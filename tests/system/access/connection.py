@@ -31,6 +31,9 @@ class TokenConnection:
         self._responses.close()
         self._socket.close()
 
+    def reset_on_close(self) -> None:
+        self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+
     def log_in(self, token: str) -> None:
         message = f"n,,\x01auth=Bearer {token}\x01\x01".encode()
         assert self.send(SaslHandshakeRequest(version=1, mechanism="OAUTHBEARER")).error_code == 0
