@@ -198,7 +198,8 @@ def test_a_dry_run_names_differences_and_the_flag_fails_after_a_reversal_without
     assert serves_clients(pair.primary)
     pair.primary.ottla("configs", "alter", "--cluster", "--set", f"{KEY}=true")
     wait_for("the clients to be turned away", lambda: not serves_clients(pair.primary))
-    pair.run("reverse", "--move-clients")
+    # That request was turned away, and its sender never connects to the new primary.
+    assert 'stayed behind: client "system-test"' in pair.run("reverse", "--move-clients", "--client-timeout", 0, status=3)
 
 
 @pytest.mark.slow
