@@ -18,13 +18,14 @@
 use std::{
     collections::VecDeque,
     ffi::OsString,
+    ops::Range,
     path::Path,
     sync::{Arc, Weak},
     time::{Duration, Instant},
 };
 
 use parking_lot::{Mutex, MutexGuard};
-use protocol::Offset;
+use protocol::{Offset, batch::TimestampType};
 
 use super::{Log, LogWriterState, SegmentList};
 use crate::error::StorageError;
@@ -245,15 +246,16 @@ impl Log {
         }
         let segments = self.segments.load_full();
         if let Some((retention_ms, now_ms)) = config.retention_ms(now_ms).zip(now_ms) {
-            let first_kept = self.offset_for_timestamp(now_ms.saturating_sub(retention_ms).max(0))?;
+            let cutoff_ms = now_ms.saturating_sub(retention_ms).max(0);
+            let first_kept = self.offset_for_timestamp(cutoff_ms)?;
             let mut end = first_kept.map_or(upper, |found| found.offset.min(upper));
             for segment in segments.iter() {
-                // The search skips records without a timestamp. Those expire with their segment's file.
+                // The search skips records without a timestamp. Unless their whole segment has expired, its file's time counts.
                 if segment.base() < end
-                    && segment.newest()?.is_none()
-                    && now_ms.saturating_sub(segment.modified_ms()?) <= retention_ms
+                    && segment.newest()?.is_none_or(|(newest, _)| newest >= cutoff_ms)
+                    && segment.modified_ms()? >= cutoff_ms
                 {
-                    end = segment.base();
+                    end = first_without_timestamp(segment, expired..end)?.unwrap_or(end);
                 }
             }
             expired = expired.max(end);
@@ -463,6 +465,32 @@ fn count_surplus(segments: &SegmentList, mut surplus: u64, log_end: Offset, uppe
         count += 1;
     }
     count
+}
+
+/// The base offset of the first batch of `segment` that overlaps `offsets` and begins with a record without a timestamp.
+fn first_without_timestamp(
+    segment: &Segment,
+    offsets: Range<Offset>,
+) -> Result<Option<Offset>, StorageError> {
+    let (file, size) = (segment.file()?, segment.stored_size()?);
+    let indexed = segment
+        .scanner_at(&file, offsets.start.max(segment.base()))?
+        .position();
+    let mut scanner = BatchScanner::new(&file, indexed.min(size), size);
+    while let Some((header, _)) = scanner
+        .next_header()
+        .map_err(|error| segment.scan_error(error, scanner.position()))?
+        && header.base_offset < offsets.end
+    {
+        let first_timestamp = match header.timestamp_type() {
+            TimestampType::CreateTime => header.base_timestamp.min(header.max_timestamp),
+            TimestampType::LogAppendTime => header.max_timestamp,
+        };
+        if first_timestamp < 0 && header.record_count > 0 && header.last_offset() >= offsets.start {
+            return Ok(Some(header.base_offset));
+        }
+    }
+    Ok(None)
 }
 
 /// The size of the batches that begin at or after `offset`.

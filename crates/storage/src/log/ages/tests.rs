@@ -174,3 +174,31 @@ fn a_sample_from_a_clock_that_was_behind_deletes_no_records() {
     let deleted_at = |time_ms| log.delete_expired(Some(time_ms), Offset(1)).unwrap();
     assert_eq!([now_ms, now_ms + 8 * DAY_MS].map(deleted_at), [0, 1]);
 }
+
+#[test]
+fn a_record_without_a_timestamp_does_not_expire_before_the_rest_of_its_segment() {
+    let now_ms = protocol::wall_ms();
+    let old_ms = now_ms - 8 * DAY_MS;
+    for (timestamps, kept_from) in [
+        ([-1, -1, now_ms, now_ms], 0),
+        ([old_ms, -1, old_ms, now_ms], 1),
+        ([old_ms, old_ms, now_ms, -1], 2),
+        ([-1, -1, -1, -1], 0),
+    ] {
+        let log = TestLog::new(LogConfig {
+            segment_ms: 30 * DAY,
+            ..LogConfig::default()
+        });
+        for timestamp in timestamps {
+            lead(&log, valued("value", timestamp), 1);
+        }
+        log.delete_if_expired(Some(now_ms), Offset(kept_from + 1))
+            .unwrap();
+        assert_eq!(log.log_start_offset(), Offset(0), "{timestamps:?}");
+        log.delete_expired_records(Some(now_ms), Offset(4)).unwrap();
+        assert_eq!(log.log_start_offset(), Offset(kept_from), "{timestamps:?}");
+        log.delete_expired_records(Some(now_ms + 8 * DAY_MS), Offset(4))
+            .unwrap();
+        assert_eq!(log.log_start_offset(), Offset(4), "{timestamps:?}");
+    }
+}
