@@ -33,7 +33,7 @@ use crate::format::{DELETED_SUFFIX, FileKind};
 use crate::fs::disk;
 use crate::gradual_removal;
 use crate::log_config::LogConfig;
-use crate::scan::BatchScanner;
+use crate::scan::{BatchScanner, ScanError};
 use crate::segment::Segment;
 
 /// The segments that are deleted, but whose files still exist.
@@ -255,7 +255,7 @@ impl Log {
                     && segment.newest()?.is_none_or(|(newest, _)| newest >= cutoff_ms)
                     && segment.modified_ms()? >= cutoff_ms
                 {
-                    end = first_without_timestamp(segment, expired..end)?.unwrap_or(end);
+                    end = first_batch_of_unknown_age(segment, expired..end)?.unwrap_or(end);
                 }
             }
             expired = expired.max(end);
@@ -467,28 +467,32 @@ fn count_surplus(segments: &SegmentList, mut surplus: u64, log_end: Offset, uppe
     count
 }
 
-/// The base offset of the first batch of `segment` that overlaps `offsets` and begins with a record without a timestamp.
-fn first_without_timestamp(
+/// Where the first batch of `segment` within `offsets` begins that may hide a new record without a timestamp.
+fn first_batch_of_unknown_age(
     segment: &Segment,
     offsets: Range<Offset>,
 ) -> Result<Option<Offset>, StorageError> {
     let (file, size) = (segment.file()?, segment.stored_size()?);
-    let indexed = segment
-        .scanner_at(&file, offsets.start.max(segment.base()))?
-        .position();
+    let mut next = offsets.start.max(segment.base());
+    let indexed = segment.scanner_at(&file, next)?.position();
     let mut scanner = BatchScanner::new(&file, indexed.min(size), size);
-    while let Some((header, _)) = scanner
-        .next_header()
-        .map_err(|error| segment.scan_error(error, scanner.position()))?
-        && header.base_offset < offsets.end
-    {
+    while next < offsets.end {
+        let header = match scanner.next_header() {
+            Ok(Some((header, _))) if header.last_offset() < next => continue,
+            Ok(Some((header, _))) => header,
+            Ok(None) => break,
+            Err(ScanError::Damage(_)) => return Ok(Some(next)),
+            Err(error) => return Err(segment.scan_error(error, scanner.position())),
+        };
         let first_timestamp = match header.timestamp_type() {
             TimestampType::CreateTime => header.base_timestamp.min(header.max_timestamp),
             TimestampType::LogAppendTime => header.max_timestamp,
         };
-        if first_timestamp < 0 && header.record_count > 0 && header.last_offset() >= offsets.start {
-            return Ok(Some(header.base_offset));
+        // A batch that extends beyond the offsets has a new record, and its header does not describe the others.
+        if (first_timestamp < 0 && header.record_count > 0) || header.next_offset() > offsets.end {
+            return Ok(Some(header.base_offset.min(offsets.end)));
         }
+        next = header.next_offset();
     }
     Ok(None)
 }
