@@ -105,6 +105,20 @@ def test_what_matches_nothing_says_so_and_succeeds(cluster: Cluster, line: str, 
 
 
 @pytest.mark.parametrize(
+    ("ages", "new_start"),
+    [("none none", None), ("none new", None), ("old none", None), ("old none new", None), ("old none old new", 3), ("old new none", 1)],
+)
+def test_a_record_without_a_timestamp_is_not_taken_for_old(cluster: Cluster, ages: str, new_start: int | None) -> None:
+    topic = ages.replace(" ", "-")
+    cluster.create(topic, [1], {"retention.ms": -1})
+    for age in ages.split():
+        cluster.produce(topic, [(None, b"value")], timestamp={"none": -1, "old": 1_000_000, "new": None}[age])
+    done = run(cluster, f"topics delete-records {topic} --older-than 7d --yes")
+    assert (done.returncode, "has no timestamp" in done.stderr) == ((0, False) if new_start else (1, True)), done
+    assert cluster.list_offset(topic, -2) == (new_start or 0)
+
+
+@pytest.mark.parametrize(
     "lines",
     [
         ["configs alter --topic orders --set redpanda.iceberg.delete=false", "configs alter --topic orders --delete redpanda.iceberg.delete"],

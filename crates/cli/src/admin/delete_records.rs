@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, process::ExitCode};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use kafka_client::NamedPartition;
 use protocol::grpc::v1::{
-    AdminListOffsetsRequest, DescribeTopicsRequest, EarliestOffset, LatestOffset, OffsetQuery,
+    AdminListOffsetsRequest, DescribeTopicsRequest, EarliestOffset, LatestOffset, OffsetAnswer, OffsetQuery,
     offset_query::At,
 };
 use protocol::{Offset, TopicName, wall_ms};
@@ -15,8 +15,8 @@ use super::output::OutputTable;
 use super::{AuthenticatedAdminClient, ConnectionArgs, check, confirm, response_of, timestamp};
 use crate::printable::eprint_line;
 
-/// The most partitions in one offset lookup.
-const PARTITIONS_PER_REQUEST: usize = 1000;
+/// The most offset lookups in one request.
+const QUERIES_PER_REQUEST: usize = 1000;
 
 /// The arguments of `ottla topics delete-records`.
 #[derive(Debug, clap::Args)]
@@ -160,7 +160,7 @@ impl DeleteRecordsArgs {
         let starts = self
             .offsets(admin, &partitions, At::Earliest(EarliestOffset {}))
             .await?;
-        // The ends are read before the time lookup. If it finds nothing, all records below them are older.
+        // The ends are read before the time lookup. If it finds nothing, all records below them are older, or have no timestamp.
         let ends = self
             .offsets(admin, &partitions, At::Latest(LatestOffset {}))
             .await?;
@@ -187,7 +187,52 @@ impl DeleteRecordsArgs {
                 new_start,
             });
         }
+        if time.is_some() {
+            self.check_timestamps(admin, &plan).await?;
+        }
         Ok(plan)
+    }
+
+    /// Fails if the first or the last record to be deleted has no timestamp. A lookup by time skips such records, however new
+    /// they are. Those between two expired records were written before the later one.
+    async fn check_timestamps(
+        &self,
+        admin: &mut AuthenticatedAdminClient,
+        plan: &[PlannedDeletion],
+    ) -> anyhow::Result<()> {
+        let deletions: Vec<_> = plan
+            .iter()
+            .filter(|planned| planned.new_start > planned.start)
+            .collect();
+        let queries = deletions.iter().flat_map(|planned| {
+            let record_from = |offset| OffsetQuery {
+                first_record_from: Some(offset),
+                ..self.query(planned.partition, At::Earliest(EarliestOffset {}))
+            };
+            [
+                record_from(planned.start),
+                record_from(planned.new_start - 1),
+                self.query(planned.partition, At::TimestampMs(0)),
+            ]
+        });
+        let answers = look_up(admin, queries.collect()).await?;
+        for (planned, [first, last, first_with_timestamp]) in deletions.iter().zip(answers.as_chunks().0) {
+            // An answer also lacks the timestamp if all records are only in tiered storage.
+            let offset = match first.timestamp_ms {
+                Some(_) => last.offset.filter(|_| last.timestamp_ms.is_none()),
+                None => first
+                    .offset
+                    .filter(|&offset| first_with_timestamp.offset.is_none_or(|found| found > offset)),
+            };
+            if let Some(offset) = offset.filter(|&offset| offset < planned.new_start) {
+                bail!(
+                    "nothing was deleted: the record at offset {offset} of partition {} has no timestamp, so its age is unknown; \
+                     use --before-offset",
+                    planned.partition
+                );
+            }
+        }
+        Ok(())
     }
 
     async fn partitions(&self, admin: &mut AuthenticatedAdminClient) -> anyhow::Result<Vec<i32>> {
@@ -219,34 +264,45 @@ impl DeleteRecordsArgs {
         partitions: &[i32],
         at: At,
     ) -> anyhow::Result<Vec<Option<i64>>> {
-        let mut offsets = Vec::new();
-        for chunk in partitions.chunks(PARTITIONS_PER_REQUEST) {
-            let query = |&partition| OffsetQuery {
-                topic: self.name.clone(),
-                partition,
-                at: Some(at),
-                ..OffsetQuery::default()
-            };
-            let queries = chunk.iter().map(query).collect();
-            let response = response_of(
-                admin
-                    .admin_list_offsets(AdminListOffsetsRequest { queries })
-                    .await,
-            )?;
-            ensure!(
-                response.answers.len() == chunk.len(),
-                "the broker omitted partitions; try again"
-            );
-            for result in response.answers {
-                check(result.error.as_ref()).with_context(|| {
-                    format!(
-                        "nothing was deleted: cannot read the offsets of partition {}",
-                        result.partition
-                    )
-                })?;
-                offsets.push(result.offset);
-            }
-        }
-        Ok(offsets)
+        let queries = partitions.iter().map(|&partition| self.query(partition, at));
+        let answers = look_up(admin, queries.collect()).await?;
+        Ok(answers.into_iter().map(|answer| answer.offset).collect())
     }
+
+    fn query(&self, partition: i32, at: At) -> OffsetQuery {
+        OffsetQuery {
+            topic: self.name.clone(),
+            partition,
+            at: Some(at),
+            ..OffsetQuery::default()
+        }
+    }
+}
+
+/// Returns one answer per query, in order. Fails if any of them is an error.
+async fn look_up(
+    admin: &mut AuthenticatedAdminClient,
+    queries: Vec<OffsetQuery>,
+) -> anyhow::Result<Vec<OffsetAnswer>> {
+    let mut answers = Vec::new();
+    for chunk in queries.chunks(QUERIES_PER_REQUEST) {
+        let request = AdminListOffsetsRequest {
+            queries: chunk.to_vec(),
+        };
+        let response = response_of(admin.admin_list_offsets(request).await)?;
+        ensure!(
+            response.answers.len() == chunk.len(),
+            "the broker omitted partitions; try again"
+        );
+        for answer in response.answers {
+            check(answer.error.as_ref()).with_context(|| {
+                format!(
+                    "nothing was deleted: cannot read the offsets of partition {}",
+                    answer.partition
+                )
+            })?;
+            answers.push(answer);
+        }
+    }
+    Ok(answers)
 }
